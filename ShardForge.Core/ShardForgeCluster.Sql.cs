@@ -36,8 +36,8 @@ public sealed partial class ShardForgeCluster
     /// or a password. It connects as the superuser <c>shardforge</c>, and is valid until the node is disposed.
     /// </summary>
     /// <remarks>
-    /// The first use opens a Unix socket in a new temporary directory, which only the user of this process can enter and which disposal
-    /// removes. It needs no <see cref="ShardForgeConfig.Postgres"/> listener. A connection waits up to 50 seconds for the cluster to become
+    /// The first use opens a Unix socket in a directory that only the user of this process can enter, and disposal
+    /// removes it. It needs no <see cref="ShardForgeConfig.Postgres"/> listener. A connection waits up to 50 seconds for the cluster to become
     /// ready.
     /// </remarks>
     /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>

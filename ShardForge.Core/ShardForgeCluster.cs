@@ -32,13 +32,17 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     private readonly StoreClient _client;
     private readonly CallMeter _calls;
 
-    private ShardForgeCluster(NodeRuntime node, PrivateSocketDirectory? socket)
+    private ShardForgeCluster(NodeRuntime node, NodeEnvironment environment)
     {
         _node = node;
         _client = node.Client;
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
-        PrivateListener = new PrivateListener(node.Config.Postgres, socket, node.Sql, WaitUntilReadyAsync, CreateSqlLogger());
+        PrivateListener = new PrivateListener(node.Config.Postgres, node.Sql, WaitUntilReadyAsync, CreateSqlLogger())
+        {
+            HasPeers = node.Config.ListenEndPoint is not null || node.Config.Members.Count > 1,
+            Given = environment.PrivateSocket,
+        };
     }
 
     /// <summary>The id of this node.</summary>
@@ -81,7 +85,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
         ShardForgeCluster cluster = new(
-            await NodeRuntime.OpenAsync(config, environment, cancellationToken).ConfigureAwait(false), environment.PrivateSocket);
+            await NodeRuntime.OpenAsync(config, environment, cancellationToken).ConfigureAwait(false), environment);
         try
         {
             cluster.StartPostgres();

@@ -52,6 +52,6 @@ internal sealed record NodeEnvironment
     /// <summary>The idle time after which a peer connection is considered dead and closed, or null for the default.</summary>
     public TimeSpan? SilenceAlarm { get; init; }
 
-    /// <summary>The directory of the private socket if it outlives the node, as in a test cluster. Null gives the node its own.</summary>
-    public PrivateSocketDirectory? PrivateSocket { get; init; }
+    /// <summary>The address of the private socket if it outlives the node, as in a test cluster. Null lets the node choose.</summary>
+    public (PrivateSocketDirectory Directory, int Port)? PrivateSocket { get; init; }
 }

@@ -37,6 +37,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     private readonly NetworkFaults _faults;
     private readonly ITransport _transport;
     private readonly string? _folder;
+    private readonly PrivateSocketDirectory _sockets = new();
     private int _disposed;
 
     private ShardForgeTestCluster(ShardForgeTestClusterOptions options, int seed)
@@ -75,7 +76,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// </summary>
     /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
     public string ConnectionString =>
-        PrivateListener.ConnectionStringOf(_nodes.Select(static node => node.OpenSocket()), _nodes[0].DatabaseName);
+        PrivateListener.ConnectionStringOf(
+            string.Join(',', _nodes.Select(static node => node.OpenSocket())), PrivateListener.DefaultPort, _nodes[0].DatabaseName);
 
     internal NetworkFaults Faults => _faults;
 
@@ -239,8 +241,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         if (Interlocked.Exchange(ref _disposed, 1) != 0)
             return;
         await Task.WhenAll(_nodes.Select(static node => node.EndAsync(EndOfNode.Dispose))).ConfigureAwait(false);
-        foreach (TestNode node in _nodes)
-            node.Socket.Dispose();
+        _sockets.Dispose();
         if (_folder is not null && Directory.Exists(_folder))
             Directory.Delete(_folder, recursive: true);
     }
@@ -354,14 +355,14 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
 
         public ShardForgeCluster? Cluster => _cluster;
 
-        public PrivateSocketDirectory Socket { get; } = new();
+        private int Port => PrivateListener.DefaultPort + index;
 
         public string DatabaseName { get; private set; } = config.ClusterName;
 
-        /// <summary>Returns the directory of the node's private socket. A node that is down opens the socket when it restarts.</summary>
+        /// <summary>Returns the address of the node's private socket. A node that is down opens the socket when it restarts.</summary>
         public string OpenSocket()
         {
-            string directory = Socket.GetOrCreate();
+            string directory = owner._sockets.GetOrCreate();
             try
             {
                 _cluster?.PrivateListener.Start();
@@ -371,7 +372,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 // The node has just gone down.
             }
 
-            return directory;
+            return $"{directory}:{Port}";
         }
 
         public async Task OpenAsync(CancellationToken cancellationToken)
@@ -400,9 +401,9 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     DiskReserveBytes = DiskReserveBytes,
                     SilenceAlarm = owner._options.ElectionTimeout * 5,
                     ColdRound = TimeSpan.FromMilliseconds(100),
-                    PrivateSocket = Socket,
+                    PrivateSocket = (owner._sockets, Port),
                 }, cancellationToken).ConfigureAwait(false);
-                if (Socket.IsCreated)
+                if (owner._sockets.IsCreated)
                     _cluster.PrivateListener.Start();
                 _cluster.Node.ReloadElectionSlack();      // the delay may have changed while the node was opening
             }

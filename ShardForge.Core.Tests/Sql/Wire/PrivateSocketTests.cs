@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Net;
 using System.Runtime.Versioning;
 using Microsoft.Extensions.DependencyInjection;
 using Npgsql;
@@ -56,6 +57,22 @@ public sealed class PrivateSocketTests
     }
 
     [Test]
+    public async Task Nodes_that_listen_for_peers_have_the_same_host_and_sockets_of_their_own()
+    {
+        Assume.That(PrivateSocketDirectory.TryCreateInHome(), Is.Not.Null, "the user has a home directory");
+        ShardForgeConfig config = new() { ShardCount = 1, ListenEndPoint = new IPEndPoint(IPAddress.Loopback, 0) };
+        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(config with { ClusterName = "a" });
+        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(config with { ClusterName = "b" });
+        NpgsqlConnectionStringBuilder address = new(first.ConnectionString);
+        Assert.That(new NpgsqlConnectionStringBuilder(other.ConnectionString).Host, Is.EqualTo(address.Host));
+        Assert.That(await QueryAsync(first.ConnectionString, "select current_database()"), Is.EqualTo("a"));
+
+        await first.DisposeAsync();
+        Assert.That(PrivateSocketDirectory.PathOf(address.Host!, address.Port), Does.Not.Exist);
+        Assert.That(await QueryAsync(other.ConnectionString, "select current_database()"), Is.EqualTo("b"));
+    }
+
+    [Test]
     public async Task A_test_cluster_fails_over_and_its_nodes_keep_their_addresses()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
@@ -69,7 +86,7 @@ public sealed class PrivateSocketTests
         Assert.That(await QueryAsync(first, "select n from t"), Is.EqualTo(7), $"seed {cluster.Seed}");
 
         await cluster.DisposeAsync();
-        Assert.That(new NpgsqlConnectionStringBuilder(any).Host!.Split(',').Where(Directory.Exists), Is.Empty);
+        Assert.That(new NpgsqlConnectionStringBuilder(first).Host, Does.Not.Exist);
     }
 
     [Test]

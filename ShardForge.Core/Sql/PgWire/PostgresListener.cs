@@ -67,14 +67,17 @@ internal sealed class PostgresListener : IAsyncDisposable
         Bind(socket, address, nameof(PostgresListenerOptions.EndPoint));
         EndPoint = socket.LocalEndPoint!;
 
-        if (_context.Options.FindUnixPath(((IPEndPoint)EndPoint).Port) is { } path)
-            BindUnix(path);
+        string? path = _context.Options.FindUnixPath(((IPEndPoint)EndPoint).Port);
+        if (path is null)
+            return;
+
+        // We own the TCP port, so an existing socket file was left by a node that was killed.
+        File.Delete(path);
+        BindUnix(path);
     }
 
     private void BindUnix(string path)
     {
-        // We own the TCP port or the directory, so an existing socket file was left by a node that was killed.
-        File.Delete(path);
         Socket local = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
         _sockets.Add(local);
         Bind(local, new UnixDomainSocketEndPoint(path), nameof(PostgresListenerOptions.UnixSocketDirectory));

@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Security.Cryptography;
 using System.Text;
 using Microsoft.Extensions.Logging;
 using ShardForge.Sql.Catalog.Security;
@@ -9,26 +10,38 @@ namespace ShardForge.Sql.PgWire;
 /// <summary>
 /// The listener behind a node's connection string. It starts on first use, and trusts whoever may enter its directory. Thread-safe.
 /// </summary>
-/// <remarks>A test cluster passes a <paramref name="shared"/> directory, so that its node keeps its address over a restart.</remarks>
+/// <remarks>
+/// Libraries such as Wolverine identify a database by the host in its connection string, and expect all replicas of an application to
+/// agree. So the nodes of a cluster use directories of the same name, and differ in the port number that names the socket.
+/// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "StopAsync disposes everything.")]
-internal sealed class PrivateListener(PostgresListenerOptions? configured, PrivateSocketDirectory? shared, SqlEngine engine,
-    Func<CancellationToken, Task> waitUntilReady, ILogger logger)
+internal sealed class PrivateListener(
+    PostgresListenerOptions? configured, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, ILogger logger)
 {
+    public const int DefaultPort = 5432;
+
     // An application migrates its schema as soon as it has started, while the other replicas may still be starting. A login waits for
     // them, and ends with 57P03 before the client's own timeout.
     private const int ReadySeconds = 50, ClientTimeoutSeconds = 60;
+    private const int PortAttemptsMax = 5;
 
     private readonly Lock _gate = new();
     private PrivateSocketDirectory? _own;
     private PostgresListener? _listener;
-    private string? _connectionString;
+    private string? _connectionString, _inHome;
     private bool _isStopped;
 
-    /// <summary>Returns an Npgsql connection string for the sockets in some directories, which it tries in this order.</summary>
-    public static string ConnectionStringOf(IEnumerable<string> directories, string database)
+    /// <summary>Whether the node can be one of several.</summary>
+    public bool HasPeers { get; init; }
+
+    /// <summary>The address that a test cluster has chosen, which stays the same over a restart.</summary>
+    public (PrivateSocketDirectory Directory, int Port)? Given { get; init; }
+
+    public static string ConnectionStringOf(string host, int port, string database)
     {
         StringBuilder text = new();
-        DbConnectionStringBuilder.AppendKeyValuePair(text, "Host", string.Join(',', directories));
+        DbConnectionStringBuilder.AppendKeyValuePair(text, "Host", host);
+        DbConnectionStringBuilder.AppendKeyValuePair(text, "Port", $"{port}");
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Username", Role.Administrator.Name);
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Database", database);
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Timeout", $"{ClientTimeoutSeconds}");
@@ -44,7 +57,6 @@ internal sealed class PrivateListener(PostgresListenerOptions? configured, Priva
                 throw new ObjectDisposedException("ShardForgeCluster");
             if (_connectionString is not null)
                 return _connectionString;
-            string directory = (shared ?? (_own ??= new PrivateSocketDirectory())).GetOrCreate();
             PostgresListenerOptions limits = configured ?? new PostgresListenerOptions();
             PostgresListenerOptions options = new()
             {
@@ -54,12 +66,31 @@ internal sealed class PrivateListener(PostgresListenerOptions? configured, Priva
                 StopTimeout = limits.StopTimeout,
             };
             ListenerContext context = new(options, engine, waitUntilReady, logger) { ReadyLimit = TimeSpan.FromSeconds(ReadySeconds) };
+            if (Given is var (directory, port))
+                return Listen(context, directory.GetOrCreate(), port);
+            for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common; attempt++)
+            {
+                try
+                {
+                    // A client's pool may still hold connections for an earlier node, so the number is not reused.
+                    return Listen(context, _inHome = common, RandomNumberGenerator.GetInt32(1_024, ushort.MaxValue));
+                }
+                catch (ConfigurationException)
+                {
+                    // The number is taken, or a node that stopped has just removed the empty directory.
+                }
+            }
 
-            // The connections must not inherit the ambient state of the request that happened to ask first.
-            using (ExecutionContext.SuppressFlow())
-                _listener = PostgresListener.Start(context, Path.Combine(directory, PrivateSocketDirectory.SocketName));
-            return _connectionString = ConnectionStringOf([directory], engine.DatabaseName);
+            return Listen(context, (_own ??= new PrivateSocketDirectory()).GetOrCreate(), DefaultPort);
         }
+    }
+
+    private string Listen(ListenerContext context, string directory, int port)
+    {
+        // The connections must not inherit the ambient state of the request that happened to ask first.
+        using (ExecutionContext.SuppressFlow())
+            _listener = PostgresListener.Start(context, PrivateSocketDirectory.PathOf(directory, port));
+        return _connectionString = ConnectionStringOf(directory, port, engine.DatabaseName);
     }
 
     /// <summary>Stops the listener. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.</summary>
@@ -70,5 +101,6 @@ internal sealed class PrivateListener(PostgresListenerOptions? configured, Priva
         if (_listener is not null)
             await _listener.StopAsync(isKill).ConfigureAwait(false);
         _own?.Dispose();
+        PrivateSocketDirectory.TryDelete(Interlocked.Exchange(ref _inHome, null), recursive: false);
     }
 }

@@ -1,5 +1,4 @@
 using System.Net.Sockets;
-using System.Runtime.Versioning;
 using System.Security.AccessControl;
 using System.Security.Cryptography;
 using System.Security.Principal;
@@ -12,9 +11,6 @@ namespace ShardForge.Sql.PgWire;
 /// </summary>
 internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposable
 {
-    /// <summary>The name of the socket that a PostgreSQL client looks for when it is given no port.</summary>
-    public const string SocketName = ".s.PGSQL.5432";
-
     // The limit of macOS, which is the lowest.
     private const int PathBytesMax = 103;
 
@@ -34,6 +30,45 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
 
     public bool IsCreated => Volatile.Read(ref _path) is not null;
 
+    /// <summary>Returns the path at which a PostgreSQL client looks for the socket of a port number.</summary>
+    public static string PathOf(string directory, int port) => Path.Combine(directory, FormattableString.Invariant($".s.PGSQL.{port}"));
+
+    /// <summary>Returns the directory that all processes of this user share, or null if the user has no fit home directory.</summary>
+    /// <remarks>Its name is known, so it must be where no other user can create it first.</remarks>
+    public static string? TryCreateInHome()
+    {
+        string home = Environment.GetFolderPath(Environment.SpecialFolder.UserProfile), path = Path.Combine(home, ".shardforge-sockets");
+        try
+        {
+            if (home.Length == 0 || !Fits(path)
+                || (!OperatingSystem.IsWindows() && (File.GetUnixFileMode(home) & (UnixFileMode.GroupWrite | UnixFileMode.OtherWrite)) != 0))
+            {
+                return null;
+            }
+
+            CreatePrivate(path);
+            return OperatingSystem.IsWindows() || (File.GetUnixFileMode(path) & ~UnixFileMode.SetGroup) == OwnerOnly ? path : null;
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Deletes a directory if that is possible. A failure must not keep the node from stopping.</summary>
+    public static void TryDelete(string? path, bool recursive)
+    {
+        try
+        {
+            if (path is not null)
+                Directory.Delete(path, recursive);
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // Another node still has its socket there, or something has cleaned the temporary directory.
+        }
+    }
+
     /// <exception cref="IOException">No parent directory can hold the socket.</exception>
     public string GetOrCreate()
     {
@@ -51,16 +86,13 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
         Exception? failure = null;
         foreach (string parent in parents.Where(Directory.Exists))
         {
-            // The name cannot be guessed, so nobody has created the directory beforehand. Clients split a list of hosts at commas.
+            // The name cannot be guessed, so nobody has created the directory beforehand.
             string path = Path.GetFullPath(Path.Combine(parent, $"shardforge-{RandomNumberGenerator.GetHexString(20, lowercase: true)}"));
-            if (Encoding.UTF8.GetByteCount(Path.Combine(path, SocketName)) > PathBytesMax || path.Contains(',', StringComparison.Ordinal))
+            if (!Fits(path))
                 continue;
             try
             {
-                if (OperatingSystem.IsWindows())
-                    CreateOnWindows(path);
-                else
-                    Directory.CreateDirectory(path, OwnerOnly);
+                CreatePrivate(path);
                 return path;
             }
             catch (Exception error) when (error is IOException or UnauthorizedAccessException)
@@ -74,9 +106,18 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
             + "(TMP on Windows) to a writable directory with a short path.", failure);
     }
 
-    [SupportedOSPlatform("windows")]
-    private static void CreateOnWindows(string path)
+    // Clients split a list of hosts at commas.
+    private static bool Fits(string directory) =>
+        Encoding.UTF8.GetByteCount(PathOf(directory, ushort.MaxValue)) <= PathBytesMax && !directory.Contains(',', StringComparison.Ordinal);
+
+    private static void CreatePrivate(string path)
     {
+        if (!OperatingSystem.IsWindows())
+        {
+            Directory.CreateDirectory(path, OwnerOnly);
+            return;
+        }
+
         using WindowsIdentity identity = WindowsIdentity.GetCurrent();
         DirectorySecurity security = new();
         security.SetAccessRuleProtection(isProtected: true, preserveInheritance: false);
@@ -89,14 +130,6 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
     {
         lock (_gate)
             _isDisposed = true;
-        try
-        {
-            if (Interlocked.Exchange(ref _path, null) is { } path)
-                Directory.Delete(path, recursive: true);
-        }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
-        {
-            // Something else has cleaned the temporary directory, which must not keep the node from stopping.
-        }
+        TryDelete(Interlocked.Exchange(ref _path, null), recursive: true);
     }
 }
