@@ -10,7 +10,7 @@ internal static class Demonstration
     private const int NoteCount = 90;
     private const int AttemptsMax = 9;
 
-    public static async Task RunAsync()
+    public static async Task RunAsync(bool keepsServing)
     {
         string folder = Directory.CreateTempSubdirectory("shardforge-notes-").FullName;
         string[] ports = FindPorts(3);
@@ -20,12 +20,18 @@ internal static class Demonstration
                 UseShellExecute = false,
                 RedirectStandardInput = true,
                 RedirectStandardOutput = true,
+                Environment = { ["HOME"] = folder },        // a killed copy leaves its socket in the home directory
             })!)];
         try
         {
             string?[] addresses = await Task.WhenAll(copies.Select(copy => copy.StandardOutput.ReadLineAsync()));
             Require(!addresses.Contains(null), $"three copies serve: {string.Join(", ", addresses)}");
             await UseAsync([.. addresses.Select(address => new Uri($"{address}/notes"))], copies[0]);
+            if (keepsServing)
+            {
+                Console.WriteLine($"the search box is at {addresses[1]}; press Enter to stop");
+                Console.ReadLine();
+            }
         }
         finally
         {
@@ -59,6 +65,8 @@ internal static class Demonstration
         using HttpResponseMessage fresh = await http.PutAsJsonAsync(copies[1], notes[0] with { Text = "edited" });
         using HttpResponseMessage stale = await http.PutAsJsonAsync(copies[2], notes[0] with { Text = "edited too" });
         Require(fresh.IsSuccessStatusCode && stale.StatusCode == HttpStatusCode.Conflict, "of two edits of one version, one is refused");
+        Note[] found = (await http.GetFromJsonAsync<Note[]>(new Uri(copies[2], "search?words=editing")))!;
+        Require(found is [{ Text: "edited" }], "a search for \"editing\" finds the note \"edited\"");
     }
 
     /// <summary>Tries the copies in turn, as a load balancer would. A conflict (409) means that an earlier attempt succeeded.</summary>

@@ -1,5 +1,6 @@
 using System.ComponentModel.DataAnnotations;
 using Microsoft.EntityFrameworkCore;
+using NpgsqlTypes;
 
 namespace ShardForge.Samples.EntityFramework;
 
@@ -7,6 +8,18 @@ namespace ShardForge.Samples.EntityFramework;
 internal sealed class Notebook(DbContextOptions<Notebook> options) : DbContext(options)
 {
     public DbSet<Note> Notes => Set<Note>();
+
+    /// <summary>Returns the ten best matches for a query as people type it, such as <c>milk -butter</c>.</summary>
+    public Task<List<Note>> SearchAsync(string words) => Notes
+        .Where(note => EF.Property<NpgsqlTsVector>(note, "Words").Matches(EF.Functions.WebSearchToTsQuery("english", words)))
+        .OrderByDescending(note => EF.Property<NpgsqlTsVector>(note, "Words").Rank(EF.Functions.WebSearchToTsQuery("english", words)))
+        .Take(10).ToListAsync();
+
+    protected override void OnModelCreating(ModelBuilder modelBuilder)
+    {
+        modelBuilder.Entity<Note>().Property<NpgsqlTsVector>("Words").IsGeneratedTsVectorColumn("english", nameof(Note.Text));
+        modelBuilder.Entity<Note>().HasIndex("Words").HasMethod("gin");
+    }
 }
 
 /// <summary>
