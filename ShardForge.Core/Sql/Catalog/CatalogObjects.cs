@@ -232,7 +232,7 @@ internal sealed class CatalogObjects
         foreach (RelationEntry index in entry.Indexes.Where(static each => each.Index!.IsPrimary || each.Index.IsConstraint))
         {
             yield return new ConstraintEntry(index.Oid, index.Name, entry,
-                index.Index!.IsPrimary ? 'p' : index.Index.IsExclusion ? 'x' : 'u',
+                index.Index!.IsDeclaredPrimary ? 'p' : index.Index.IsExclusion ? 'x' : 'u',
                 new Lazy<IReadOnlyList<int>>([.. index.Index.Columns.Select(part => entry.FindColumn(part.ColumnId)?.Number ?? 0)]))
             { Index = index };
         }

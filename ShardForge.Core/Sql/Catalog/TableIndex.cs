@@ -85,6 +85,9 @@ internal sealed record TableIndex
 
     public bool IsPrimary => Id == PrimaryId;
 
+    /// <summary>Whether the index is that of a PRIMARY KEY constraint, be it deferrable or not.</summary>
+    public bool IsDeclaredPrimary => (IsPrimary && !IsHidden) || Marks.HasFlag(IndexMarks.DeferrablePrimary);
+
     public string MethodName => Method ?? (IsHash ? "hash" : "btree");
 
     public bool IsExclusion => Operators.Count > 0;

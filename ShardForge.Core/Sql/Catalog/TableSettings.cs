@@ -22,6 +22,11 @@ internal enum IndexMarks
 
     /// <summary>The index is on a partitioned table, and some partition has no valid index that is attached to it.</summary>
     Incomplete = 4,
+
+    /// <summary>
+    /// The index is that of a deferrable primary key. Rows may share such a key for a while, so they are stored under a hidden one.
+    /// </summary>
+    DeferrablePrimary = 8,
 }
 
 /// <summary>

@@ -130,7 +130,7 @@ internal sealed class PartitionSteps(DdlContext context)
             && own.Included.SequenceEqual(wanted.Included)
             && (own.Condition, own.IsUnique, own.Timing, own.IsNullsNotDistinct, own.MethodName)
                 == (wanted.Condition, wanted.IsUnique, wanted.Timing, wanted.IsNullsNotDistinct, wanted.MethodName)
-            && (own.IsConstraint || !wanted.IsConstraint) && (own.IsPrimary || !wanted.IsPrimary);
+            && (own.IsConstraint || !wanted.IsConstraint) && (own.IsDeclaredPrimary || !wanted.IsDeclaredPrimary);
     }
 
     public static Table With(Table table, TableIndex old, TableIndex index) =>
@@ -142,15 +142,17 @@ internal sealed class PartitionSteps(DdlContext context)
         TableIndex? own = table.Indexes.FirstOrDefault(
             each => each.Parent == 0 && (AdoptsIncomplete || !each.Marks.HasFlag(IndexMarks.Incomplete))
                 && Matches(parent, index, table, each));
-        if (own is null && index.IsPrimary)
+        if (own is null && index.IsDeclaredPrimary)
         {
             KeyConstraint key = new(0, Name: null, IsPrimary: true, NamesOf(parent, index.Columns.Select(static part => part.ColumnId)))
             {
                 Include = NamesOf(parent, index.Included),
+                IsDeferrable = index.IsDeferrable,
+                IsInitiallyDeferred = index.Timing == ConstraintTiming.Deferred,
                 Options = ToItems(index.Options),
             };
             table = await new ConstraintAlterations(step, change).AddAsync(table, key).ConfigureAwait(false);
-            own = table.PrimaryKey;
+            own = table.Indexes.First(static each => each.IsDeclaredPrimary);
         }
 
         if (own is not null)

@@ -43,7 +43,7 @@ internal sealed class RowRuleRunner(DdlContext context)
             _ => rules.Without(Get(rules, statement.Kind, statement.Name, relation)),
         }).ConfigureAwait(false);
         if (relation.Table is { IsPartitioned: true } table && statement.Kind == ObjectKind.Trigger)
-            new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), (statement as CreateTrigger)?.Name);
+            new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), statement as CreateTrigger);
         context.Change.Finish();
         string verb = statement is DropRowRule ? "DROP" : statement is CreateTrigger or DefinePolicy { IsNew: true } ? "CREATE" : "ALTER";
         return $"{verb} {word.ToUpperInvariant()}";

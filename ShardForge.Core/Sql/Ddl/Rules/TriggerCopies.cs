@@ -30,8 +30,8 @@ internal sealed class TriggerCopies(DdlContext context)
 
     /// <summary>Brings the copies in some tables up to date. Each table must come after its parent.</summary>
     /// <param name="tables">The tables.</param>
-    /// <param name="replaced">The name of a trigger whose copies also get its mode again.</param>
-    public void Update(IEnumerable<Table> tables, string? replaced = null)
+    /// <param name="created">The statement that has made a trigger, whose copies also get its mode again.</param>
+    public void Update(IEnumerable<Table> tables, CreateTrigger? created = null)
     {
         foreach (Table table in tables)
         {
@@ -39,22 +39,28 @@ internal sealed class TriggerCopies(DdlContext context)
             if (table.Parent != 0 && rules.Triggers.Any(static each => each.IsForEachRow && (each.OldTable ?? each.NewTable) is not null))
                 throw new SqlException(SqlState.FeatureNotSupported, "ROW triggers with transition tables are not supported on partitions");
             Trigger[] copies = table.Parent == 0 ? [] : [.. context.Change.RulesOf(table.Parent).Triggers
-                .Where(static each => each.IsForEachRow).Select(each => Copy(each, table, rules, each.Name == replaced))];
+                .Where(static each => each.IsForEachRow)
+                    .Select(each => Copy(each, table, rules, each.Name == created?.Name ? created : null))];
             if (copies.Length > 0 || rules.Triggers.Any(static each => each.Parent != 0))
-                context.Change.Put(rules.With(rules.All.Where(static each => each is not Trigger { Parent: not 0 }).Concat(copies)));
+            {
+                context.Change.Put(rules.With(rules.All
+                    .Where(rule => rule is not Trigger own || (own.Parent == 0 && !Array.Exists(copies, copy => copy.Id == own.Id)))
+                    .Concat(copies)));
+            }
         }
     }
 
-    private Trigger Copy(Trigger original, Table table, RowRules rules, bool isReplaced)
+    private Trigger Copy(Trigger original, Table table, RowRules rules, CreateTrigger? created)
     {
-        if (rules.Find(ObjectKind.Trigger, original.Name) is Trigger { Parent: 0 })
+        Trigger? own = rules.Find(ObjectKind.Trigger, original.Name) is Trigger { Parent: 0 } found ? found : null;
+        if (own is not null && (created is not { IsReplaced: true } || own.Constraint != 0))
             throw RowRuleRunner.Duplicate(ObjectKind.Trigger, original.Name, context.Catalog.Objects.GetRelation(table.Id));
-        Trigger? old = rules.Triggers.FirstOrDefault(each => each.Parent == original.Id);
+        Trigger? old = own ?? rules.Triggers.FirstOrDefault(each => each.Parent == original.Id);
         return original with
         {
             Id = old?.Id ?? context.Change.TakeId(),
             Parent = original.Id,
-            Mode = old is null || isReplaced ? original.Mode : old.Mode,
+            Mode = old is null || created is not null ? original.Mode : old.Mode,
             Columns = original.Columns.IdsIn(context.Catalog.GetTable(table.Parent), table),
             Constraint = original.Constraint == 0 ? 0 : old?.Constraint ?? context.Change.TakeId(),
         };

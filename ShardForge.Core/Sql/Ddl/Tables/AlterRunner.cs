@@ -359,7 +359,7 @@ internal sealed class AlterRunner(DdlContext context)
         Column column = table.Columns[ordinal];
         if (set.IsNullable && column.Identity != IdentityKind.None)
             throw new SqlException(SqlState.SyntaxError, $"column \"{column.Name}\" of relation \"{table.Name}\" is an identity column");
-        if (set.IsNullable && table.PrimaryKey.Columns.Any(key => key.ColumnId == column.Id))
+        if (set.IsNullable && table.Indexes.Any(index => index.IsDeclaredPrimary && index.Columns.Any(key => key.ColumnId == column.Id)))
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{column.Name}\" is in a primary key");
         if (set.IsNullable && table.Indexes.Any(
             index => index.Marks.HasFlag(IndexMarks.ReplicaIdentity) && index.Columns.Any(key => key.ColumnId == column.Id)))

@@ -70,25 +70,21 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
     {
         TableIndex index = new IndexBuilder(context).Build(table, key, table.NextPartId);
         int[] ordinals = [.. key.Columns.Select(table.FindColumn)];
-        if (key.IsPrimary && !table.PrimaryKey.IsHidden)
+        if (key.IsPrimary && table.Indexes.Any(static each => each.IsDeclaredPrimary))
             throw MultiplePrimaryKeys(table, key.Position);
         RequireFreeIndex(table, index.Name);
         RequireFree(table, index.Name);
-        if (!key.IsPrimary)
+        Column[] columns =
+            [.. table.Columns.Select((column, i) => key.IsPrimary && ordinals.Contains(i) ? column with { IsNotNull = true } : column)];
+        if (!index.IsPrimary)
         {
-            index = StorageOptions.Place(table, index);
-            return await change.RebuildAsync(
-                table, table with { Indexes = [.. table.Indexes, index], NextPartId = table.NextPartId + 1 })
-                    .ConfigureAwait(false);
+            TableIndex[] indexes = [.. table.Indexes, StorageOptions.Place(table, index)];
+            return await change.RebuildAsync(table, table with { Columns = columns, Indexes = indexes, NextPartId = table.NextPartId + 1 })
+                .ConfigureAwait(false);
         }
 
         // The primary key replaces the hidden key, so all rows and all index entries are rewritten.
-        Table changed = table with
-        {
-            Columns = [.. table.Columns.SkipLast(1).Select((column, i) => ordinals.Contains(i)
-                ? column with { IsNotNull = true } : column)],
-            Indexes = [index, .. table.Indexes.Skip(1)],
-        };
+        Table changed = table with { Columns = columns[..^1], Indexes = [index, .. table.Indexes.Skip(1)] };
         changed = StorageOptions.Place(changed, context.Change.GetCurrent);
         return await change.RebuildAsync(table, changed, new RowRewrite(static (row, _) => new(row[..^1]))).ConfigureAwait(false);
     }

@@ -124,18 +124,23 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
     {
         if (constraint.ReferencedColumns.Count == 0)
         {
+            if (target.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary)))
+                throw Deferrable("primary key");
             return target.PrimaryKey.IsHidden
                 ? throw new SqlException(SqlState.UndefinedObject, $"there is no primary key for referenced table \"{target.Name}\"")
                 : [.. target.PrimaryKey.Columns.Select(static column => column.ColumnId)];
         }
 
         int[] columns = [.. constraint.ReferencedColumns.Select(column => Find(target, column, constraint.Position))];
-        bool isUnique = columns.Distinct().Count() == columns.Length && target.Indexes.Any(index => index.IsKey
-            && index.Columns.Count == columns.Length && index.Columns.All(column => columns.Contains(column.ColumnId)));
-        return isUnique
-            ? columns
+        TableIndex[] matching = [.. target.Indexes.Where(index => columns.Distinct().Count() == columns.Length
+            && index.Columns.Count == columns.Length && index.Columns.All(column => columns.Contains(column.ColumnId)))];
+        return Array.Exists(matching, static index => index.IsKey) ? columns
+            : Array.Exists(matching, static index => index.IsDeferrable) ? throw Deferrable("unique constraint")
             : throw new SqlException(SqlState.InvalidForeignKey,
                 $"there is no unique constraint matching given keys for referenced table \"{target.Name}\"");
+
+        SqlException Deferrable(string kind) =>
+            new(SqlState.NotInRequiredState, $"cannot use a deferrable {kind} for referenced table \"{target.Name}\"");
     }
 
     public static void RequireCompatible(string name, Column column, Column target)

@@ -92,8 +92,6 @@ internal sealed class IndexBuilder(DdlContext context)
     /// </summary>
     public TableIndex Build(Table table, KeyConstraint key, int id)
     {
-        if (key is { IsPrimary: true, IsDeferrable: true })
-            throw SqlException.NotSupported("A deferrable primary key", key.Position);
         if (key.Columns.CountBy(static name => name).FirstOrDefault(static name => name.Value > 1).Key is { } twice)
         {
             throw new SqlException(SqlState.DuplicateColumn,
@@ -106,7 +104,8 @@ internal sealed class IndexBuilder(DdlContext context)
         string[] parts = key.IsPrimary ? [table.Name, "pkey"] : [table.Name, .. key.Columns, .. key.Include, "key"];
         return new TableIndex
         {
-            Id = key.IsPrimary ? TableIndex.PrimaryId : id,
+            Id = key is { IsPrimary: true, IsDeferrable: false } ? TableIndex.PrimaryId : id,
+            Marks = key is { IsPrimary: true, IsDeferrable: true } ? IndexMarks.DeferrablePrimary : IndexMarks.None,
             Name = key.Name ?? context.ChooseName(table.Schema, parts, ForeignKeyBuilder.NamesOf(table)),
             IsUnique = timing == ConstraintTiming.Immediate,
             Timing = timing,

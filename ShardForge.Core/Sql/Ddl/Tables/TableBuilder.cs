@@ -188,17 +188,17 @@ internal sealed class TableBuilder
             return;
         foreach (TableIndex index in source.Indexes.Where(static index => !index.IsHidden))
         {
-            if (index.IsPrimary)
+            if (index.IsDeclaredPrimary)
                 RequireNoPrimaryKey(like.Position);
             List<string> names = index.ColumnNamesIn(source);
-            string[] parts = index.IsPrimary ? [_table, "pkey"]
+            string[] parts = index.IsDeclaredPrimary ? [_table, "pkey"]
                 : [_table, .. names, index.IsExclusion ? "excl" : index.IsConstraint ? "key" : "idx"];
             _indexes.Add(index with
             {
                 Id = index.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
                 Name = _context.ChooseName(_schema, parts, _indexes.Select(static other => other.Name)),
                 Oid = 0,
-                Marks = IndexMarks.None,
+                Marks = index.Marks & IndexMarks.DeferrablePrimary,
                 Parent = 0,
                 Columns = [.. index.Columns.Select(column => column with { ColumnId = ids.GetValueOrDefault(column.ColumnId) })],
                 Included = [.. index.Included.Select(id => ids[id])],
@@ -366,7 +366,7 @@ internal sealed class TableBuilder
 
     private void RequireNoPrimaryKey(int position)
     {
-        if (_indexes.Exists(static index => index.IsPrimary))
+        if (_indexes.Exists(static index => index.IsDeclaredPrimary))
         {
             throw new SqlException(SqlState.InvalidTableDefinition, $"multiple primary keys for table \"{_table}\" are not allowed",
                 position);
@@ -377,7 +377,8 @@ internal sealed class TableBuilder
     {
         if (key.IsPrimary)
             RequireNoPrimaryKey(key.Position);
-        _indexes.Add(new IndexBuilder(_context).Build(SoFar, key with { Columns = names }, key.IsPrimary ? 0 : _nextPartId++));
+        int id = key is { IsPrimary: true, IsDeferrable: false } ? 0 : _nextPartId++;
+        _indexes.Add(new IndexBuilder(_context).Build(SoFar, key with { Columns = names }, id));
         foreach (int ordinal in key.IsPrimary ? names.Select(SoFar.FindColumn) : [])
             _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };
     }

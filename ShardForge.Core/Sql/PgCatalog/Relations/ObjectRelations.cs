@@ -118,7 +118,7 @@ internal static class ObjectRelations
             ["indexprs"] = static index => Text(
                 string.Join(", ", index.Index!.Columns.Select(static part => part.Expression).OfType<string>()) is [_, ..] list
                     ? $"{DefinitionText.List}({list})" : null),
-            ["indisprimary"] = static index => Flag(index.Index!.IsPrimary),
+            ["indisprimary"] = static index => Flag(index.Index!.IsDeclaredPrimary),
             ["indimmediate"] = static index => Flag(index.Index!.Timing == ConstraintTiming.Immediate),
             ["indisexclusion"] = static index => Flag(index.Index!.IsExclusion),
             ["indisvalid"] = static index => Flag(index.Table!.IsPartitioned

@@ -42,7 +42,7 @@ internal static class IndexText
     }
 
     public static string OfConstraint(Table table, TableIndex index, string columns) => string.Concat(
-        index.IsPrimary ? "PRIMARY KEY" : index.IsNullsNotDistinct ? "UNIQUE NULLS NOT DISTINCT" : "UNIQUE",
+        index.IsDeclaredPrimary ? "PRIMARY KEY" : index.IsNullsNotDistinct ? "UNIQUE NULLS NOT DISTINCT" : "UNIQUE",
         $" ({columns}){IncludedOf(table, index)}",
         TimingOf(index));
 

@@ -186,7 +186,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
             throw new SqlException(SqlState.FeatureNotSupported, "exclusion constraints are not supported on partitioned tables");
         foreach (TableIndex index in table.Indexes.Where(static index => !index.IsHidden && (index.IsUnique || index.IsDeferrable)))
         {
-            string kind = index.IsPrimary ? "PRIMARY KEY" : "UNIQUE";
+            string kind = index.IsDeclaredPrimary ? "PRIMARY KEY" : "UNIQUE";
             foreach (IndexColumn part in table.GetPartitionKey().Columns)
             {
                 if (part.Expression is not null)
