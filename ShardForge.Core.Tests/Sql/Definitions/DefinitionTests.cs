@@ -11,8 +11,8 @@ public sealed class DefinitionTests
 {
     [Test]
     public async Task DDL_statements_match_PostgreSQL(
-        [Values("DeferrableKeys.txt", "Indexes.txt", "Migrations.txt", "PartitionDdl.txt", "PartitionedRows.txt", "PartitionTriggers.txt",
-            "References.txt", "Settings.txt", "Tables.txt")] string file)
+        [Values("DeferrableKeys.txt", "Indexes.txt", "Inheritance.txt", "Migrations.txt", "PartitionDdl.txt", "PartitionedRows.txt",
+            "PartitionTriggers.txt", "References.txt", "Settings.txt", "Tables.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

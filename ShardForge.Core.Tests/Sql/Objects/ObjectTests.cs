@@ -23,7 +23,7 @@ public sealed class ObjectTests
     [TestCase("create table u of pair")]
     [TestCase("create table if not exists public.u of pair (primary key (a))")]
     [TestCase("create table u (a int[]) partition by hash (a)")]
-    [TestCase("create table u (c int) inherits (t)")]
+    [TestCase("create table u (c int) inherits (t, t2)")]
     [TestCase("alter table t alter column 1 set statistics 100")]
     [TestCase("alter table t set access method columnar")]
     [TestCase("alter index sums set tablespace fast")]

@@ -72,6 +72,15 @@ internal sealed record Table
 
     public bool IsPartitioned => Strategy != PartitionStrategy.None;
 
+    /// <summary>The id of the table that INHERITS has named, or 0.</summary>
+    public long Inherits { get; init; }
+
+    /// <summary>Whether another table has ever inherited from this one. No other table is searched for children.</summary>
+    public bool HasHadHeirs { get; init; }
+
+    /// <summary>See <see cref="Inheritance.UnionOf"/>.</summary>
+    public bool IsUnion { get; init; }
+
     /// <summary>
     /// The columns and expressions after PARTITION BY. They are stored as a hidden index, which never has entries, so that they are bound
     /// and follow renames as the keys of indexes do.
@@ -84,6 +93,16 @@ internal sealed record Table
     public object? CachedStorage { get; set; }
 
     public bool IsSystemTable => Id < Oids.FirstUserId;
+
+    public static (Column Column, TableIndex Index) CreateHiddenKey(int columnId) =>
+        (new Column { Id = columnId, Name = "(row)", Type = SqlTypes.Uuid, IsNotNull = true, IsHidden = true },
+        new TableIndex
+        {
+            Id = TableIndex.PrimaryId,
+            Name = "(row)",
+            IsUnique = true,
+            Columns = [new IndexColumn(columnId, IsDescending: false, IsNullsFirst: false)],
+        });
 
     /// <summary>Returns the ordinal of the visible column with a name, or -1 if there is none.</summary>
     public int FindColumn(string name)
@@ -158,6 +177,9 @@ internal sealed record Column
 
     public ColumnSettings Settings { get; init; } = ColumnSettings.None;
 
+    /// <summary>Whether a child has the column only because its parent has, so that both lose it together.</summary>
+    public bool IsInherited { get; init; }
+
     /// <summary><see cref="Missing"/> as a value.</summary>
     public SqlValue MissingValue => Missing is null ? SqlValue.Null : Type.Format.Parse(Missing, EvaluationContext.Default);
 }
@@ -167,6 +189,12 @@ internal sealed record TableCheckConstraint(int Id, string Name, string Conditio
 {
     /// <summary>False for a NOT VALID constraint, which existing rows were not checked against.</summary>
     public bool IsValidated { get; init; } = true;
+
+    /// <summary>See <see cref="Column.IsInherited"/>.</summary>
+    public bool IsInherited { get; init; }
+
+    /// <summary>Whether the table's children do not get the check.</summary>
+    public bool IsNoInherit { get; init; }
 
     /// <summary>See <see cref="Table.Oid"/>.</summary>
     public long Oid { get; init; }

@@ -65,9 +65,10 @@ internal sealed class DdlLocks(DdlContext context)
         named.Relation is not { } id || Catalog.FindTable(id) is not { } table
             || statement is Grant or Comment or CreateStatistics or CreateIndex { IsOnly: true }
                 or Alter { Kind: ObjectKind.Index }
-                or Alter { Actions: [AttachPartition or DetachPartition or RenameTo or SetSchema or SetOwner] }
+                or Alter { Actions: [AttachPartition or DetachPartition or SetParent or RenameTo or SetSchema or SetOwner] }
             || (statement is CreateTable && named.Mode != TableLockMode.ShareRowExclusive) ? [named]
-        : Catalog.TreeOf(table).Select(static each => each.Id).Prepend(statement is Drop { Kind: ObjectKind.Table } ? table.Parent : 0)
+        : (statement is Alter or Truncate ? Catalog.FamilyOf(table) : Catalog.TreeOf(table)).Select(static each => each.Id)
+            .Prepend(statement is Drop { Kind: ObjectKind.Table } ? table.Parent : 0)
             .Where(static each => each != 0).Select(each => ((long?)each, named.Mode));
 
     private bool IsOfTemporaryTable(Statement statement) =>

@@ -22,10 +22,17 @@ internal sealed class RelationBinder(PlanContext plan)
                 plan.UnpopulatedView = view.Name;
         }
 
+        if (table.HasHadHeirs && !source.IsOnly && !needed.HasFlag(Privileges.Insert) && !plan.OnlyBinds
+            && plan.Catalog.HeirsOf(table).Any())
+        {
+            table = plan.Catalog.UnionOf(table);
+        }
+
+        bool isDivided = table.IsPartitioned || table.IsUnion;
         ScopeColumn[] columns = BindColumns(source, table.Id, table.Schema, table.Columns, needed);
         if (needed.HasFlag(Privileges.Insert) && Authorization.FindIndexDenial(plan.Evaluation, table, table.Indexes) is { } denial)
             throw denial;
-        ScopeColumn? oid = table.IsPartitioned ? ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid) : null;
+        ScopeColumn? oid = isDivided ? ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid) : null;
         if (oid is not null)
         {
             oid.PermissionError = Array.Find(columns, static column => column.PermissionError is not null)?.PermissionError;
@@ -43,14 +50,14 @@ internal sealed class RelationBinder(PlanContext plan)
         {
             Schema = source.Alias is null ? table.Schema : null,
             RelationOid = Oids.Of(table.Id),
-            Table = !table.IsPartitioned || HasKeyOfLeaves(table) ? table : null,
+            Table = !isDivided || (table.IsPartitioned && HasKeyOfLeaves(table)) ? table : null,
             NeverNull = oid ?? columns[table.IndexOfColumn(table.PrimaryKey.Columns[0].ColumnId)],
         });
 
         // DDL binds views while it has altered only some of the partitions.
-        if (table.IsPartitioned && !plan.OnlyBinds)
+        if (isDivided && !plan.OnlyBinds)
             item.Partitions = new PartitionTree(plan, item) { IsEmpty = source.IsOnly };
-        plan.HasPartitions |= table.IsPartitioned;
+        plan.HasPartitions |= isDivided;
         return item;
     }
 

@@ -93,8 +93,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         List<(long Id, EvaluationContext User)> relations = [.. statement.Tables.Select(each => (Find(plan, each.Name), evaluation))];
         HashSet<long> alone = [.. statement.Tables.Where(static each => each.IsOnly).Select(each => Find(plan, each.Name))];
         foreach (RelationEntry relation in FindRelations(relations, enough)
-            .SelectMany(each => each.Table is not { IsPartitioned: true } whole
-            || alone.Contains(whole.Id) ? [each] : catalog.TreeOf(whole).Select(table => catalog.Objects.GetRelation(table.Id))))
+            .SelectMany(each => each.Table is not { } whole || !(whole.IsPartitioned || whole.HasHadHeirs)
+            || alone.Contains(whole.Id) ? [each] : catalog.FamilyOf(whole).Select(table => catalog.Objects.GetRelation(table.Id))))
         {
             TableLock wanted = new(relation.Table?.Id ?? relation.View!.Id, TableLockModes.Parse(statement.Mode));
             if (!await store.Tables!.TakeAsync(wanted, waits: !statement.IsNoWait, cancellationToken).ConfigureAwait(false))

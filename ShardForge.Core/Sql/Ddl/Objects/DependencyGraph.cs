@@ -118,7 +118,7 @@ internal sealed class DependencyGraph(DdlContext context)
     private IEnumerable<uint> NeedsOfPartitioning(Table table) => table.Indexes.Where(static index => index.IsPartitionKey)
         .SelectMany(key => key.Expressions.SelectMany(text => _texts.Bind(text, table.Columns).Needs)
             .Concat(table.Columns.Where(key.DependsOn).Select(static column => column.DeclaredType.Oid)))
-        .Concat(table.Parent == 0 ? [] : [Oids.Of(table.Parent)]);
+        .Concat(((long[])[table.Parent, table.Inherits]).Where(static id => id != 0).Select(Oids.Of));
 
     private IEnumerable<uint> NeedsOf(Routine routine) =>
     [

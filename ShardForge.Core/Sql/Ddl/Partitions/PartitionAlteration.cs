@@ -161,7 +161,7 @@ internal sealed class PartitionAlteration(DdlContext context)
             .SelectMany(key => KeysOf(partition).Where(copy => copy.Parent == key.Oid)).Select(static copy => copy.Name);
 
     /// <summary>Leaves out the keys and checks of a new column, and makes a serial column draw from the parent's sequence.</summary>
-    private static ColumnDefinition WithoutOwnParts(ColumnDefinition written, Table changed)
+    public static ColumnDefinition WithoutOwnParts(ColumnDefinition written, Table changed)
     {
         Column column = changed.Columns[changed.FindColumn(written.Name)];
         if (column.Identity != IdentityKind.None)

@@ -64,6 +64,8 @@ internal sealed class PartitionAttachment(DdlContext context)
         await _steps.LockTreeAsync(table, TableLockMode.AccessExclusive).ConfigureAwait(false);
         if (table.Parent != 0)
             throw new SqlException(SqlState.WrongObjectType, $"\"{table.Name}\" is already a partition");
+        if (table.Inherits != 0 || Catalog.HeirsOf(table).Any())
+            throw new SqlException(SqlState.WrongObjectType, "cannot attach inheritance parent or child as partition");
         if (Catalog.LineOf(parent).Any(each => each.Id == table.Id))
         {
             throw new SqlException(SqlState.DuplicateTable, "circular inheritance not allowed")
@@ -78,12 +80,16 @@ internal sealed class PartitionAttachment(DdlContext context)
             throw SqlException.NotSupported("Attaching a table that a foreign key of the partitioned table references");
         }
 
-        RequireSameColumns(parent, table);
-        foreach (TableCheckConstraint check in parent.Checks)
+        if (table.Columns.FirstOrDefault(column => !column.IsHidden && parent.FindColumn(column.Name) < 0) is { } extra)
         {
-            if (PartitionSteps.FindCopy(parent, check, table, SqlState.DatatypeMismatch) is null)
-                throw new SqlException(SqlState.DatatypeMismatch, $"child table is missing constraint \"{check.Name}\"");
+            throw new SqlException(SqlState.DatatypeMismatch,
+                $"table \"{table.Name}\" contains column \"{extra.Name}\" not found in parent \"{parent.Name}\"")
+            {
+                Detail = "The new partition may contain only the columns present in parent.",
+            };
         }
+
+        RequirePartsOf(parent, table);
 
         await context.Locks.RefusePendingEventsAsync(table, "ALTER TABLE").ConfigureAwait(false);
         await LinkAsync(parent, table, await PrepareAsync(parent, PartitionSteps.NameOf(table), attach.Bound!).ConfigureAwait(false))
@@ -114,17 +120,9 @@ internal sealed class PartitionAttachment(DdlContext context)
         return new PartitionKeyBuilder(context).BuildBound(map, written, name.Name);
     }
 
-    private static void RequireSameColumns(Table parent, Table table)
+    /// <summary>Checks that a table has the columns and checks of its future parent.</summary>
+    public static void RequirePartsOf(Table parent, Table table)
     {
-        if (table.Columns.FirstOrDefault(column => !column.IsHidden && parent.FindColumn(column.Name) < 0) is { } extra)
-        {
-            throw new SqlException(
-                SqlState.DatatypeMismatch, $"table \"{table.Name}\" contains column \"{extra.Name}\" not found in parent \"{parent.Name}\"")
-            {
-                Detail = "The new partition may contain only the columns present in parent.",
-            };
-        }
-
         foreach (Column column in parent.Columns.Where(static column => !column.IsHidden))
         {
             string? fault = table.Columns.ElementAtOrDefault(table.FindColumn(column.Name)) switch
@@ -141,6 +139,12 @@ internal sealed class PartitionAttachment(DdlContext context)
             };
             if (fault is not null)
                 throw new SqlException(SqlState.DatatypeMismatch, fault);
+        }
+
+        foreach (TableCheckConstraint check in parent.Checks.Where(static check => !check.IsNoInherit))
+        {
+            if (PartitionSteps.FindCopy(parent, check, table, SqlState.DatatypeMismatch) is null)
+                throw new SqlException(SqlState.DatatypeMismatch, $"child table is missing constraint \"{check.Name}\"");
         }
     }
 

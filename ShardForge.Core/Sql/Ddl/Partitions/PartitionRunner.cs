@@ -21,6 +21,20 @@ internal sealed class PartitionRunner(DdlContext context)
             case CreateTable { PartitionOf: { } of } create:
                 await new PartitionAttachment(context).CreateAsync(create, of).ConfigureAwait(false);
                 return "CREATE TABLE";
+            case CreateTable { Inherits: { } parent } create when !context.Catalog.IsTaken(context.SchemaOf(create.Name), create.Name.Name)
+                && !create.IsStep:
+                await new InheritanceRunner(context).CreateAsync(create, parent).ConfigureAwait(false);
+                return "CREATE TABLE";
+            case Alter { Actions: [SetParent set] } alter when context.CreatePlan().FindTable(alter.Name) is { } table:
+                await new InheritanceRunner(context).SetParentAsync(table, set).ConfigureAwait(false);
+                return "ALTER TABLE";
+
+            // DROP … CASCADE has a step of its own for each table.
+            case Alter { Kind: ObjectKind.Table, IsStep: false } alter when !context.Evaluation.SkipsPrivilegeChecks
+                && context.CreatePlan().FindTable(alter.Name) is { } table && (table.Inherits != 0 || Catalog.HeirsOf(table).Any())
+                && alter.Actions is not [AttachPartition or DetachPartition or RenameTo or SetSchema]:
+                await new InheritanceAlteration(context).RunAsync(alter, table).ConfigureAwait(false);
+                return "ALTER TABLE";
             case CreateIndex create when context.CreatePlan().FindTable(create.Table) is { IsPartitioned: true } table:
                 await CreateAsync(create, table).ConfigureAwait(false);
                 return "CREATE INDEX";
@@ -65,10 +79,13 @@ internal sealed class PartitionRunner(DdlContext context)
         return table;
     }
 
-    private IEnumerable<NamedTable> Expand(NamedTable name) =>
-        context.CreatePlan().FindTable(name.Name) is not { IsPartitioned: true } table ? [name]
-        : name.IsOnly ? throw new SqlException(SqlState.WrongObjectType, "cannot truncate only a partitioned table")
-        : Catalog.TreeOf(table).Select(static each => new NamedTable(0, PartitionSteps.NameOf(each)));
+    private IEnumerable<NamedTable> Expand(NamedTable name)
+    {
+        if (context.CreatePlan().FindTable(name.Name) is not { } table || !(table.IsPartitioned || (table.HasHadHeirs && !name.IsOnly)))
+            return [name];
+        return name.IsOnly ? throw new SqlException(SqlState.WrongObjectType, "cannot truncate only a partitioned table")
+            : Catalog.FamilyOf(table).Select(static each => new NamedTable(0, PartitionSteps.NameOf(each)));
+    }
 
     // ---- indexes
 

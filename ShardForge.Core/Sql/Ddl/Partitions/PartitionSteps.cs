@@ -99,6 +99,8 @@ internal sealed class PartitionSteps(DdlContext context)
         TableCheckConstraint? own = table.Checks.FirstOrDefault(each => each.Name == check.Name);
         if (own is not null && Normalize(table, own.Condition) != Normalize(parent, check.Condition))
             throw new SqlException(state, $"child table \"{table.Name}\" has different definition for check constraint \"{check.Name}\"");
+        if (own is { IsNoInherit: true })
+            throw InheritanceRunner.Conflict(check.Name, table.Name);
         return own is { IsValidated: false } && check.IsValidated ? throw new SqlException(SqlState.InvalidObjectDefinition,
             $"constraint \"{check.Name}\" conflicts with NOT VALID constraint on child table \"{table.Name}\"") : own;
     }

@@ -11,9 +11,10 @@ internal sealed class TriggerCopies(DdlContext context)
     public void Check(RowRuleStatement statement, RelationEntry relation, RowRules rules)
     {
         if (statement is CreateTrigger { Transitions.Count: > 0 } create && create.Type.HasFlag(TriggerType.Row)
-            && relation.Table is { IsPartitioned: true } or { Parent: not 0 })
+            && relation.Table is { IsPartitioned: true } or { Parent: not 0 } or { Inherits: not 0 })
         {
-            throw new SqlException(SqlState.FeatureNotSupported, "ROW triggers with transition tables are not supported on partitions");
+            throw new SqlException(
+                SqlState.FeatureNotSupported, "ROW triggers with transition tables are not supported on partitions and child tables");
         }
 
         if (rules.Find(statement.Kind, statement.Name) is not Trigger { Parent: not 0 })

@@ -51,7 +51,8 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
         string name = check.Name
             ?? context.ChooseName(table.Schema, TableBuilder.NameOfCheck(table, condition), ForeignKeyBuilder.NamesOf(table));
         RequireFree(table, name);
-        TableCheckConstraint rule = new(table.NextPartId, name, condition) { IsValidated = !check.IsNotValid };
+        TableCheckConstraint rule =
+            new(table.NextPartId, name, condition) { IsValidated = !check.IsNotValid, IsNoInherit = check.IsNoInherit };
         Table changed = table with { Checks = [.. table.Checks, rule], NextPartId = table.NextPartId + 1 };
         TableBuilder.Verify(context, changed);
         return rule.IsValidated ? await change.RebuildAsync(table, changed).ConfigureAwait(false)
@@ -173,7 +174,7 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
     /// <summary>Drops the primary key, and rewrites the table with a hidden key.</summary>
     public ValueTask<Table> DropPrimaryAsync(Table table)
     {
-        (Column column, TableIndex index) = TableBuilder.CreateHiddenKey(table.NextPartId);
+        (Column column, TableIndex index) = Table.CreateHiddenKey(table.NextPartId);
         Table changed = table with
         {
             Columns = [.. table.Columns, column],

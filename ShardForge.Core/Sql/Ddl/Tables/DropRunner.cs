@@ -105,6 +105,15 @@ internal sealed class DropRunner(DdlContext context)
         }
 
         HashSet<long> dropped = [.. _tables.Select(static table => table.Id), .. _views.Select(static view => view.Id)];
+        for (int i = 0; i < _tables.Count; i++)
+        {
+            foreach (Table heir in context.Catalog.HeirsOf(_tables[i]).Where(each => dropped.Add(each.Id)))
+            {
+                dependents.Add($"table {NameOf(heir)} depends on table {NameOf(_tables[i])}");
+                _tables.Add(heir);
+            }
+        }
+
         List<Reference> references = [];
         foreach (Table table in _tables)
         {

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Partitions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -39,6 +40,9 @@ internal sealed class TableBuilder
     public Table Build(CreateTable create)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_context.Cancellation);
+        if (create.Inherits is { } parent)
+            AddParent(parent);
+
         // Columns and LIKE clauses are added in their written order.
         foreach (SyntaxNode part in create.Columns.Concat<SyntaxNode>(create.Likes).OrderBy(static part => part.Position))
         {
@@ -135,9 +139,51 @@ internal sealed class TableBuilder
 
     private void AddColumn(ColumnDefinition definition)
     {
-        if (_columns.Exists(column => column.Name == definition.Name))
-            throw new SqlException(SqlState.DuplicateColumn, $"column \"{definition.Name}\" specified more than once", definition.Position);
-        _columns.Add(BuildColumn(definition, _nextPartId++));
+        Put(BuildColumn(definition, TakeColumnId(definition.Name, definition.Position)));
+    }
+
+    private void AddParent(ObjectName name)
+    {
+        AddLike(new LikeTable(0, name, ["compression", "constraints", "defaults", "generated", "storage"]));
+        for (int i = 0; i < _columns.Count; i++)
+            _columns[i] = _columns[i] with { IsInherited = true };
+        _checks.RemoveAll(static check => check.IsNoInherit);
+        for (int i = 0; i < _checks.Count; i++)
+            _checks[i] = _checks[i] with { IsInherited = true };
+    }
+
+    /// <summary>Returns a new id, or that of the inherited column with the same name.</summary>
+    private int TakeColumnId(string name, int position) => _columns.Find(column => column.Name == name) switch
+    {
+        null => _nextPartId++,
+        { IsInherited: true } inherited => inherited.Id,
+        _ => throw new SqlException(SqlState.DuplicateColumn, $"column \"{name}\" specified more than once", position),
+    };
+
+    /// <summary>Adds a column, or merges it with the inherited one.</summary>
+    private void Put(Column column)
+    {
+        int ordinal = _columns.FindIndex(each => each.Id == column.Id);
+        if (ordinal < 0)
+        {
+            _columns.Add(column);
+            return;
+        }
+
+        Column inherited = _columns[ordinal];
+        _context.Notice($"merging column \"{column.Name}\" with inherited definition");
+        InheritanceRunner.RequireSameType(inherited, column);
+        if (inherited.Generated is null ? column.Generated is not null : column.Default is not null || column.SequenceId is not null)
+            throw new SqlException(SqlState.InvalidColumnDefinition, $"column \"{column.Name}\" must be generated as its parent's is");
+        bool hasDefault = column.Default is not null || column.SequenceId is not null;
+        _columns[ordinal] = column with
+        {
+            IsNotNull = column.IsNotNull || inherited.IsNotNull,
+            Default = hasDefault ? column.Default : inherited.Default,
+            SequenceId = hasDefault ? column.SequenceId : inherited.SequenceId,
+            Generated = column.Generated ?? inherited.Generated,
+            Settings = column.Settings == ColumnSettings.None ? inherited.Settings : column.Settings,
+        };
     }
 
     /// <summary>Applies a LIKE clause: copies another table's columns, and whatever INCLUDING asks for.</summary>
@@ -147,15 +193,13 @@ internal sealed class TableBuilder
         Dictionary<int, int> ids = [];
         foreach (Column column in source?.Columns.Where(static column => !column.IsHidden) ?? FindFields(like.Name))
         {
-            if (_columns.Exists(other => other.Name == column.Name))
-                throw new SqlException(SqlState.DuplicateColumn, $"column \"{column.Name}\" specified more than once", like.Position);
             bool isIdentity = column.Identity != IdentityKind.None && like.Including.Contains("identity");
-            ids[column.Id] = _nextPartId;
+            ids[column.Id] = TakeColumnId(column.Name, like.Position);
             NoteComment(like, new CommentKey("pg_class", _context.Finder.Get(ObjectKind.Table, like.Name).Oid, column.Id),
                 table => new CommentKey("pg_class", Oids.Of(table.Id), ids[column.Id]));
-            _columns.Add(new Column
+            Put(new Column
             {
-                Id = _nextPartId++,
+                Id = ids[column.Id],
                 Name = column.Name,
                 Type = column.DeclaredType,
                 Modifier = column.Modifier,
@@ -179,7 +223,7 @@ internal sealed class TableBuilder
             _context.Change.TakeId(), _schema, "", each.Kinds, [.. each.Columns.Select(id => ids[id])], each.Expressions)));
         foreach (TableCheckConstraint check in like.Including.Contains("constraints") ? source.Checks : [])
         {
-            AddCheck(check.Name, check.Condition, like.Position);
+            AddCheck(check.Name, check.Condition, check.IsNoInherit, like.Position);
             NoteComment(like, new CommentKey("pg_constraint", Oids.Of(check.Oid)),
                 table => new CommentKey("pg_constraint", Oids.Of(table.Checks.First(each => each.Name == check.Name).Oid)));
         }
@@ -312,20 +356,10 @@ internal sealed class TableBuilder
     /// <summary>Adds a hidden primary key of ascending row ids to a table that declares none, because every row needs a key.</summary>
     private void AddHiddenKey()
     {
-        (Column column, TableIndex index) = CreateHiddenKey(_nextPartId++);
+        (Column column, TableIndex index) = Table.CreateHiddenKey(_nextPartId++);
         _columns.Add(column);
         _indexes.Add(index);
     }
-
-    public static (Column Column, TableIndex Index) CreateHiddenKey(int columnId) =>
-        (new Column { Id = columnId, Name = "(row)", Type = SqlTypes.Uuid, IsNotNull = true, IsHidden = true },
-        new TableIndex
-        {
-            Id = TableIndex.PrimaryId,
-            Name = "(row)",
-            IsUnique = true,
-            Columns = [new IndexColumn(columnId, IsDescending: false, IsNullsFirst: false)],
-        });
 
     // ---- constraints
 
@@ -345,16 +379,29 @@ internal sealed class TableBuilder
                 string condition = ExpressionText.Write(check.Condition);
                 string name = check.Name
                     ?? _context.ChooseName(_schema, NameOfCheck(SoFar, condition), _checks.Select(static other => other.Name));
-                AddCheck(name, condition, check.Position);
+                AddCheck(name, condition, check.IsNoInherit, check.Position);
                 break;
         }
     }
 
-    private void AddCheck(string name, string condition, int position)
+    private void AddCheck(string name, string condition, bool isNoInherit, int position)
     {
-        if (_checks.Exists(other => other.Name == name))
+        int known = _checks.FindIndex(other => other.Name == name);
+        if (known < 0)
+        {
+            _checks.Add(new TableCheckConstraint(_nextPartId++, name, condition) { IsNoInherit = isNoInherit });
+            return;
+        }
+
+        Table table = SoFar with { Catalog = _context.Catalog };
+        if (!_checks[known].IsInherited
+            || PartitionSteps.Normalize(table, condition) != PartitionSteps.Normalize(table, _checks[known].Condition))
+        {
             throw new SqlException(SqlState.DuplicateObject, $"constraint \"{name}\" for relation \"{_table}\" already exists", position);
-        _checks.Add(new TableCheckConstraint(_nextPartId++, name, condition));
+        }
+
+        _checks[known] = isNoInherit ? throw InheritanceRunner.Conflict(name, _table) : _checks[known] with { IsInherited = false };
+        _context.Notice($"merging constraint \"{name}\" with inherited definition");
     }
 
     /// <summary>

@@ -50,7 +50,7 @@ internal static class TableFromQuery
         }
 
         int hiddenId = TableIndex.PrimaryId + 1 + columns.Count;
-        (Column hidden, TableIndex key) = TableBuilder.CreateHiddenKey(hiddenId);
+        (Column hidden, TableIndex key) = Table.CreateHiddenKey(hiddenId);
         context.Change.Replace(null, new Table
         {
             Id = context.Change.TakeId(),

@@ -48,8 +48,9 @@ internal static class ObjectRelations
             ["relkind"] = static relation =>
                 Letter(relation.Table?.IsPartitioned != true ? relation.Kind : relation.Index is null ? 'p' : 'I'),
             ["relispartition"] = static relation => Flag(PartitionRelations.ParentOf(relation) != 0),
-            ["relhassubclass"] = static relation => Flag(relation.Table is { IsPartitioned: true, Catalog: { } catalog }
-                && PartitionRelations.PartitionsOf(relation, catalog).Any()),
+            ["relhassubclass"] = static relation => Flag(relation is { Index: null, Table.HasHadHeirs: true }
+                || (relation.Table is { IsPartitioned: true, Catalog: { } catalog }
+                    && PartitionRelations.PartitionsOf(relation, catalog).Any())),
             ["relpartbound"] = static relation =>
                 Text(relation is { Index: null, Table.Parent: not 0 } ? PartitionRelations.BoundOf(relation) : null),
             ["relnatts"] = static relation => Number(relation.Columns.Count),
@@ -87,8 +88,8 @@ internal static class ObjectRelations
                 IdentityKind.ByDefault => "d",
                 _ => "",
             }),
-            ["attislocal"] = static column => Flag(column.Relation is not { Index: null, Table.Parent: not 0 }),
-            ["attinhcount"] = static column => Number(column.Relation is { Index: null, Table.Parent: not 0 } ? 1 : 0),
+            ["attislocal"] = static column => Flag(PartitionRelations.IsLocal(column)),
+            ["attinhcount"] = static column => Number(PartitionRelations.IsInherited(column) ? 1 : 0),
             ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget
                 ?? column.Relation.Index?.StatisticsTargets.Skip(column.Number - 1).FirstOrDefault(-1) ?? -1),
         }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
@@ -153,11 +154,12 @@ internal static class ObjectRelations
             ["confmatchtype"] = static constraint => Letter(constraint.ForeignKey is { } key ? key.IsMatchFull ? 'f' : 's' : ' '),
             ["confkey"] = static constraint => constraint.ForeignKey is null ? SqlValue.Null
                 : Cell.Array(SqlTypes.Int2, constraint.ReferencedColumns.Select(static number => Number(number))),
-            ["conislocal"] = static constraint => Flag(!PartitionRelations.IsInherited(constraint)),
+            ["conislocal"] = static constraint => Flag(constraint.Relation.Table is { Inherits: not 0 }
+                ? constraint.Check?.IsInherited != true : !PartitionRelations.IsInherited(constraint)),
             ["coninhcount"] = static constraint => Number(PartitionRelations.IsInherited(constraint) ? 1 : 0),
             ["conparentid"] = static constraint => Number(PartitionRelations.ParentOf(constraint)),
-            ["connoinherit"] = static constraint => Flag(constraint.Kind != 'c' && !PartitionRelations.IsInherited(constraint)
-                && constraint is not { Kind: 'f', Relation.Table.IsPartitioned: true }),
+            ["connoinherit"] = static constraint => Flag(constraint.Check?.IsNoInherit
+                ?? (!PartitionRelations.IsInherited(constraint) && constraint is not { Kind: 'f', Relation.Table.IsPartitioned: true })),
             ["conkey"] = static constraint => Cell.Array(SqlTypes.Int2, constraint.Columns.Select(static number => Number(number))),
             ["conbin"] = static constraint => Text(constraint.Check?.Condition),
         },

@@ -19,11 +19,11 @@ internal static class PartitionRelations
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>(StringComparer.Ordinal)
     {
-        ["pg_inherits"] = new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static each => ParentOf(each) != 0))
+        ["pg_inherits"] = new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static each => SuperOf(each) != 0))
         {
             IsCached = true,
             ["inhrelid"] = static relation => Number(relation.Oid),
-            ["inhparent"] = static relation => Number(ParentOf(relation)),
+            ["inhparent"] = static relation => Number(SuperOf(relation)),
             ["inhseqno"] = static _ => Number(1),
         },
         ["pg_partitioned_table"] = new SystemRows<RelationEntry>(
@@ -73,8 +73,21 @@ internal static class PartitionRelations
             && catalog.GetTable(table.Parent).Indexes.Any(index => index.Oid == parent && index.IsConstraint) ? Oids.Of(parent) : 0;
 
     public static bool IsInherited(ConstraintEntry constraint) => ParentOf(constraint) != 0
-        || (constraint is { Kind: 'c', Relation.Table: { Parent: not 0, Catalog: { } catalog } table }
-            && catalog.GetTable(table.Parent).Checks.Any(check => check.Name == constraint.Name));
+        || (constraint.Kind == 'c'
+            && FindSuper(constraint.Relation)?.Checks.Any(check => check.Name == constraint.Name && !check.IsNoInherit) == true);
+
+    public static bool IsInherited(ColumnEntry column) => FindSuper(column.Relation)?.FindColumn(column.Name) >= 0;
+
+    public static bool IsLocal(ColumnEntry column) => !IsInherited(column)
+        || (column.Relation.Table is { Parent: 0 } table && !table.Columns[table.FindColumn(column.Name)].IsInherited);
+
+    /// <summary>Returns the oid of the relation of which another is a partition or a child, or 0.</summary>
+    private static uint SuperOf(RelationEntry relation) =>
+        relation is { Index: null, Table.Inherits: not 0 and long id } ? Oids.Of(id) : ParentOf(relation);
+
+    private static Table? FindSuper(RelationEntry relation) =>
+        relation is { Index: null, Table: { } table } && Math.Max(table.Parent, table.Inherits) is not 0 and long id
+            ? table.Catalog?.FindTable(id) : null;
 
     public static IEnumerable<RelationEntry> PartitionsOf(RelationEntry relation, CatalogImage catalog) =>
         catalog.PartitionsOf(relation.Table!)

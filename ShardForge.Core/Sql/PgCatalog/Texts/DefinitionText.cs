@@ -19,7 +19,8 @@ internal static class DefinitionText
     public static string OfConstraint(ConstraintEntry constraint, bool isPretty, EvaluationContext context)
     {
         if (constraint.Check is { } check)
-            return $"CHECK ({OfExpression(check.Condition, constraint.Relation, isPretty, context)}){(check.IsValidated ? "" : " NOT VALID")}";
+            return $"CHECK ({OfExpression(check.Condition, constraint.Relation, isPretty, context)})"
+                + $"{(check.IsNoInherit ? " NO INHERIT" : "")}{(check.IsValidated ? "" : " NOT VALID")}";
 
         if (constraint.Kind == 'x')
             return IndexText.OfExclusion(constraint.Relation.Table!, constraint.Index!.Index!, isPretty, context);

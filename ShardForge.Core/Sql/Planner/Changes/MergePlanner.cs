@@ -26,6 +26,8 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
     {
         Scope around = _changes.CreateScope(merge.With, around: null);
         (Scope unmatched, Scope matched) = (new(around), new(around));
+        if (!merge.Target.IsOnly && plan.FindTable(merge.Target.Name) is { } parent && plan.Catalog.HeirsOf(parent).Any())
+            throw SqlException.NotSupported("MERGE into a table with children, unless it has ONLY,", merge.Position);
         ModifyTarget target = _changes.BindTarget(merge.Target, matched, merge.Branches.Aggregate(Privileges.None,
             static (needed, branch) => needed | branch.Action switch
             {

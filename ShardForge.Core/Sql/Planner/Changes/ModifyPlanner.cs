@@ -119,8 +119,8 @@ internal sealed class ModifyPlanner(PlanContext plan)
     private IEnumerable<BoundExpression> BindCurrentRow(ModifyTarget target, CurrentRowOf current)
     {
         Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
-        if (table.IsPartitioned)
-            throw SqlException.NotSupported("WHERE CURRENT OF on a partitioned table", current.Position);
+        if (table.IsPartitioned || table.IsUnion)
+            throw SqlException.NotSupported("WHERE CURRENT OF on a table with partitions or children", current.Position);
         IEnumerable<BoundExpression> key = target.Item.ReadKey().Select((column, i) => Equal(column, i, cursor => cursor.KeyIn(table)[i]));
 
         // A transaction that has reused a key sees two rows with it (FreedKeys). A cursor on the new row means only that one.

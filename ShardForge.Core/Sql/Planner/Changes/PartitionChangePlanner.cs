@@ -54,7 +54,7 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
         Dictionary<long, RowUpdate> updates = Tree.Leaves.ToDictionary(static leaf => leaf.Id, leaf => Translate(update, leaf));
         Dictionary<long, TriggerSet> early = updates.Where(static each => each.Value.Triggers?.HasBeforeRow == true)
             .ToDictionary(static each => (long)Oids.Of(each.Key), static each => each.Value.Triggers!);
-        if (early.Count == 0 && !AssignsKey(update))
+        if (item.Table.IsUnion || (early.Count == 0 && !AssignsKey(update)))
             return new PartitionChangeNode(found, isDelete: false,
                 ForLeaves(leaf => new UpdateNode(RowsOf(leaf, found), updates[leaf.Id])));
 
@@ -96,7 +96,7 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
     private TargetRows RowsOf(Table leaf, TargetRows found) => found.With(_batch, found.Target.Leaves![Oids.Of(leaf.Id)]);
 
     private BoundExpression?[] Arrange(BoundExpression?[] values, Table leaf) =>
-        [.. leaf.Columns.Select(column => column.IsHidden ? null : values[column.OrdinalIn(item.Table)])];
+        [.. leaf.Columns.Select(column => column.IsHidden ? null : values[Tree.OrdinalOf(column)])];
 
     private (RowConstraints Rules, AsyncChecks? Checks) BindRules(Table leaf) =>
         new ModifyPlanner(plan).BindRules(leaf, Tree.ItemOf(leaf).Names);
@@ -105,6 +105,8 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
     {
         (RowConstraints rules, AsyncChecks? checks) = BindRules(leaf);
         BoundExpression?[] values = Arrange(update.Values, leaf);
+        if (leaf.Columns.Where((column, i) => column.Identity == IdentityKind.Always && values[i] is not null && leaf.Inherits != 0).Any())
+            throw SqlException.NotSupported("Updating an identity column of a child table through its parent");
         return new RowUpdate(leaf, values, rules, checks, update.Condition)
         {
             Steps = update.Steps,

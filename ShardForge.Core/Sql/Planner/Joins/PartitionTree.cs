@@ -14,7 +14,8 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Planner.Joins;
 
 /// <summary>
-/// The partitions of one reference to a partitioned table. It plans the scan, without the partitions that conditions exclude.
+/// The partitions of one reference to a partitioned table. It plans the scan, without the partitions that conditions exclude. A table with
+/// children is read the same way, with itself and each child as a leaf.
 /// </summary>
 /// <remarks>
 /// Each partition is an item of its own, whose columns are aliases of the table's. Its scan and its write operators therefore fill and read
@@ -29,7 +30,8 @@ internal sealed class PartitionTree(PlanContext plan, TableItem root)
     /// <summary>Whether the reference has ONLY, and so finds no rows.</summary>
     public bool IsEmpty { get; init; }
 
-    public Table[] Leaves => field ??= [.. plan.Catalog.TreeOf(root.Table).Where(static table => !table.IsPartitioned)];
+    public Table[] Leaves => field ??= [.. plan.Catalog.FamilyOf(plan.Catalog.GetTable(root.Table.Id))
+        .Where(static table => !table.IsPartitioned)];
 
     public ScopeColumn TableOid { get; } = root.Names.Columns.First(static column => column is { IsSystem: true, Name: "tableoid" });
 
@@ -55,17 +57,22 @@ internal sealed class PartitionTree(PlanContext plan, TableItem root)
         .. partition.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier)
         {
             IsHidden = column.IsHidden,
-            Original = !column.IsHidden ? whole.Columns[column.OrdinalIn(root.Table)]
+            Original = !column.IsHidden ? whole.Columns[OrdinalOf(column)]
                 : root.Table.PrimaryKey.IsHidden ? whole.Columns[root.Table.Columns.Count - 1] : null,
         }),
         .. whole.Columns.Where(column => column.IsSystem && column != TableOid),
     ]);
 
+    /// <summary>Returns the ordinal in the table of a leaf's visible column.</summary>
+    public int OrdinalOf(Column own) => root.Table.IsUnion ? Inheritance.OrdinalOf(own, root.Table.Columns) : own.OrdinalIn(root.Table);
+
     public AccessPath Plan(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         List<(Table Leaf, double Share)> leaves = [];
         List<LatePruning> pruning = [];
-        if (!IsEmpty)
+        if (root.Table.IsUnion)
+            leaves.AddRange(Leaves.Select(static leaf => (leaf, 1.0)));
+        else if (!IsEmpty)
             Prune(root.Table, conditions, share: 1, leaves, pruning);
         List<AccessPath> paths = leaves.ConvertAll(each => PlanLeaf(each.Leaf, conditions, goal));
         if (paths is [var only])

@@ -212,17 +212,21 @@ internal sealed class CatalogBuilder
             Epoch = row[4].IsNull ? null : row[4].Uuid,
             IsUnlogged = row[8].Boolean,
         ReplicaIdentity = row[9].IsNull ? ReplicaIdentityKind.Default : (ReplicaIdentityKind)row[9].Integer,
-        Statistics = SettingCells.ToStatistics(row[10]),
-        Strategy = (PartitionStrategy)row[11].Integer,
-        Parent = row[12].Integer,
-        Bound = SettingCells.ToBound(row[13]),
-        Oid = row[5].Integer,
+            Statistics = SettingCells.ToStatistics(row[10]),
+            Strategy = (PartitionStrategy)row[11].Integer,
+            Parent = row[12].Integer,
+            Bound = SettingCells.ToBound(row[13]),
+            Inherits = row[14].Integer,
+            HasHadHeirs = row[15].Boolean,
+            Oid = row[5].Integer,
             Columns = [.. columns],
             Indexes = [.. indexes.Select(ToIndex)],
             Checks = [.. checks.Select(static check => new TableCheckConstraint((int)check[1].Integer, check[2].Text, check[3].Text)
             {
                 Oid = check[4].Integer,
                 IsValidated = check[5].Boolean,
+                IsInherited = check[6].Boolean,
+                IsNoInherit = check[7].Boolean,
             })],
         };
 
@@ -242,6 +246,7 @@ internal sealed class CatalogBuilder
         SequenceId = row[11].IsNull ? null : row[11].Integer,
         Generated = row[12].IsNull ? null : row[12].Text,
         Settings = SettingCells.ToSettings(row[13]),
+        IsInherited = row[15].Boolean,
     };
 
     private static TableIndex ToIndex(SqlValue[] row)

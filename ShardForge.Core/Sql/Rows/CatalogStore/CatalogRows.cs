@@ -50,7 +50,8 @@ internal static class CatalogRows
             table.Epoch is { } epoch ? SqlValue.From(epoch) : SqlValue.Null, SqlValue.From(table.Oid),
             SqlValue.From(table.StorageId), Texts(table.Options),
             SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics),
-            SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound));
+            SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound),
+            SqlValue.From(table.Inherits), SqlValue.From(table.HasHadHeirs));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
@@ -62,7 +63,7 @@ internal static class CatalogRows
                 Text(column.Default), Text(column.Missing), column.SequenceId is { } sequence ? SqlValue.From(sequence) : SqlValue.Null,
                 Text(column.Generated),
                 SettingCells.Of(column.Settings),
-                Collation.Store(column.DeclaredType.OwnCollation));
+                Collation.Store(column.DeclaredType.OwnCollation), SqlValue.From(column.IsInherited));
         }
 
         foreach (TableIndex index in table.Indexes)
@@ -70,7 +71,8 @@ internal static class CatalogRows
         foreach (TableCheckConstraint check in table.Checks)
         {
             yield return Row(SystemTables.Constraints, id, SqlValue.From((long)check.Id), Text(check.Name), Text(check.Condition),
-                SqlValue.From(check.Oid), SqlValue.From(check.IsValidated));
+                SqlValue.From(check.Oid), SqlValue.From(check.IsValidated), SqlValue.From(check.IsInherited),
+                SqlValue.From(check.IsNoInherit));
         }
 
         foreach (ForeignKey key in table.ForeignKeys)

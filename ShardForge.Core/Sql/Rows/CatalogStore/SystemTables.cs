@@ -46,13 +46,15 @@ internal static class SystemTables
         3, "tables", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("next_part_id", SqlTypes.Int4),
         ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8), ("options", SqlTypes.Text.Array),
         ("is_unlogged", SqlTypes.Boolean), ("replica_identity", SqlTypes.Int2), ("statistics", SettingCells.StatisticsType),
-        ("strategy", SqlTypes.Int2), ("parent", SqlTypes.Int8), ("bound", StoredLists.ListOf(SqlTypes.Int2, SqlTypes.Bytea)));
+        ("strategy", SqlTypes.Int2), ("parent", SqlTypes.Int8), ("bound", StoredLists.ListOf(SqlTypes.Int2, SqlTypes.Bytea)),
+        ("inherits", SqlTypes.Int8), ("has_had_heirs", SqlTypes.Boolean));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),
         ("type", SqlTypes.Oid), ("modifier", SqlTypes.Int4), ("is_not_null", SqlTypes.Boolean), ("is_hidden", SqlTypes.Boolean),
         ("identity", SqlTypes.Int2), ("default", SqlTypes.Text), ("missing", SqlTypes.Text), ("sequence", SqlTypes.Int8),
-        ("generated", SqlTypes.Text), ("settings", SettingCells.SettingsType), ("collation", SqlTypes.Text));
+        ("generated", SqlTypes.Text), ("settings", SettingCells.SettingsType), ("collation", SqlTypes.Text),
+        ("is_inherited", SqlTypes.Boolean));
 
     public static readonly Table Indexes = Define(
         5, "indexes", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("is_unique", SqlTypes.Boolean),
@@ -65,7 +67,8 @@ internal static class SystemTables
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),
-        ("oid", SqlTypes.Int8), ("is_validated", SqlTypes.Boolean));
+        ("oid", SqlTypes.Int8), ("is_validated", SqlTypes.Boolean), ("is_inherited", SqlTypes.Boolean),
+        ("is_no_inherit", SqlTypes.Boolean));
 
     public static readonly Table Sequences = Define(
         7, "sequences", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("start", SqlTypes.Int8),

@@ -156,7 +156,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
     {
         SelectItem[] items = [.. FindColumns(table).Select(
             static column => new SelectItem(0, new ColumnReference(0, [column.Name]), Alias: null))];
-        return new Query(0, new SelectBody(0, items) { From = [new NamedTable(0, copy.Table!)] });
+        return new Query(0, new SelectBody(0, items) { From = [new NamedTable(0, copy.Table!) { IsOnly = true }] });
     }
 
     private Column[] FindColumns(Table table)

@@ -109,8 +109,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     {
         if (Table is null && LocksRows)
             throw SqlException.NotSupported("WHERE CURRENT OF a cursor over more than one table");
-        if (Table is { IsPartitioned: true })
-            throw SqlException.NotSupported("WHERE CURRENT OF a cursor over a partitioned table");
+        if (Table is { IsPartitioned: true } or { IsUnion: true })
+            throw SqlException.NotSupported("WHERE CURRENT OF a cursor over a table with partitions or children");
         string? fault = Transaction is null ? "is held from a previous transaction"
             : Table?.Id != table.Id || Table.PrimaryKey.StorageId != table.PrimaryKey.StorageId || Table.StorageId != table.StorageId
             ? $"is not a simply updatable scan of table \"{table.Name}\""

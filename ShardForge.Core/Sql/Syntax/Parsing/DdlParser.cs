@@ -155,6 +155,7 @@ internal sealed class DdlParser(Grammar grammar)
             Columns = columns,
             Constraints = constraints,
             Likes = likes,
+            Inherits = _grammar.Partitions.TryParseInherits(),
             PartitionBy = _grammar.Partitions.TryParseKey(),
             Options = ParseTableOptions(out OnCommitAction onCommit),
             OnCommit = onCommit,

@@ -27,10 +27,21 @@ internal sealed class PartitionParser(Grammar grammar)
         return new PartitionOf(parent, ParseBound(), actions);
     }
 
-    /// <summary>Parses ATTACH or DETACH. Returns null and consumes nothing for any other action.</summary>
+    public ObjectName? TryParseInherits()
+    {
+        int position = _tokens.Position;
+        return !_tokens.Accept("inherits") ? null : _tokens.ListInBrackets(() => _tokens.ObjectName()) is [var only] ? only
+            : throw SqlException.NotSupported("Inheriting from more than one table", position);
+    }
+
+    /// <summary>Parses ATTACH, DETACH or INHERIT. Returns null and consumes nothing for any other action.</summary>
     public AlterAction? TryParseAction(ObjectKind kind)
     {
         int position = _tokens.Position;
+        if (kind == ObjectKind.Table && _tokens.Accept("inherit"))
+            return new SetParent(position, _tokens.ObjectName(), IsAdded: true);
+        if (kind == ObjectKind.Table && _tokens.Accept("no", "inherit"))
+            return new SetParent(position, _tokens.ObjectName(), IsAdded: false);
         if (kind is ObjectKind.Table or ObjectKind.Index && _tokens.Accept("attach", "partition"))
             return new AttachPartition(position, _tokens.ObjectName(), kind == ObjectKind.Index ? null : ParseBound());
         return kind == ObjectKind.Table && _tokens.Accept("detach", "partition")

@@ -47,6 +47,11 @@ internal sealed record CreateTable(int Position, ObjectName Name, TablePersisten
 
     public PartitionOf? PartitionOf { get; init; }
 
+    public ObjectName? Inherits { get; init; }
+
+    /// <summary>Whether the statement only builds the table, which its caller then links to the parent.</summary>
+    public bool IsStep { get; init; }
+
     /// <summary>The options of the WITH clause, such as <c>fillfactor = 100</c> or <c>placed_by = 'tenant_id'</c>.</summary>
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 

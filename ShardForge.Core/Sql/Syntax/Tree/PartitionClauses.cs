@@ -17,3 +17,6 @@ internal sealed record PartitionOf(ObjectName Parent, PartitionValues Bound, IRe
 internal sealed record AttachPartition(int Position, ObjectName Name, PartitionValues? Bound) : AlterAction(Position);
 
 internal sealed record DetachPartition(int Position, ObjectName Name, bool IsConcurrent, bool IsFinalize) : AlterAction(Position);
+
+/// <summary>INHERIT, or NO INHERIT if <paramref name="IsAdded"/> is false.</summary>
+internal sealed record SetParent(int Position, ObjectName Name, bool IsAdded) : AlterAction(Position);
