@@ -1,8 +1,10 @@
 using Npgsql;
 using NpgsqlTypes;
 using ShardForge.Sql;
+using ShardForge.Sql.Session.Upkeep;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
+using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
@@ -15,6 +17,9 @@ public sealed class TextSearchTests
     [TestCase("Values.txt")]
     [TestCase("Documents.txt")]
     [TestCase("Configurations.txt")]
+    [TestCase("VectorTriggers.txt")]
+    [TestCase("Hstore.txt")]
+    [TestCase("LabelsAndSounds.txt")]
     public async Task Statements_match_PostgreSQL(string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
@@ -44,6 +49,43 @@ public sealed class TextSearchTests
         write.Parameters.Add(new NpgsqlParameter { Value = await values.GetFieldValueAsync<NpgsqlTsQuery>(1) });
 
         Assert.That(await write.ExecuteScalarAsync(), Is.EqualTo("'bare' 'fat':2,4A 'é':3 / 'fat':*A <2> !'rat' | 'é' & 'b'"));
+    }
+
+    [Test]
+    public async Task Npgsql_reads_and_writes_hstore_and_ltree_in_binary_form()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString());
+        await using NpgsqlConnection connection = await source.OpenConnectionAsync();
+        await using NpgsqlCommand create = new("create extension hstore; create extension ltree", connection);
+        await create.ExecuteNonQueryAsync();
+        await connection.ReloadTypesAsync();
+        await using NpgsqlCommand command = new("select $1 || 'c=>3', $2 || 'c'::text, $2 ~ $3", connection);
+        command.Parameters.Add(new NpgsqlParameter { Value = new Dictionary<string, string?>(StringComparer.Ordinal) { ["é"] = null } });
+        command.Parameters.Add(new NpgsqlParameter { Value = "a.b", NpgsqlDbType = NpgsqlDbType.LTree });
+        command.Parameters.Add(new NpgsqlParameter { Value = "a.*", NpgsqlDbType = NpgsqlDbType.LQuery });
+        await using NpgsqlDataReader values = await command.ExecuteReaderAsync();
+        await values.ReadAsync();
+
+        Assert.That(values[0], Is.EquivalentTo(new Dictionary<string, string?>(StringComparer.Ordinal) { ["é"] = null, ["c"] = "3" }));
+        Assert.That((values.GetString(1), values.GetBoolean(2)), Is.EqualTo(("a.b.c", true)));
+    }
+
+    [Test]
+    public async Task A_node_names_the_languages_that_the_database_uses_and_it_lacks()
+    {
+        using TestLog log = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection connection = await node.OpenAsync("""
+            create text search configuration own (copy = french);
+            create table t (body text, words tsvector generated always as (to_tsvector('german', body)) stored);
+            create index on t (to_tsvector('english', body))
+            """);
+
+        await MissingLanguages.ReportAsync(node.Sql.Engine, log.CreateLogger("test"));
+
+        string[] languages = ["english", "french", "german", "spanish"];
+        Assert.That(languages.Where(name => log.Has($"search in {name}")), Is.EqualTo(languages[1..3]));
     }
 
     [Test]
@@ -83,8 +125,11 @@ public sealed class TextSearchTests
     public async Task What_cannot_be_done_is_refused(string statement, string state)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        await using ShardForgeConnection connection = await node.OpenAsync(
-            "create text search configuration own (copy = simple); create table t (body text); create index on t (to_tsvector('own', body))");
+        await using ShardForgeConnection connection = await node.OpenAsync("""
+            create text search configuration own (copy = simple);
+            create table t (body text);
+            create index on t (to_tsvector('own', body))
+            """);
 
         Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Does.StartWith($"ERROR {state}"));
     }

@@ -8,6 +8,7 @@ using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -262,7 +263,9 @@ internal sealed class ExpressionBinder
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
         ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type);
-        return Call(resolved, left is null ? [right] : [left, right], name.Position);
+        BoundExpression value = Call(resolved, left is null ? [right] : [left, right], name.Position);
+        return HstoreFunctions.Populates(resolved.Function.Extension, name.Symbol)
+            ? Types.Domains.Constrain(value, left!.DeclaredType) : value;
     }
 
     public BoundExpression Equal(BoundExpression left, BoundExpression right, int position) =>

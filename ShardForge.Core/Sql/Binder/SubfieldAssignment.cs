@@ -3,6 +3,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -51,6 +52,12 @@ internal sealed class SubfieldAssignment(BindContext plan, Scope scope)
             BoundExpression[] keys = [.. subscripts.Select(step => _subscripts.BindKey(step, scope))];
             bool[] areNumbers = Array.ConvertAll(keys, static key => key.Type == SqlTypes.Int4);
             return Call(old, Bind(rest, old, value, position), keys, (arguments, _) => SubscriptAssignment.SetJson(arguments, areNumbers));
+        }
+
+        if (old.Type.Format is HstoreFormat)
+        {
+            return Call(old, Bind(rest, new ConstantValue(SqlTypes.Text, SqlValue.Null), value, position),
+                [_subscripts.BindHstoreKey(subscripts, scope)], static (arguments, _) => HstoreFunctions.Assign(arguments));
         }
 
         if (old.Type.Element is not { } element)

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -26,6 +27,8 @@ internal sealed class SubscriptBinder(BindContext plan)
         BoundExpression whole = plan.Expressions.Bind(operand, scope);
         if (whole.Type == SqlTypes.Jsonb)
             return TypeBinder.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
+        if (whole.Type.Format is HstoreFormat)
+            return plan.Expressions.Operate(new OperatorName(0, null, "->"), whole, BindHstoreKey(steps, scope));
         if (whole.Type == SqlTypes.Name)
             whole = new CastValue(whole, s_lettersOfName, TypeModifier.None, isExplicit: true);
         if (!whole.Type.IsArray)
@@ -51,6 +54,11 @@ internal sealed class SubscriptBinder(BindContext plan)
         return plan.Types.Convert(bound, SqlTypes.Int4, TypeModifier.None, CastContext.Assignment, index.Position)
             ?? throw new SqlException(SqlState.DatatypeMismatch, "array subscript must have type integer", index.Position);
     }
+
+    public BoundExpression BindHstoreKey(IReadOnlyList<Expression> steps, Scope scope) => steps is [ArrayElement { Index: var key }]
+        ? plan.Types.Convert(plan.Expressions.Bind(key, scope), SqlTypes.Text, TypeModifier.None, CastContext.Assignment, key.Position)
+            ?? throw new SqlException(SqlState.DatatypeMismatch, "hstore subscript must have type text", key.Position)
+        : throw new SqlException(SqlState.FeatureNotSupported, "hstore allows only one subscript", steps[0].Position);
 
     public BoundExpression BindKey(Expression step, Scope scope)
     {

@@ -76,7 +76,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     /// <summary>Finishes schema changes, rebuilds outdated indexes and trims the event history, until the node stops.</summary>
     public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(
         SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()),
-        Client.Events.RunAsync());
+        Client.Events.RunAsync(), MissingLanguages.ReportAsync(this, logger));
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId.Value) & (ClusterClients.FirstProcessId - 1);
 }

@@ -40,13 +40,15 @@ internal sealed class FunctionValue : BoundExpression
     public ResolvedFunction Resolved => _resolved;
 
     /// <summary>Whether the call may use a text search object that is not built in. Folding and other nodes have no catalog.</summary>
-    public bool ReadsTextSearchCatalog => _arguments is [var first, ..] && (first.Type == SqlTypes.RegConfig || first.Type == SqlTypes.RegDictionary)
+    public bool ReadsTextSearchCatalog =>
+        _arguments is [var first, ..] && (first.Type == SqlTypes.RegConfig || first.Type == SqlTypes.RegDictionary)
         && first is not ConstantValue { Value.Integer: < Oids.FirstUserOid };
 
     protected override IReadOnlyList<BoundExpression> Children => _arguments;
 
     public override bool IsConstant =>
-        Function is { Volatility: Volatility.Immutable, IsNative: true } && !ReadsTextSearchCatalog && (_arguments.Length == 0 || base.IsConstant);
+        Function is { Volatility: Volatility.Immutable, IsNative: true } && !ReadsTextSearchCatalog
+            && (_arguments.Length == 0 || base.IsConstant);
 
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {

@@ -12,13 +12,10 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// <summary>Runs CREATE and ALTER for text search configurations and dictionaries.</summary>
 internal sealed class TextSearchDefinitions(DdlContext context)
 {
-    private static readonly SqlType[] s_types = [SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary];
-
-    /// <summary>Refuses a change that an older node could not read: an object or a type of text search, or a table that computes one.</summary>
+    /// <summary>Refuses a table that computes a vector while an older node, which could not write to it, is a member.</summary>
     public async ValueTask RequireFeatureAsync()
     {
-        if (context.Schema.HasOlderNodes && (s_types.Any(type => context.Change.UsedObjects.Overlaps([type.Oid, type.ArrayOid]))
-            || context.Change.Tables.SelectMany(TextsOf).Any(static text => text.Contains("to_tsvector(", StringComparison.Ordinal))))
+        if (context.Change.Tables.SelectMany(TextsOf).Any(static text => text.Contains("to_tsvector(", StringComparison.Ordinal)))
             await RequireLevelAsync().ConfigureAwait(false);
     }
 
@@ -30,7 +27,8 @@ internal sealed class TextSearchDefinitions(DdlContext context)
     ];
 
     private async ValueTask RequireLevelAsync() =>
-        await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation, "Text search").ConfigureAwait(false);
+        await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation, "Text search")
+            .ConfigureAwait(false);
 
     public async ValueTask CreateAsync(CreateTextSearch create)
     {
@@ -70,9 +68,13 @@ internal sealed class TextSearchDefinitions(DdlContext context)
         Put((target.Definition, action) switch
         {
             (TextSearchDictionary dictionary, SetDictionaryOptions set) => WithOptions(
-                dictionary with { Options = [.. dictionary.Options.ExceptBy(set.Options.Select(static each => each.Name), static each => each.Name)] },
+                dictionary with
+                {
+                    Options = [.. dictionary.Options.ExceptBy(set.Options.Select(static each => each.Name), static each => each.Name)],
+                },
                 set.Options.Where(static each => each.Value is not null)),
-            (TextSearchConfiguration configuration, _) => configuration with { Mappings = Change(configuration.Mappings.ToBuilder(), action) },
+            (TextSearchConfiguration configuration, _) =>
+                configuration with { Mappings = Change(configuration.Mappings.ToBuilder(), action) },
             _ => throw SqlException.NotSupported("This form of ALTER TEXT SEARCH", action.Position),
         });
     }
@@ -108,7 +110,10 @@ internal sealed class TextSearchDefinitions(DdlContext context)
 
     private static TextSearchDictionary WithOptions(TextSearchDictionary dictionary, IEnumerable<TextSearchOption> added)
     {
-        dictionary = dictionary with { Options = [.. dictionary.Options, .. added.Select(static each => (each.Name, ValueOf(each).ToString()))] };
+        dictionary = dictionary with
+        {
+            Options = [.. dictionary.Options, .. added.Select(static each => (each.Name, ValueOf(each).ToString()))],
+        };
         _ = dictionary.CreateLexizer();
         return dictionary;
     }
@@ -129,7 +134,8 @@ internal sealed class TextSearchDefinitions(DdlContext context)
             : throw new SqlException(SqlState.UndefinedObject, $"text search parser \"{source}\" does not exist");
     }
 
-    private ImmutableSortedDictionary<TokenType, uint[]> Change(ImmutableSortedDictionary<TokenType, uint[]>.Builder mappings, AlterAction action)
+    private ImmutableSortedDictionary<TokenType, uint[]> Change(
+        ImmutableSortedDictionary<TokenType, uint[]>.Builder mappings, AlterAction action)
     {
         if (action is SetMapping set)
         {
@@ -137,7 +143,8 @@ internal sealed class TextSearchDefinitions(DdlContext context)
             foreach (TokenType type in types)
             {
                 mappings[type] = !set.IsNew || !mappings.ContainsKey(type) ? chain
-                    : throw new SqlException(SqlState.UniqueViolation, $"mapping for token type \"{TokenTypes.AliasOf(type)}\" already exists");
+                    : throw new SqlException(SqlState.UniqueViolation,
+                        $"mapping for token type \"{TokenTypes.AliasOf(type)}\" already exists");
             }
         }
         else if (action is ReplaceDictionary replace)
@@ -149,7 +156,8 @@ internal sealed class TextSearchDefinitions(DdlContext context)
         else if (action is DropMapping drop)
         {
             foreach (string alias in TypesOf(drop.Tokens).Where(type => !mappings.Remove(type)).Select(TokenTypes.AliasOf))
-                context.Skip(new SqlException(SqlState.UndefinedObject, $"mapping for token type \"{alias}\" does not exist"), drop.IfExists);
+                context.Skip(new SqlException(SqlState.UndefinedObject, $"mapping for token type \"{alias}\" does not exist"),
+                    drop.IfExists);
         }
 
         return mappings.ToImmutable();

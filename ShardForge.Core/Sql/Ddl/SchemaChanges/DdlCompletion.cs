@@ -20,6 +20,7 @@ internal static class DdlCompletion
     [
         SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
         SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
+        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary,
     ];
 
     public static async ValueTask CompleteAsync(DdlContext context)

@@ -118,6 +118,7 @@ internal static class IndexMethods
             "siglen" when owner is { Method: OperatorClasses.Gist, Tokens: TokenScheme.Trigrams or
                 TokenScheme.Lexemes or TokenScheme.Pairs } =>
                 (1, 2_024),
+            "siglen" when owner.Name == "gist_ltree_ops" => (4, 2_024),
             "values_per_range" when owner.Name.EndsWith("_multi_ops", StringComparison.Ordinal) => (8, 256),
             "n_distinct_per_range" when owner.Name.EndsWith("_bloom_ops", StringComparison.Ordinal) => (-1, int.MaxValue),
             "false_positive_rate" when owner.Name.EndsWith("_bloom_ops", StringComparison.Ordinal) => (0.0001, 0.25),

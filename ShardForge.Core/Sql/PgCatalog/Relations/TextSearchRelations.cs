@@ -21,9 +21,11 @@ internal static class TextSearchRelations
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
-        ["pg_ts_config"] = CreateRows<TextSearchConfiguration>("cfg").With("cfgparser", static (_, _) => Number(TextSearchCatalog.ParserOid)),
+        ["pg_ts_config"] = CreateRows<TextSearchConfiguration>("cfg")
+            .With("cfgparser", static (_, _) => Number(TextSearchCatalog.ParserOid)),
         ["pg_ts_dict"] = CreateRows<TextSearchDictionary>("dict")
-            .With("dicttemplate", static (each, context) => Number(TemplatesOf(context.Server!).First(own => own.Name == each.Template).Oid))
+            .With("dicttemplate",
+                static (each, context) => Number(TemplatesOf(context.Server!).First(own => own.Name == each.Template).Oid))
             .With("dictinitoption", static (each, _) => Text(each.Options.Count == 0 ? null : string.Join(", ",
                 each.Options.Select(static option => $"{Identifiers.Quote(option.Name)} = '{option.Value}'")))),
         ["pg_ts_config_map"] = new SystemRows<Mapping>(static server =>
@@ -73,7 +75,8 @@ internal static class TextSearchRelations
         foreach (string kind in (string[])["config", "dict"])
         {
             catalog.Add($"pg_ts_{kind}_is_visible(oid) bool", static (arguments, context) =>
-                context.TextSearch.Find((uint)arguments[0].Integer) is { } item ? Flag(context.TextSearch.IsVisible(item, context)) : SqlValue.Null,
+                context.TextSearch.Find((uint)arguments[0].Integer) is { } item
+                    ? Flag(context.TextSearch.IsVisible(item, context)) : SqlValue.Null,
                 Volatility.Stable);
         }
     }

@@ -6,6 +6,8 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Contrib;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Routines;
@@ -35,6 +37,14 @@ internal sealed class RoutineBinder(PlanContext plan)
         NamedArguments.Check(call);
         int firstInner = scope.Subqueries.Count;
         BoundExpression[] arguments = [.. call.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
+        if (routines is [{ Extension: not null }, ..] && arguments is [ConstantValue { Type.Category: TypeCategory.Unknown }]
+            && BuiltInExtensions.FindType(call.Name.Name) is not null)
+        {
+            // A type name called with a literal, as in hstore('a=>1'), is a cast.
+            return new BoundRoutine(
+                plan.Types.Cast(arguments[0], new TypeReference(call.Position, call.Name, [], 0) { IsStored = call.IsStored }));
+        }
+
         (RoutineInstance Instance, BoundExpression[] Inputs)? found = new RoutineResolver(plan, call, arguments)
             .Resolve(routines, scope, out ResolvedFunction builtIn);
         if (call.IsProcedure != (found?.Instance.Routine.IsProcedure ?? false))
@@ -63,7 +73,9 @@ internal sealed class RoutineBinder(PlanContext plan)
                     "a column definition list is only allowed for functions returning \"record\"", call.Position);
         }
 
-        return new BoundRoutine(TryBindInPlace(instance, inputs) ?? BindAsStep(instance, inputs, scope), instance);
+        BoundExpression value = TryBindInPlace(instance, inputs) ?? BindAsStep(instance, inputs, scope);
+        bool populates = HstoreFunctions.Populates(instance.Routine.Extension, instance.Routine.Name);
+        return new BoundRoutine(populates ? plan.Types.Domains.Constrain(value, inputs[0].DeclaredType) : value, instance);
     }
 
     private void Use(Routine routine, FunctionCall call)

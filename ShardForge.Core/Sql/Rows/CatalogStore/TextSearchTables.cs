@@ -23,7 +23,8 @@ internal static class TextSearchTables
     {
         TextSearchDictionary? dictionary = item as TextSearchDictionary;
         SqlValue[][] mappings = item is not TextSearchConfiguration configuration ? []
-            : [.. configuration.Mappings.SelectMany(static each => each.Value, static (each, oid) => new[] { Number((int)each.Key), Number(oid) })];
+            : [.. configuration.Mappings.SelectMany(static each => each.Value,
+                static (each, oid) => new[] { Number((int)each.Key), Number(oid) })];
         return SecurityTables.Row(Objects, Number(item.Id), Text(item.Schema), Text(item.Name), Text(dictionary?.Template),
             Pack(dictionary?.Options ?? [], static each => [Text(each.Name), Text(each.Value)]), Text(dictionary?.Extension),
             Pack(mappings, static each => each));

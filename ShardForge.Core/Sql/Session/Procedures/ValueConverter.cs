@@ -6,6 +6,7 @@ using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Session.Procedures;
@@ -121,6 +122,13 @@ internal readonly struct ValueConverter(BlockContext context)
     private SqlValue SetElement(SqlValue old, TypeField whole, ReadOnlySpan<TargetPart> path, ReadOnlySpan<Datum> subscripts, Datum value)
     {
         SqlType type = whole.Type.Base;
+        if (type.Format is HstoreFormat)
+        {
+            return path is [{ Field: null, IsSlice: false }]
+                ? HstoreFunctions.Assign([old, Convert(value, SqlTypes.Text), Convert(subscripts[0], SqlTypes.Text)])
+                : throw new SqlException(SqlState.FeatureNotSupported, "hstore allows only one subscript");
+        }
+
         (List<SqlValue> lowers, List<SqlValue> uppers, List<bool> areNumbers, bool isSlice) = ([], [], [], false);
         for (; path is [{ Field: null } part, ..]; path = path[1..])
         {

@@ -34,7 +34,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             {
                 await Task.Delay(_service.Round, _context.Stopping).ConfigureAwait(false);
                 (Table, TableIndex)[] outdated =
-                    _service.LeadsCatalogShard ? FindAll(await ReadCatalogAsync().ConfigureAwait(false)) : [];
+                    _service.LeadsCatalogShard ? FindAll(await ReadCatalogAsync(engine).ConfigureAwait(false)) : [];
                 foreach ((Table table, TableIndex index) in outdated)
                     await HandleAsync(table, index).ConfigureAwait(false);
                 if (!outdated.Any(each => _pauses.ContainsKey((each.Item1.Catalog!.Database, each.Item2.Oid))))
@@ -71,13 +71,13 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         return outdated;
     }
 
-    private async ValueTask<CatalogImage> ReadCatalogAsync()
+    public static async ValueTask<CatalogImage> ReadCatalogAsync(SqlEngine engine)
     {
-        ClientTransaction transaction = await engine.Client.BeginTransactionAsync(options: null, _context.Stopping).ConfigureAwait(false);
+        CancellationToken stopping = engine.Client.Context.Stopping;
+        ClientTransaction transaction = await engine.Client.BeginTransactionAsync(options: null, stopping).ConfigureAwait(false);
         try
         {
-            return await engine.Catalogs.ReadAsync(new TransactionStore(transaction, engine.Client), _context.Stopping)
-                .ConfigureAwait(false);
+            return await engine.Catalogs.ReadAsync(new TransactionStore(transaction, engine.Client), stopping).ConfigureAwait(false);
         }
         finally
         {

@@ -17,7 +17,8 @@ internal sealed class TextSearchParser(Grammar grammar)
                 ? SqlException.NotSupported($"A user-defined text search {_tokens.Current.Text}", _tokens.Position) : _tokens.Unexpected());
     }
 
-    public CreateTextSearch ParseCreate(int position) => new(position, ParseKind(), _tokens.ObjectName(), _tokens.ListInBrackets(ParseOption));
+    public CreateTextSearch ParseCreate(int position) =>
+        new(position, ParseKind(), _tokens.ObjectName(), _tokens.ListInBrackets(ParseOption));
 
     public AlterAction ParseAction(ObjectKind kind)
     {

@@ -14,6 +14,7 @@ internal sealed record SetMapping(int Position, IReadOnlyList<string> Tokens, IR
     : AlterAction(Position);
 
 /// <summary>ALTER MAPPING … REPLACE. Empty <paramref name="Tokens"/> means all token types.</summary>
-internal sealed record ReplaceDictionary(int Position, IReadOnlyList<string> Tokens, ObjectName Old, ObjectName New) : AlterAction(Position);
+internal sealed record ReplaceDictionary(int Position, IReadOnlyList<string> Tokens, ObjectName Old, ObjectName New)
+    : AlterAction(Position);
 
 internal sealed record DropMapping(int Position, IReadOnlyList<string> Tokens, bool IfExists) : AlterAction(Position);

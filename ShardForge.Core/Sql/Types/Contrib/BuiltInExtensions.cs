@@ -1,5 +1,7 @@
 using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Indexing;
+using ShardForge.Sql.Types.Ltrees;
 
 namespace ShardForge.Sql.Types.Contrib;
 
@@ -20,6 +22,9 @@ internal static class BuiltInExtensions
         OperatorClasses.BtreeGist,
         Unaccent.Extension,
         ExtensionFunctions.ModificationTime,
+        HstoreFunctions.Extension,
+        LtreeFunctions.Extension,
+        FuzzyMatching.Extension,
     ];
 
     private static readonly SqlType[] s_types = [.. All.SelectMany(static each => each.Types)];

@@ -16,7 +16,8 @@ internal static class Unaccent
     private static void AddTo(FunctionCatalog table)
     {
         table.Add("unaccent(regdictionary, text) text",
-            static (arguments, context) => Apply(context.TextSearch.GetLexizer((uint)arguments[0].Integer), arguments[1]), Volatility.Stable);
+            static (arguments, context) =>
+                Apply(context.TextSearch.GetLexizer((uint)arguments[0].Integer), arguments[1]), Volatility.Stable);
         table.Add("unaccent(text) text", static (arguments, _) => Apply(AccentRemover.Instance, arguments[0]), Volatility.Stable);
     }
 

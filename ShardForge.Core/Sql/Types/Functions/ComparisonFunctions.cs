@@ -128,6 +128,16 @@ internal static class ComparisonFunctions
         return (arguments, _) => Test(holds, format.Compare(arguments[0], arguments[1]));
     }
 
+    /// <summary>Registers the comparisons of a type, and also their functions, such as <c>ltree_eq</c> and <c>ltree_cmp</c>.</summary>
+    public static void AddWithFunctions(FunctionCatalog table, SqlType type)
+    {
+        TypeFormat format = type.Format;
+        foreach ((string symbol, string name) in s_symbols.Select(static each => each.Symbol).Zip(["eq", "ne", "lt", "le", "gt", "ge"]))
+            table.AddWithOperator(symbol, $"{type.Name}_{name}({type.Name}, {type.Name}) bool", Bind(symbol, format));
+        table.Add($"{type.Name}_cmp({type.Name}, {type.Name}) int4",
+            (arguments, _) => Cell.Number(Math.Sign(format.Compare(arguments[0], arguments[1]))));
+    }
+
     private static void AddPairs(FunctionCatalog table, SqlType[] types, Comparison compare)
     {
         foreach (SqlType left in types)

@@ -74,6 +74,9 @@ internal static class OperatorClasses
         new(Gin, "gin__int_ops", "_int4", TokenScheme.Array, IsDefault: false) { Extension = "intarray" },
         new(Gist, "gist__int_ops", "_int4", TokenScheme.Array) { Extension = "intarray" },
         new(Gist, "gist__intbig_ops", "_int4", TokenScheme.Array, IsDefault: false) { Extension = "intarray" },
+        new(Gin, "gin_hstore_ops", "hstore", TokenScheme.Pairs) { Extension = "hstore" },
+        new(Gist, "gist_hstore_ops", "hstore", TokenScheme.Pairs) { Extension = "hstore" },
+        new(Gist, "gist_ltree_ops", "ltree", TokenScheme.None) { Extension = "ltree" },
         .. Scalars(Gin, "btree_gin", "", ["varchar", "name", "char"]),
         .. Scalars(Gist, "btree_gist", "gist_", []),
     ];

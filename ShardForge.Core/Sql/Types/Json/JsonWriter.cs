@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Types.Json;
@@ -39,6 +40,8 @@ internal static class JsonWriter
             text.Append(value.Boolean ? "true" : "false");
         else if (type == SqlTypes.Json || type == SqlTypes.Jsonb)
             text.Append(type.Format.Format(value, context));
+        else if (type.Format is HstoreFormat)
+            text.Append(HstoreFunctions.ToJson(value));
         else if (type.Category == TypeCategory.Numeric && type != SqlTypes.Money && type.Format.Format(value, context) is var number
             && (char.IsAsciiDigit(number[^1])))
             text.Append(number);

@@ -87,6 +87,13 @@ internal sealed class FunctionCatalog
     public void AddOperator(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Add(_operators, Signature.Parse(signature, _ => body, volatility));
 
+    /// <summary>Registers a function, and the operator <paramref name="symbol"/> that calls it.</summary>
+    public void AddWithOperator(string symbol, string signature, FunctionBody body, Volatility volatility = Volatility.Immutable)
+    {
+        Add(signature, body, volatility);
+        AddOperator(symbol + signature[signature.IndexOf('(', StringComparison.Ordinal)..], body, volatility);
+    }
+
     public void AddBoundOperator(
         string signature, Func<IReadOnlyList<SqlType>, FunctionBody> bind, Volatility volatility = Volatility.Immutable,
             bool isStrict = true) =>

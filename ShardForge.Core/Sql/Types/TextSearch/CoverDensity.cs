@@ -57,17 +57,17 @@ internal readonly struct CoverDensity(WorkStack stack, int counts, int start, in
 
     private static double Normalize(double rank, TsVector vector, double coverDistance, RankNormalization normalization)
     {
-        if ((normalization & RankNormalization.LogOfLength) != 0)
+        if ((normalization & RankNormalization.LogOfLength) != RankNormalization.None)
             rank /= Math.Log(vector.CountWords() + 1);
-        if ((normalization & RankNormalization.Length) != 0)
+        if ((normalization & RankNormalization.Length) != RankNormalization.None)
             rank /= vector.CountWords();
-        if ((normalization & RankNormalization.CoverDistance) != 0)
+        if ((normalization & RankNormalization.CoverDistance) != RankNormalization.None)
             rank /= coverDistance;
-        if ((normalization & RankNormalization.Lexemes) != 0)
+        if ((normalization & RankNormalization.Lexemes) != RankNormalization.None)
             rank /= vector.Count;
-        if ((normalization & RankNormalization.LogOfLexemes) != 0)
+        if ((normalization & RankNormalization.LogOfLexemes) != RankNormalization.None)
             rank /= Math.Log(vector.Count + 1) / Math.Log(2);
-        return (normalization & RankNormalization.RankPlusOne) != 0 ? rank / (rank + 1) : rank;
+        return (normalization & RankNormalization.RankPlusOne) != RankNormalization.None ? rank / (rank + 1) : rank;
     }
 
     /// <summary>Fills the stack, and returns the index of the first hit.</summary>

@@ -2,7 +2,9 @@ using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.TextSearch;
 
-/// <summary>A document, or a part of one, in which operands are looked up. An ordinal is an index of <see cref="TsQuery.Operands"/>.</summary>
+/// <summary>
+/// A document, or a part of one, in which operands are looked up. An ordinal is an index of <see cref="TsQuery.Operands"/>.
+/// </summary>
 internal interface IOperandSource
 {
     bool Has(TsOperand operand, int ordinal);

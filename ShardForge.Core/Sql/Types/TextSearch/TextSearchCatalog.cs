@@ -77,14 +77,16 @@ internal sealed class TextSearchCatalog
 
     /// <summary>Returns the configuration that <c>default_text_search_config</c> names.</summary>
     public TextSearchConfiguration GetDefault(EvaluationContext context) =>
-        s_byQualifiedName.GetValueOrDefault(context.TextSearchConfiguration) ?? Get<TextSearchConfiguration>(context.TextSearchConfiguration, context);
+        s_byQualifiedName.GetValueOrDefault(context.TextSearchConfiguration)
+            ?? Get<TextSearchConfiguration>(context.TextSearchConfiguration, context);
 
     /// <summary>Qualifies the name of a built-in configuration. Any other name is resolved when it is used.</summary>
     public static string NormalizeDefault(string name) => Identifiers.Split(name) switch
     {
         [var only] when s_byQualifiedName.ContainsKey($"{PgCatalog}.{only}") => $"{PgCatalog}.{only}",
         [_] or [_, _] => name,
-        _ => throw new SqlException(SqlState.InvalidParameterValue, $"invalid value for parameter \"default_text_search_config\": \"{name}\""),
+        _ => throw new SqlException(SqlState.InvalidParameterValue,
+            $"invalid value for parameter \"default_text_search_config\": \"{name}\""),
     };
 
     /// <summary>Whether the unqualified name of an object resolves to it.</summary>

@@ -13,7 +13,8 @@ internal sealed class TsQuery(TsNode? root)
     public TsOperand[] Operands => field ??= [.. Walk().OfType<TsOperand>()];
 
     /// <summary>One operand for each lexeme, in the order of the lexemes.</summary>
-    public TsOperand[] DistinctOperands => field ??= [.. Operands.DistinctBy(static each => Texts.FromUtf8(each.Lexeme), StringComparer.Ordinal)
+    public TsOperand[] DistinctOperands =>
+        field ??= [.. Operands.DistinctBy(static each => Texts.FromUtf8(each.Lexeme), StringComparer.Ordinal)
         .Order(Comparer<TsOperand>.Create(static (left, right) => left.Lexeme.AsSpan().SequenceCompareTo(right.Lexeme)))];
 
     public static TsQuery Of(SqlValue value) => (TsQuery)value.Reference!;

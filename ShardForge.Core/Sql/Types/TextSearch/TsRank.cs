@@ -37,15 +37,15 @@ internal static class TsRank
             return 0;
         float rank = query.Root is TsBinary { Operator: not TsOperator.Or } && query.DistinctOperands.Length > 1
             ? ByProximity(vector, query.DistinctOperands, weights) : ByFrequency(vector, query.DistinctOperands, weights);
-        if ((normalization & RankNormalization.LogOfLength) != 0)
+        if ((normalization & RankNormalization.LogOfLength) != RankNormalization.None)
             rank = (float)(rank / (Math.Log(vector.CountWords() + 1) / Math.Log(2)));
-        if ((normalization & RankNormalization.Length) != 0)
+        if ((normalization & RankNormalization.Length) != RankNormalization.None)
             rank /= vector.CountWords();
-        if ((normalization & RankNormalization.Lexemes) != 0)
+        if ((normalization & RankNormalization.Lexemes) != RankNormalization.None)
             rank /= vector.Count;
-        if ((normalization & RankNormalization.LogOfLexemes) != 0)
+        if ((normalization & RankNormalization.LogOfLexemes) != RankNormalization.None)
             rank = (float)(rank / (Math.Log(vector.Count + 1) / Math.Log(2)));
-        return (normalization & RankNormalization.RankPlusOne) != 0 ? rank / (rank + 1) : rank;
+        return (normalization & RankNormalization.RankPlusOne) != RankNormalization.None ? rank / (rank + 1) : rank;
     }
 
     /// <summary>The nth occurrence of a lexeme adds its weight / n², except that the heaviest one counts in full.</summary>
@@ -73,7 +73,9 @@ internal static class TsRank
         return rank / operands.Length;
     }
 
-    /// <summary>Each pair of occurrences of two operands is evidence, the more so the closer they are. They add up like probabilities.</summary>
+    /// <summary>
+    /// Each pair of occurrences of two operands is evidence, the more so the closer they are. They add up like probabilities.
+    /// </summary>
     private static float ByProximity(TsVector vector, TsOperand[] operands, ReadOnlySpan<float> weights)
     {
         float rank = -1;

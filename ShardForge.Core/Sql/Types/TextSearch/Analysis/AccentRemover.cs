@@ -9,7 +9,8 @@ namespace ShardForge.Sql.Types.TextSearch.Analysis;
 internal sealed class AccentRemover : Lexizer
 {
     private static readonly Lazy<FrozenDictionary<int, string>> s_plain = new(static () => new UnicodeTable("Accents.txt")
-        .GetSequences("plain").ToFrozenDictionary(static each => each.Key, static each => string.Concat(each.Value.Select(char.ConvertFromUtf32))));
+        .GetSequences("plain").ToFrozenDictionary(static each => each.Key,
+            static each => string.Concat(each.Value.Select(char.ConvertFromUtf32))));
 
     public static AccentRemover Instance { get; } = new();
 

@@ -13,7 +13,8 @@ internal readonly struct EnglishStemmer
     private static readonly FrozenDictionary<string, string>.AlternateLookup<ReadOnlySpan<char>> s_irregular = Pairs(
         "skis>ski skies>sky dying>die lying>lie tying>tie idly>idl gently>gentl ugly>ugli early>earli only>onli singly>singl sky>sky "
         + "news>news howe>howe atlas>atlas cosmos>cosmos bias>bias andes>andes")
-        .ToFrozenDictionary(static each => each.Old, static each => each.New, StringComparer.Ordinal).GetAlternateLookup<ReadOnlySpan<char>>();
+        .ToFrozenDictionary(static each => each.Old, static each => each.New, StringComparer.Ordinal)
+        .GetAlternateLookup<ReadOnlySpan<char>>();
 
     private static readonly (string Old, string New)[][] s_verbs = ByLastLetter("eed>ee eedly>ee ed edly ing ingly");
 
@@ -72,14 +73,16 @@ internal readonly struct EnglishStemmer
         if (_word.Span is [_, .., var before, 'y' or 'Y'] && !IsVowel(before))
             _word.Span[^1] = 'i';
         if (Find(s_step2, out string old, out string next) is var at && at >= _r1
-            && (old == "ogi" ? _word.Span[at - 1] == 'l' : old != "li" || "cdeghkmnrt".Contains(_word.Span[at - 1], StringComparison.Ordinal)))
+            && (old == "ogi" ? _word.Span[at - 1] == 'l'
+                : old != "li" || "cdeghkmnrt".Contains(_word.Span[at - 1], StringComparison.Ordinal)))
             _word.Replace(at, next);
         if ((at = Find(s_step3, out old, out next)) >= (old == "ative" ? _r2 : _r1))
             _word.Replace(at, next);
         if ((at = Find(s_step4, out old, out _)) >= _r2 && (old != "ion" || _word.Span[at - 1] is 's' or 't'))
             _word.Length = at;
         at = _word.Length - 1;
-        if (_word.Span is [.., 'e'] ? at >= _r2 || (at >= _r1 && !EndsInShortSyllable(_word.Span[..at])) : at >= _r2 && _word.Span.EndsWith("ll"))
+        if (_word.Span is [.., 'e']
+            ? at >= _r2 || (at >= _r1 && !EndsInShortSyllable(_word.Span[..at])) : at >= _r2 && _word.Span.EndsWith("ll"))
             _word.Length = at;
     }
 

@@ -22,7 +22,9 @@ internal abstract class Lexizer
     public abstract Verdict Lexize(ReadOnlySpan<char> token, WordBuffer result);
 }
 
-/// <summary>The templates <c>simple</c> and <c>snowball</c>: lower case, then stop words and a stemmer if their languages are given.</summary>
+/// <summary>
+/// The templates <c>simple</c> and <c>snowball</c>: lower case, then stop words and a stemmer if their languages are given.
+/// </summary>
 /// <remarks>A language is looked up on first use, so a node that lacks it can still read the catalog and the stored vectors.</remarks>
 internal sealed class WordLexizer(string? stopWords, string? stemmer, bool accepts) : Lexizer
 {

@@ -39,7 +39,7 @@ internal readonly struct TokenPatterns(string text)
         : char.IsAsciiDigit(character) ? CharacterKinds.Digit : char.IsAscii(character) ? CharacterKinds.None : KindOfOther(at);
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public bool Is(int at, CharacterKinds kinds) => (KindAt(at) & kinds) != 0;
+    public bool Is(int at, CharacterKinds kinds) => (KindAt(at) & kinds) != CharacterKinds.None;
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public int Skip(int at, CharacterKinds kinds)
@@ -76,7 +76,8 @@ internal readonly struct TokenPatterns(string text)
         int end = Fail;
         for (stop = Skip(at, CharacterKinds.AsciiLetterOrDigit); this[stop] is '.' or '-' or '_';)
         {
-            int label = stop + 1, letters = Skip(label, CharacterKinds.AsciiLetter), next = Skip(letters, CharacterKinds.AsciiLetterOrDigit);
+            int label = stop + 1, letters = Skip(label, CharacterKinds.AsciiLetter),
+                next = Skip(letters, CharacterKinds.AsciiLetterOrDigit);
             if (next == label)
                 break;
             end = this[stop] == '.' && next == letters && next - label >= 2 ? next : end;

@@ -28,15 +28,18 @@ internal static class DocumentFunctions
         }
 
         foreach ((string prefix, QuerySyntax syntax) in new[]
-            { ("", QuerySyntax.Operators), ("plain", QuerySyntax.Plain), ("phrase", QuerySyntax.Phrase), ("websearch_", QuerySyntax.WebSearch) })
+        {
+            ("", QuerySyntax.Operators), ("plain", QuerySyntax.Plain), ("phrase", QuerySyntax.Phrase),
+            ("websearch_", QuerySyntax.WebSearch),
+        })
         {
             Add(table, $"{prefix}to_tsquery(text) tsquery",
                 (chains, arguments, context) => QueryMaker.Make(chains, syntax, arguments[0].Text, context));
         }
 
-        VectorFunctions.AddOperator(table, "@@", "ts_match_tq(text, tsquery) bool", static (arguments, context) =>
+        table.AddWithOperator("@@", "ts_match_tq(text, tsquery) bool", static (arguments, context) =>
             QueryFunctions.Match(ToVector(DefaultChains(context), [arguments[0].Text], context), arguments[1]), Volatility.Stable);
-        VectorFunctions.AddOperator(table, "@@", "ts_match_tt(text, text) bool", static (arguments, context) =>
+        table.AddWithOperator("@@", "ts_match_tt(text, text) bool", static (arguments, context) =>
             QueryFunctions.Match(ToVector(DefaultChains(context), [arguments[0].Text], context),
                 QueryMaker.Make(DefaultChains(context), QuerySyntax.Plain, arguments[1].Text, context)), Volatility.Stable);
         table.Add("get_current_ts_config() regconfig", static (_, context) => Cell.Number(DefaultOid(context)), Volatility.Stable);
@@ -72,7 +75,8 @@ internal static class DocumentFunctions
 
     private static Func<string, string> CreateHighlighter(Lexizer[][] chains, ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
-        (TsQuery query, HeadlineOptions options) = (TsQuery.Of(arguments[1]), HeadlineOptions.Parse(arguments.Length > 2 ? arguments[2].Text : ""));
+        (TsQuery query, HeadlineOptions options) =
+            (TsQuery.Of(arguments[1]), HeadlineOptions.Parse(arguments.Length > 2 ? arguments[2].Text : ""));
         return text => Headline.Create(new WordReader(chains, context), text, query, options);
     }
 
@@ -82,8 +86,9 @@ internal static class DocumentFunctions
             static (arguments, context) => Lexize(context.TextSearch.GetLexizer((uint)arguments[0].Integer), arguments[1].Text));
         foreach (string parser in (string[])["parser_oid oid", "parser_name text"])
         {
-            table.AddRows($"ts_token_type({parser}) record", static _ => static (arguments, _) => RequireParser(arguments[0], TokenTypes.All)
-                .Select(static type => new[] { Cell.Number((int)type), Cell.Text(TokenTypes.AliasOf(type)), Cell.Text(TokenTypes.Describe(type)) }),
+            table.AddRows($"ts_token_type({parser}) record", static _ => static (arguments, _) =>
+                RequireParser(arguments[0], TokenTypes.All).Select(static type =>
+                    new[] { Cell.Number((int)type), Cell.Text(TokenTypes.AliasOf(type)), Cell.Text(TokenTypes.Describe(type)) }),
                 ("tokid", SqlTypes.Int4), ("alias", SqlTypes.Text), ("description", SqlTypes.Text));
             table.AddRows($"ts_parse({parser}, txt text) record", static _ => static (arguments, _) =>
                 RequireParser(arguments[0], Tokenize(arguments[1].Text))
@@ -103,7 +108,8 @@ internal static class DocumentFunctions
     private static T RequireParser<T>(SqlValue parser, T rows) =>
         (parser.Reference is string name ? Identifiers.Split(name) is ["default"] or ["pg_catalog", "default"]
             : parser.Integer == TextSearchCatalog.ParserOid) ? rows
-        : throw new SqlException(SqlState.UndefinedObject, $"text search parser \"{parser.Reference as string ?? $"{parser.Integer}"}\" does not exist");
+        : throw new SqlException(SqlState.UndefinedObject,
+            $"text search parser \"{parser.Reference as string ?? $"{parser.Integer}"}\" does not exist");
 
     private static IEnumerable<(TokenType Type, string Text)> Tokenize(string text)
     {
@@ -125,7 +131,8 @@ internal static class DocumentFunctions
         {
             SqlValue[] chain = [.. catalog.Get<TextSearchConfiguration>(configuration).Mappings.GetValueOrDefault(type, [])
                 .Select(static oid => Cell.Number(oid))];
-            (SqlValue dictionary, SqlValue lexemes) = chain.Select(oid => (oid, Lexemes: Lexize(catalog.GetLexizer((uint)oid.Integer), token)))
+            (SqlValue dictionary, SqlValue lexemes) =
+                chain.Select(oid => (oid, Lexemes: Lexize(catalog.GetLexizer((uint)oid.Integer), token)))
                 .FirstOrDefault(static each => !each.Lexemes.IsNull, (chain.FirstOrDefault(), Lexemes: SqlValue.Null));
             yield return
             [

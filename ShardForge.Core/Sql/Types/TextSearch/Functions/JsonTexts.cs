@@ -20,7 +20,7 @@ internal enum JsonTokens
 internal static class JsonTexts
 {
     public static IEnumerable<string> Find(SqlValue json, JsonTokens kinds) =>
-        Split(json).Where(token => (token.Kind & kinds) != 0).Select(static token => token.Text);
+        Split(json).Where(token => (token.Kind & kinds) != JsonTokens.None).Select(static token => token.Text);
 
     /// <summary>Returns a value of the same type, in which each string value has been replaced.</summary>
     public static SqlValue Replace(SqlValue json, Func<string, string> replace)

@@ -1,6 +1,6 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
-using static ShardForge.Sql.Types.TextSearch.Functions.VectorFunctions;
 
 namespace ShardForge.Sql.Types.TextSearch.Functions;
 
@@ -11,16 +11,17 @@ internal static class QueryFunctions
 
     public static void AddTo(FunctionCatalog table)
     {
-        AddComparisons(table, SqlTypes.TsQuery);
-        AddOperator(table, "&&", "tsquery_and(tsquery, tsquery) tsquery", static (arguments, _) => Join(TsOperator.And, arguments, 0));
-        AddOperator(table, "||", "tsquery_or(tsquery, tsquery) tsquery", static (arguments, _) => Join(TsOperator.Or, arguments, 0));
-        AddOperator(table, "<->", "tsquery_phrase(tsquery, tsquery) tsquery", static (arguments, _) => Join(TsOperator.Phrase, arguments, 1));
+        ComparisonFunctions.AddWithFunctions(table, SqlTypes.TsQuery);
+        table.AddWithOperator("&&", "tsquery_and(tsquery, tsquery) tsquery", static (arguments, _) => Join(TsOperator.And, arguments, 0));
+        table.AddWithOperator("||", "tsquery_or(tsquery, tsquery) tsquery", static (arguments, _) => Join(TsOperator.Or, arguments, 0));
+        table.AddWithOperator("<->", "tsquery_phrase(tsquery, tsquery) tsquery",
+            static (arguments, _) => Join(TsOperator.Phrase, arguments, 1));
         table.Add("tsquery_phrase(tsquery, tsquery, int4) tsquery", static (arguments, _) => Join(TsOperator.Phrase, arguments,
             arguments[2].Integer is >= 0 and <= TsQuery.DistanceMax ? (int)arguments[2].Integer : throw TsQueryParser.InvalidDistance()));
-        AddOperator(table, "!!", "tsquery_not(tsquery) tsquery",
+        table.AddWithOperator("!!", "tsquery_not(tsquery) tsquery",
             static (arguments, _) => RootOf(arguments[0]) is { } root ? TsQuery.ToValue(new TsNot(root)) : arguments[0]);
-        AddOperator(table, "@>", "tsq_mcontains(tsquery, tsquery) bool", static (arguments, _) => Contains(arguments[0], arguments[1]));
-        AddOperator(table, "<@", "tsq_mcontained(tsquery, tsquery) bool", static (arguments, _) => Contains(arguments[1], arguments[0]));
+        table.AddWithOperator("@>", "tsq_mcontains(tsquery, tsquery) bool", static (arguments, _) => Contains(arguments[0], arguments[1]));
+        table.AddWithOperator("<@", "tsq_mcontained(tsquery, tsquery) bool", static (arguments, _) => Contains(arguments[1], arguments[0]));
         table.Add("numnode(tsquery) int4", static (arguments, _) => Cell.Number(RootOf(arguments[0])?.Size ?? 0));
         table.Add("querytree(tsquery) text", static (arguments, _) => SqlValue.From(
             RootOf(arguments[0]) is not { } root ? "" : WithoutNegations(root) is { } rest ? TsQueryFormat.ToText(rest) : "T"));
@@ -34,8 +35,8 @@ internal static class QueryFunctions
             static _ => static (arguments, _) => arguments[0].Array.Elements.Select(static row => row.Record.Values),
             ("word", SqlTypes.Text), ("ndoc", SqlTypes.Int4), ("nentry", SqlTypes.Int4));
 
-        AddOperator(table, "@@", "ts_match_vq(tsvector, tsquery) bool", static (arguments, _) => Match(arguments[0], arguments[1]));
-        AddOperator(table, "@@", "ts_match_qv(tsquery, tsvector) bool", static (arguments, _) => Match(arguments[1], arguments[0]));
+        table.AddWithOperator("@@", "ts_match_vq(tsvector, tsquery) bool", static (arguments, _) => Match(arguments[0], arguments[1]));
+        table.AddWithOperator("@@", "ts_match_qv(tsquery, tsvector) bool", static (arguments, _) => Match(arguments[1], arguments[0]));
         table.AddOperator("@@@(tsvector, tsquery) bool", static (arguments, _) => Match(arguments[0], arguments[1]));
         table.AddOperator("@@@(tsquery, tsvector) bool", static (arguments, _) => Match(arguments[1], arguments[0]));
         foreach ((string name, Ranking rank) in new (string, Ranking)[] { ("ts_rank", TsRank.Rank), ("ts_rank_cd", CoverDensity.Rank) })
@@ -56,7 +57,8 @@ internal static class QueryFunctions
     private static SqlValue Contains(SqlValue whole, SqlValue part) =>
         SqlValue.From(!LexemesOf(part).Except(LexemesOf(whole), StringComparer.Ordinal).Any());
 
-    private static IEnumerable<string> LexemesOf(SqlValue query) => TsQuery.Of(query).Operands.Select(static each => Texts.FromUtf8(each.Lexeme));
+    private static IEnumerable<string> LexemesOf(SqlValue query) =>
+        TsQuery.Of(query).Operands.Select(static each => Texts.FromUtf8(each.Lexeme));
 
     /// <summary>Returns the part of a query that an index can search for, or null if there is none.</summary>
     private static TsNode? WithoutNegations(TsNode node)

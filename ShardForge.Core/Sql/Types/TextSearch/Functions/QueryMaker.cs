@@ -3,7 +3,9 @@ using ShardForge.Sql.Types.TextSearch.Analysis;
 
 namespace ShardForge.Sql.Types.TextSearch.Functions;
 
-/// <summary>How the text of a query is read: by <c>to_tsquery</c>, <c>plainto_</c>, <c>phraseto_</c> or <c>websearch_to_tsquery</c>.</summary>
+/// <summary>
+/// How the text of a query is read: by <c>to_tsquery</c>, <c>plainto_</c>, <c>phraseto_</c> or <c>websearch_to_tsquery</c>.
+/// </summary>
 internal enum QuerySyntax
 {
     Operators,

@@ -9,8 +9,8 @@ internal static class VectorFunctions
 {
     public static void AddTo(FunctionCatalog table)
     {
-        AddComparisons(table, SqlTypes.TsVector);
-        AddOperator(table, "||", "tsvector_concat(tsvector, tsvector) tsvector",
+        ComparisonFunctions.AddWithFunctions(table, SqlTypes.TsVector);
+        table.AddWithOperator("||", "tsvector_concat(tsvector, tsvector) tsvector",
             static (arguments, _) => Concat(new(arguments[0].Bytes), new(arguments[1].Bytes)));
         table.Add("length(tsvector) int4", static (arguments, _) => Cell.Number(new TsVector(arguments[0].Bytes).Count));
         table.Add("strip(tsvector) tsvector", static (arguments, _) => Copy(new(arguments[0].Bytes), skipped: [], keepsPositions: false));
@@ -30,22 +30,6 @@ internal static class VectorFunctions
     }
 
     /// <summary>Registers an operator, and the function that implements it in PostgreSQL.</summary>
-    public static void AddOperator(
-        FunctionCatalog table, string symbol, string signature, FunctionBody body, Volatility volatility = Volatility.Immutable)
-    {
-        table.Add(signature, body, volatility);
-        table.AddOperator(symbol + signature[signature.IndexOf('(', StringComparison.Ordinal)..], body, volatility);
-    }
-
-    public static void AddComparisons(FunctionCatalog table, SqlType type)
-    {
-        ComparisonFunctions.AddOrdered(table, type);
-        foreach ((string symbol, string name) in new[] { ("=", "eq"), ("<>", "ne"), ("<", "lt"), ("<=", "le"), (">", "gt"), (">=", "ge") })
-            table.Add($"{type.Name}_{name}({type.Name}, {type.Name}) bool", table.GetOperators(symbol)[^1].Bind([type, type]));
-        table.Add($"{type.Name}_cmp({type.Name}, {type.Name}) int4",
-            (arguments, _) => Cell.Number(Math.Sign(type.Format.Compare(arguments[0], arguments[1]))));
-    }
-
     private static int WeightOf(SqlValue letter) => letter.Text is [var only] && TsWeights.Of(only) is >= 0 and int weight ? weight
         : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized weight: \"{letter.Text}\"");
 

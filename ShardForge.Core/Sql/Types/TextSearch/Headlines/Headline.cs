@@ -59,7 +59,9 @@ internal sealed class Headline
 
     private bool IsWord(int at) => _words[at].Type is not (TokenType.Blank or TokenType.Tag) && !TokenTypes.HasParts(_words[at].Type);
 
-    /// <summary>Whether an excerpt should not begin or end with a token: punctuation, a number or a short word that does not match.</summary>
+    /// <summary>
+    /// Whether an excerpt should not begin or end with a token: punctuation, a number or a short word that does not match.
+    /// </summary>
     private bool IsWeak(int at) => !_words[at].IsMatch && (!IsWord(at) || _words[at].Type is TokenType.Scientific or TokenType.Version
         or TokenType.Decimal or TokenType.SignedInteger or TokenType.UnsignedInteger or TokenType.Protocol or TokenType.Entity
         || Encoding.UTF8.GetByteCount(_text.AsSpan(_words[at].Text)) <= _options.ShortWord);
@@ -191,7 +193,8 @@ internal sealed class Headline
             if (type == TokenType.Tag && !_options.HighlightsAll)
                 result.Append(' ');
             else
-                result.Append(isMatch ? _options.StartSelection : "").Append(_text.AsSpan(text)).Append(isMatch ? _options.StopSelection : "");
+                result.Append(isMatch ? _options.StartSelection : "").Append(_text.AsSpan(text))
+                    .Append(isMatch ? _options.StopSelection : "");
             Texts.CheckGrowth(result);
         }
 

@@ -1,0 +1,64 @@
+using Microsoft.Extensions.Logging;
+using ShardForge.Metadata;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Types.TextSearch;
+using ShardForge.Sql.Types.TextSearch.Analysis;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Upkeep;
+
+/// <summary>Warns once, when a node starts, of each text search language that the catalog uses and that this process lacks.</summary>
+internal static partial class MissingLanguages
+{
+    public const string TaskName = "text search language check";
+
+    public static async Task ReportAsync(SqlEngine engine, ILogger logger)
+    {
+        TransactionContext context = engine.Client.Context;
+        while (!context.Stopping.IsCancellationRequested)
+        {
+            try
+            {
+                await Task.Delay(engine.SchemaChanges.Round, context.Stopping).ConfigureAwait(false);
+
+                // The first use of text search raises the feature level.
+                if (context.Features.IsAgreed(FeatureLevels.Locks))
+                {
+                    CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
+                    foreach (string name in engine.Catalogs.AllOf(catalog).SelectMany(FindUsed).Distinct(StringComparer.Ordinal)
+                        .Where(static name => Language.Find(name) is null))
+                        LogMissing(logger, name);
+                }
+
+                context.Tasks.NoteSuccess(TaskName);
+                return;
+            }
+            catch (Exception error)
+            {
+                // The next round tries again.
+                context.Tasks.NoteFailure(TaskName, error);
+            }
+        }
+    }
+
+    /// <summary>
+    /// Returns the languages of the user's configurations and dictionaries, and of the built-in ones that stored SQL names.
+    /// </summary>
+    private static IEnumerable<string> FindUsed(CatalogImage catalog)
+    {
+        TextSearchCatalog objects = catalog.Defined.TextSearch;
+        string texts = string.Join('\n', catalog.Contents.Tables.Values.SelectMany(TextSearchDefinitions.TextsOf)
+            .Concat(catalog.Views.Select(static view => view.Text)).Concat(catalog.Defined.Routines.Values.Select(static each => each.Body))
+            .Where(static text => text.Contains("to_ts", StringComparison.OrdinalIgnoreCase)
+                || text.Contains("regconfig", StringComparison.OrdinalIgnoreCase)));
+        return objects.All.Where(each => !each.IsBuiltIn || texts.Contains($"'{each.Name}'", StringComparison.OrdinalIgnoreCase)
+                || texts.Contains($"'pg_catalog.{each.Name}'", StringComparison.OrdinalIgnoreCase))
+            .SelectMany(each => each is TextSearchConfiguration configuration ? configuration.Dictionaries.Select(objects.Find) : [each])
+            .OfType<TextSearchDictionary>().SelectMany(static dictionary => dictionary.Languages);
+    }
+
+    [LoggerMessage(EventId = 10131, Level = LogLevel.Warning, Message = "The database uses text search in {Language}, which this node "
+        + "lacks. Statements that need it fail on this node. Languages other than English come with the package ShardForge.FullText")]
+    private static partial void LogMissing(ILogger logger, string language);
+}
