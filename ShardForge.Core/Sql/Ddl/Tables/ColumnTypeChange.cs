@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;
@@ -25,6 +26,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         PlanContext plan = context.CreatePlan();
         ScopeTable names = new(table.Name,
             [.. table.Columns.Select(each => new ScopeColumn(plan.Layout, each.Name, each.Type, each.Modifier))]);
+        Scope scope = new(outer: null) { Tables = { names } };
         Column[] columns = [.. table.Columns];
         Dictionary<int, BoundExpression> values = [];
         bool keepsRows = true;
@@ -36,8 +38,9 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
                 throw new SqlException(SqlState.FeatureNotSupported, $"cannot alter type of column \"{column.Name}\" twice");
             SqlType type = CollationBinder.Collate(plan, plan.Types.Resolve(set.Type), set.Collation);
             Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
-            BoundExpression value = plan.Expressions.Bind(
-                set.Using ?? new ColumnReference(set.Position, [column.Name]), new Scope(outer: null) { Tables = { names } });
+            BoundExpression value = plan.Expressions.Bind(set.Using ?? new ColumnReference(set.Position, [column.Name]), scope);
+            if (scope.Subqueries.Exists(static step => step.Arguments is null))
+                throw new SqlException(SqlState.FeatureNotSupported, "cannot use subquery in transform expression", set.Position);
             values[ordinal] = plan.Types.Convert(value, type, changed.Modifier, CastContext.Assignment, set.Position)
                 ?? throw CannotCast(column, type, changed.Modifier, set);
             columns[ordinal] =
@@ -67,9 +70,13 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             return change.Replace(table, after);
 
         after = after with { Columns = [.. after.Columns.Select(static each => each with { Missing = null })] };
+        PlanNode? calls = scope.Subqueries.Count > 0 ? SubqueryBinder.Apply(new SingleRowNode(), scope) : null;
         StatementRun run = context.CreateRun(plan);
-        await change.RebuildAsync(table, after, new RowRewrite(Convert) { IsRepeatable = !values.Values.Any(VolatilityCheck.IsVolatile) })
-            .ConfigureAwait(false);
+
+        // The table is being copied, so the functions must not write.
+        run = run.With(run.Context with { Frame = new CallFrame(Depth: 0, MayWrite: false) });
+        bool isRepeatable = calls is null && !values.Values.Any(VolatilityCheck.IsVolatile);
+        await change.RebuildAsync(table, after, new RowRewrite(ConvertAsync) { IsRepeatable = isRepeatable }).ConfigureAwait(false);
 
         // The values may have changed, so the column's foreign keys are validated again.
         foreach (Reference reference in references.Where(static reference => reference.Key.IsValidated))
@@ -81,7 +88,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 
         return context.Change.GetCurrent(table.Id);
 
-        ValueTask<SqlValue[]> Convert(SqlValue[] row, StatementRun _)
+        async ValueTask<SqlValue[]> ConvertAsync(SqlValue[] row, StatementRun _)
         {
             SqlValue[] shown = new SqlValue[run.Width];
             for (int i = 0; i < row.Length; i++)
@@ -90,9 +97,11 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
                     shown[slot] = row[i];
             }
 
+            if (calls is not null)
+                shown = (await calls.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0];
             foreach ((int ordinal, BoundExpression value) in values)
                 row[ordinal] = value.Evaluate(shown, run);
-            return new(row);
+            return row;
         }
     }
 

@@ -35,6 +35,8 @@ internal static class StoredExpression
     /// <summary>Writes an expression in the key of an index. Anything but a function call stands in parentheses there.</summary>
     public static string WriteIndexKey(Table table, string expression, bool isPretty, EvaluationContext context)
     {
+        StackGuard.Check();
+
         // A collation at the top belongs to the key, and not to its expression.
         Expression parsed = SqlParser.ParseExpression(expression);
         if (parsed is CollateExpression collate)
