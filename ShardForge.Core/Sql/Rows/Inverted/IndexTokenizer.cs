@@ -16,6 +16,7 @@ internal abstract class IndexTokenizer
         TokenScheme.Jsonb or TokenScheme.JsonbPaths => new JsonTokenizer(hasKeys: kind == TokenScheme.Jsonb),
         TokenScheme.Trigrams => new TrigramTokenizer(),
         TokenScheme.Lexemes => new LexemeTokenizer(),
+        TokenScheme.Pairs => new PairTokenizer(),
         TokenScheme.Interval => new IntervalTokenizer(),
         _ => new NoTokenizer(),
     };
