@@ -299,7 +299,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _scanReads.TryOpen(range, epoch, readAt, reverse, passesCacheBy, out reader);
 
     /// <inheritdoc cref="ScanReads.FindWritesIn"/>
-    public Task? FindWritesIn(KeyRange range, Timestamp readAt) => _scanReads.FindWritesIn(range, readAt);
+    public Task FindWritesIn(KeyRange range, Timestamp readAt) => _scanReads.FindWritesIn(range, readAt);
 
     /// <summary>See <see cref="ShardReplicaOptions.HurryDecision"/>.</summary>
     public void HurryDecision(byte[] primary)

@@ -141,7 +141,8 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     public async ValueTask<bool> TryAwaitWritesAsync(PlacedRange range, Timestamp readAt, CancellationToken cancellationToken)
     {
         Task[] writes = maps.Current is not { } map ? [] : [.. map.FindAll(range.SlotsBy(map.PartitionRule))
-            .Select(route => findReplica(route.Shard)?.FindWritesIn(range.Keys, readAt)).OfType<Task>()];
+            .Select(route => findReplica(route.Shard)).OfType<ShardReplica>()
+            .Select(replica => replica.FindWritesIn(range.Keys, readAt)).Where(static write => write != Task.CompletedTask)];
         if (writes.Length == 0)
             return false;
         Task all = Task.WhenAll(writes);

@@ -114,13 +114,13 @@ internal sealed class ScanReads(
         }
     }
 
-    /// <summary>Returns the end of the registered writes that keep <see cref="TryOpen"/> from a range, or null if there are none.</summary>
-    public Task? FindWritesIn(KeyRange range, Timestamp readAt)
+    /// <summary>Returns the end of the registered writes that keep <see cref="TryOpen"/> from a range. It may have come already.</summary>
+    public Task FindWritesIn(KeyRange range, Timestamp readAt)
     {
         if (Core.Leader is not { IsServing: true, IsIdle: false } leader)
-            return null;
+            return Task.CompletedTask;
         lock (Core.Gate)
-            return leader.IsLost ? null : leader.WaitForRangeLocked(range, readAt)?.Task;
+            return (leader.IsLost ? null : leader.WaitForRangeLocked(range, readAt))?.Task ?? Task.CompletedTask;
     }
 
     // Whether the engine already has every version that the range will ever have at or below the timestamp (R07).
