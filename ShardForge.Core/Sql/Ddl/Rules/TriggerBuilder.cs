@@ -24,6 +24,8 @@ internal sealed class TriggerBuilder(DdlContext context, RelationEntry relation)
             context.Change.UsedRelations.Add(Oids.IdOf(each.Oid));
         }
 
+        foreach (Table each in trigger.IsForEachRow && relation.Table is { IsPartitioned: true } root ? context.Catalog.TreeOf(root) : [])
+            Authorization.Check(context.Evaluation, each.Id, Privileges.Trigger);
         Refuse(trigger.IsForEachRow && trigger.Has(TriggerType.Truncate), "TRUNCATE FOR EACH ROW triggers are not supported");
         if (trigger.Has(TriggerType.InsteadOf))
         {

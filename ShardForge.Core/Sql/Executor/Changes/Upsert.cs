@@ -7,6 +7,7 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Storage;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
 using ShardForge.Transactions.Staging;
@@ -27,6 +28,10 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
     private readonly StagedView? _stagedBefore = run.Transaction.Transaction.Writes.Staged;
     private ulong? _touchedAfter;
+
+    // The writes before the statement, if its triggers or functions can add to them.
+    private readonly SortedMap? _bufferedBefore =
+        triggers?.HasBeforeRow == true || run.IsRowByRow ? run.Transaction.Transaction.Writes.Current : null;
 
     // The keys that this round has requested, with the transaction's previous claim on each.
     private readonly Dictionary<byte[], KeyClaim> _asked = new(ByteOrder.Instance);
@@ -151,6 +156,9 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     }
 
     // The key has been locked in this batch, so its staged write has been recalled.
+    private bool WasWrittenByCallee(byte[] key) => _bufferedBefore is { } before && Writes.IsBuffered(key)
+        && Writes.TryGet(key, out byte[]? now) && !(before.TryGet(key, out byte[]? then) && ReferenceEquals(then, now));
+
     private bool WasTouched(byte[] key) => _touched.Contains(key) || (_touchedAfter is { } after
         && (Writes.IsBuffered(key) || (Writes.Recalled.TryGetValue(key, out RecalledWrite write) && write.Sequence > after)));
 
@@ -185,7 +193,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             throw RowVersions.Conflict();
         if (action.Update is not { } update)
             return null;
-        if (WasTouched(key) || run.View.HasWritten(key))
+        if (WasTouched(key) || run.View.HasWritten(key) || WasWrittenByCallee(key))
         {
             throw new SqlException(SqlState.CardinalityViolation, "ON CONFLICT DO UPDATE command cannot affect row a second time")
             {

@@ -181,6 +181,13 @@ internal sealed class ModifyPlanner(PlanContext plan)
                             assignment.Targets[i].Position);
                 }
 
+                // As in PostgreSQL, DEFAULT means the view's default here and not the table's. Only a domain can give a view one.
+                if (given[i] is DefaultValue && target.IsView)
+                {
+                    given[i] = table.Columns[ordinal].DeclaredType.Definition?.Default is { } text
+                        ? SqlParser.ParseExpression(text) : new NullLiteral(given[i].Position);
+                }
+
                 bool isComputed = table.Columns[ordinal] is { Identity: IdentityKind.Always } or { Generated: not null };
                 if (isComputed && given[i] is not DefaultValue)
                 {
