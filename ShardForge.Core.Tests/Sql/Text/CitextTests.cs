@@ -59,4 +59,20 @@ public sealed class CitextTests
 
         Assert.That(await connection.RunAsync(text), Is.EqualTo(await connection.RunAsync("table public.v")), text);
     }
+
+    [Test]
+    public async Task The_text_of_a_policy_with_a_subquery_means_the_same_without_the_search_path()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync("""
+            create extension citext; create table m (a citext); insert into m values ('AB');
+            create table s (a citext); insert into s values ('Ab');
+            create policy p on s using (a = 'aB' and a in (select a from m where a like 'ab') and not a <> 'ab');
+            alter table s rename to t; set search_path = ''
+            """);
+
+        string text = await connection.RunAsync("select pg_get_expr(polqual, polrelid) from pg_policy");
+
+        Assert.That(await connection.RunAsync($"select count(*) from public.t where {text}"), Is.EqualTo("1"), text);
+    }
 }

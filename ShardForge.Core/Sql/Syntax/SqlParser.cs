@@ -40,11 +40,14 @@ internal static class SqlParser
         return grammar.Tokens.Current.Kind == TokenKind.End ? expression with { IsStoredRoot = true } : throw grammar.Tokens.Unexpected();
     }
 
-    /// <summary>Returns the infix operations of valid statements, inner ones first.</summary>
-    public static List<WrittenOperation> FindOperations(string text)
+    /// <summary>Returns the infix operations of valid statements or of one stored expression, inner ones first.</summary>
+    public static List<WrittenOperation> FindOperations(string text, bool isExpression)
     {
-        Grammar grammar = new(text, null) { Operations = [] };
-        grammar.Statements.ParseAll();
+        Grammar grammar = new(text, null) { Operations = [], IsStored = isExpression };
+        if (isExpression)
+            grammar.Expressions.Parse();
+        else
+            grammar.Statements.ParseAll();
         return grammar.Operations;
     }
 

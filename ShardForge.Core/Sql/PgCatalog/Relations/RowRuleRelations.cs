@@ -1,5 +1,4 @@
 using System.Text;
-
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -9,9 +8,11 @@ using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.PgCatalog.Functions;
 using ShardForge.Sql.PgCatalog.Texts;
+using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
+
 
 using static ShardForge.Sql.PgCatalog.Functions.ServerFunctions;
 using static ShardForge.Sql.Types.Cell;
@@ -196,8 +197,18 @@ internal static class RowRuleRelations
     private static DdlContext ContextOf(EvaluationContext context) =>
         new(store: null!, context.Server!.Catalog, context, CancellationToken.None);
 
-    private static string? TextOf(RuleCondition? condition, RelationEntry relation, EvaluationContext context) =>
-        condition is null ? null : new RuleConditions(ContextOf(context)).TextOf(condition, relation);
+    private static string? TextOf(RuleCondition? condition, RelationEntry relation, EvaluationContext context)
+    {
+        string? text = condition is null ? null : new RuleConditions(ContextOf(context)).TextOf(condition, relation);
+        if (text is null || !RuleBinder.HasSubquery(text))
+            return text;
+
+        // A condition with a subquery is shown as it is stored, and not printed from its bound form.
+        BoundText bound = new StoredTexts(ContextOf(context)).Bind(condition! with { Text = text, Alias = relation.Name }, relation);
+        TokenEdits edits = new(text);
+        OperatorText.Qualify(edits, text, isExpression: true, bound.Objects, context);
+        return edits.ToString();
+    }
 
     private static SqlValue Print(RuleCondition? condition, RelationEntry relation, EvaluationContext context) =>
         TextOf(condition, relation, context) is { } text

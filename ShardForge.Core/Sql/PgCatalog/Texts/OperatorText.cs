@@ -6,18 +6,19 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgCatalog.Texts;
 
-/// <summary>Names the schema of each extension's operator in a view, if the search path lacks it. That is always so for pg_dump.</summary>
+/// <summary>Names the schema of each extension's operator in a view or policy, if the search path lacks it, as in pg_dump.</summary>
 /// <remarks>
 /// Otherwise a restored <c>email = 'a'</c> would compare as text. OPERATOR() has a precedence of its own, so the operands get parentheses:
 /// <c>((email) OPERATOR(public.=) ('a'))</c>. As in PostgreSQL, USING, NULLIF, CASE and IS DISTINCT FROM have no place for a schema.
 /// </remarks>
 internal static class OperatorText
 {
-    public static void Qualify(TokenEdits edits, string text, IEnumerable<UsedObject> objects, EvaluationContext context)
+    public static void Qualify(
+        TokenEdits edits, string text, bool isExpression, IEnumerable<UsedObject> objects, EvaluationContext context)
     {
         ILookup<int, UsedObject> hidden = objects.Where(used => used.IsOfExtension && !context.SearchPath.Contains(used.Schema))
             .ToLookup(static used => used.Position);
-        foreach ((Expression operation, int start, int next) in hidden.Count == 0 ? [] : SqlParser.FindOperations(text))
+        foreach ((Expression operation, int start, int next) in hidden.Count == 0 ? [] : SqlParser.FindOperations(text, isExpression))
         {
             if (hidden[operation.Position].FirstOrDefault() is not { } used || edits.Find(operation.Position) is not { } at)
                 continue;

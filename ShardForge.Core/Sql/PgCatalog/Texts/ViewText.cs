@@ -43,7 +43,7 @@ internal static class ViewText
                 edits.Replace(edits.Find(reference.Position)!.Value, (2 * reference.Qualifiers) - 1, name);
         }
 
-        OperatorText.Qualify(edits, view.Text, plan.Objects, context);
+        OperatorText.Qualify(edits, view.Text, isExpression: false, plan.Objects, context);
         string text = edits.ToString();
         string[] names = [.. view.Columns.Select(static column => column.Name)];
         if (!query.Columns.Select(static column => column.Name).SequenceEqual(names))
