@@ -138,7 +138,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 await Task.WhenAll(cluster._nodes.Select(node => node.WaitUntilReadyAsync(cancellationToken))).ConfigureAwait(false);
                 return cluster;
             }
-            catch (ConfigurationException error) when (error.Setting == nameof(ShardForgeConfig.ListenEndPoint) && attempt < StartAttemptsMax)
+            catch (ConfigurationException error) when (error.Setting == nameof(ShardForgeConfig.ListenEndPoint)
+                && attempt < StartAttemptsMax)
             {
                 // Another process took a free port before the node bound it; retry with new ports.
                 await cluster.DisposeAsync().ConfigureAwait(false);

@@ -16,7 +16,8 @@ public sealed class DbUpTests
             Is.False);
 
         UpgradeEngine upgrade = Scripts(deployment[1], static () => { }).Build();
-        await deployment.UntilAsync("the upgrade is done", () => Task.FromResult(upgrade.PerformUpgrade().Error is { } error ? throw error : true));
+        await deployment.UntilAsync("the upgrade is done", () =>
+            Task.FromResult(upgrade.PerformUpgrade().Error is { } error ? throw error : true));
         Assert.That(upgrade.GetExecutedScripts(), Is.EqualTo(new[] { "1 tables", "2 prices", "3 audit" }));
         Assert.That(await deployment.QueryAsync("select string_agg(name || price, ' ' order by id) from product"), Is.EqualTo("tea2 jam2"));
         Assert.That(await deployment.QueryAsync("select count(*) from audit"), Is.EqualTo("2"));

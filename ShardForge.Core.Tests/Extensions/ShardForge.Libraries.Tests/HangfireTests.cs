@@ -33,7 +33,8 @@ public sealed class HangfireTests
             client.Schedule<Worker>(worker => worker.RunAsync(later, CancellationToken.None), TimeSpan.FromSeconds(1));
         }
 
-        new RecurringJobManager(storages[1]).AddOrUpdate<Worker>("never", worker => worker.RunAsync(-1, CancellationToken.None), Cron.Never());
+        new RecurringJobManager(storages[1])
+            .AddOrUpdate<Worker>("never", worker => worker.RunAsync(-1, CancellationToken.None), Cron.Never());
         BackgroundJobServer[] servers = [.. storages.Select((storage, replica) => new BackgroundJobServer(new BackgroundJobServerOptions
         {
             ServerName = $"replica{replica}",

@@ -31,7 +31,8 @@ public sealed class MartenTests
         await deployment.LoseNodeDuringAsync(Count, async (replica, number) =>
         {
             await using IDocumentSession session = stores[replica].LightweightSession();
-            session.Store(new Order(number + 1, $"c{number % 5}", number, number == 7 ? "Wrapped as gifts" : "", [new($"p{number % 3}", number)]));
+            session.Store(new Order(number + 1, $"c{number % 5}", number, number == 7 ? "Wrapped as gifts" : "",
+                [new($"p{number % 3}", number)]));
             await session.SaveChangesAsync();
         });
 

@@ -33,7 +33,8 @@ public sealed class QuartzTests
         for (int job = 0; job < Jobs; job++)
         {
             await scheduler.ScheduleJob(
-                JobBuilder.Create<NumberedJob>().WithIdentity($"{job}").RequestRecovery().Build(), TriggerBuilder.Create().StartNow().Build());
+                JobBuilder.Create<NumberedJob>().WithIdentity($"{job}").RequestRecovery().Build(),
+                TriggerBuilder.Create().StartNow().Build());
         }
 
         await workers[0].LoseNodeAndFinishAsync(deployment, Jobs);

@@ -81,7 +81,8 @@ public sealed class ClusterTriggerTests
                 await session.RunAsync("update t set n = n + 1 where id = 1");
         }));
 
-        Assert.That(await admin.RunAsync("select count(*) || ' ' || count(distinct old) || ' ' || max(new) from log"), Is.EqualTo("45 45 45"));
+        Assert.That(await admin.RunAsync("select count(*) || ' ' || count(distinct old) || ' ' || max(new) from log"),
+            Is.EqualTo("45 45 45"));
     }
 
     [Test]
@@ -133,7 +134,8 @@ public sealed class ClusterTriggerTests
         await session.CopyFromAsync("copy t from stdin", rows);
         await session.CopyFromAsync("copy t from stdin", Stream.Null);
 
-        Assert.That(await session.RunAsync("select string_agg(old || '>' || new, ' ' order by new) from log"), Is.EqualTo("2500>2500 0>2501"));
+        Assert.That(await session.RunAsync("select string_agg(old || '>' || new, ' ' order by new) from log"),
+            Is.EqualTo("2500>2500 0>2501"));
     }
 
     [Test]
@@ -151,7 +153,8 @@ public sealed class ClusterTriggerTests
         Assert.That(await AskAsync(), Is.EqualTo("0,,0"));
 
         async Task<string> AskAsync() =>
-            string.Join(',', await Task.WhenAll(new[] { all, one, two }.Select(static each => each.RunAsync("select n from t where id = 1"))));
+            string.Join(',',
+                await Task.WhenAll(new[] { all, one, two }.Select(static each => each.RunAsync("select n from t where id = 1"))));
     }
 
     [Test]

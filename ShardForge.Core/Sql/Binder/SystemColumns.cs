@@ -51,7 +51,8 @@ internal static class SystemColumns
         // Only a row that ON CONFLICT has updated has values in EXCLUDED, and a key column is never NULL.
         ConstantValue zero = new(SqlTypes.Xid, SqlValue.From(0L));
         return inserted.Excluded is not { } excluded ? zero : new CaseValue(SqlTypes.Xid, TypeModifier.None,
-            [new NullTestValue(Read(excluded.Columns[names.Table!.IndexOfColumn(names.Table.PrimaryKey.Columns[0].ColumnId)], isStored: true),
+            [new NullTestValue(Read(excluded.Columns[names.Table!.IndexOfColumn(names.Table.PrimaryKey.Columns[0].ColumnId)],
+                isStored: true),
                 isNegated: false), zero, xmin]);
 
         SlotValue Read(ScopeColumn column, bool isStored) =>
@@ -99,13 +100,15 @@ internal static class SystemColumns
     {
         for (Scope? scope = start; scope is not null; scope = scope.Outer)
         {
-            ScopeTable[] found = [.. scope.Tables.Where(table => Scope.IsMeant(table, name.Parts) && (HasColumn(table) || IsStored(table)))];
+            ScopeTable[] found =
+                [.. scope.Tables.Where(table => Scope.IsMeant(table, name.Parts) && (HasColumn(table) || IsStored(table)))];
             if (found is [var only] && !HasColumn(only))
                 return (scope, only);
             if (found.Length > 0)
             {
                 return Array.TrueForAll(found, HasColumn) ? null
-                    : throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{name.Parts[^1]}\" is ambiguous", name.Position);
+                    : throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{name.Parts[^1]}\" is ambiguous",
+                        name.Position);
             }
         }
 

@@ -68,7 +68,8 @@ internal sealed class PrivateListener(
             ListenerContext context = new(options, engine, waitUntilReady, logger) { ReadyLimit = TimeSpan.FromSeconds(ReadySeconds) };
             if (Given is var (directory, port))
                 return Listen(context, directory.GetOrCreate(), port);
-            for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common; attempt++)
+            for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common;
+                attempt++)
             {
                 try
                 {

@@ -41,7 +41,8 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
         try
         {
             if (home.Length == 0 || !Fits(path)
-                || (!OperatingSystem.IsWindows() && (File.GetUnixFileMode(home) & (UnixFileMode.GroupWrite | UnixFileMode.OtherWrite)) != 0))
+                || (!OperatingSystem.IsWindows()
+                    && (File.GetUnixFileMode(home) & (UnixFileMode.GroupWrite | UnixFileMode.OtherWrite)) != 0))
             {
                 return null;
             }
@@ -108,7 +109,8 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
 
     // Clients split a list of hosts at commas.
     private static bool Fits(string directory) =>
-        Encoding.UTF8.GetByteCount(PathOf(directory, ushort.MaxValue)) <= PathBytesMax && !directory.Contains(',', StringComparison.Ordinal);
+        Encoding.UTF8.GetByteCount(PathOf(directory, ushort.MaxValue)) <= PathBytesMax
+            && !directory.Contains(',', StringComparison.Ordinal);
 
     private static void CreatePrivate(string path)
     {

@@ -111,7 +111,8 @@ internal static class FastPathPlanner
     /// <summary>
     /// Whether a literal that fits its column may skip the binder. The setting that disables <c>literal_rows</c> disables this too.
     /// </summary>
-    public static bool ReadsPlainLiterals(PlanContext context) => (context.Evaluation.DisabledFastPaths & FastPaths.LiteralRows) == FastPaths.None;
+    public static bool ReadsPlainLiterals(PlanContext context) =>
+        (context.Evaluation.DisabledFastPaths & FastPaths.LiteralRows) == FastPaths.None;
 
     /// <summary><c>pushdown</c>: the fast path for <c>select a, count(*) from t where b > 0 group by a</c> on a large table.</summary>
     /// <remarks>

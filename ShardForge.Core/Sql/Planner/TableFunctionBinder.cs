@@ -187,7 +187,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     private Bound BindRecords(TableFunction function, Scope scope)
     {
         if (function.Call is not FunctionCall { Name.Name: var name, Arguments: [.., var argument] given }
-            || !(given.Count == 1 ? JsonRecords.Has(name) : given.Count == 2 && JsonRecords.Populates(name) && IsNullRecord(given[0].Value)))
+            || !(given.Count == 1 ? JsonRecords.Has(name)
+                : given.Count == 2 && JsonRecords.Populates(name) && IsNullRecord(given[0].Value)))
         {
             throw new SqlException(SqlState.SyntaxError,
                 "a column definition list is only allowed for functions returning \"record\"", function.Position);

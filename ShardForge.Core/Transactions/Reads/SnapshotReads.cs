@@ -221,7 +221,8 @@ internal sealed class SnapshotReads(TransactionContext context)
             range = range with { Keys = MergedScan.RangeAfter(range.Keys, page[^1].Key, reverse) };
         }
 
-        await foreach (KeyValuePair<byte[], byte[]> entry in AskAsync(range, readAt, reverse, left, cancellationToken).ConfigureAwait(false))
+        await foreach (KeyValuePair<byte[], byte[]> entry in
+            AskAsync(range, readAt, reverse, left, cancellationToken).ConfigureAwait(false))
         {
             yield return entry;
             if (--left == 0)

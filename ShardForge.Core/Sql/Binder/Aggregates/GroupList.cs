@@ -79,6 +79,7 @@ internal sealed class GroupList
 
         return Sets is null
             ? new ConstantValue(SqlTypes.Int4, SqlValue.From(0L))
-            : new GroupingValue(SetSlot, [.. Sets.Select(set => indexes.Aggregate(0L, (mask, i) => (mask << 1) | (set.Contains(i) ? 0L : 1L)))]);
+            : new GroupingValue(SetSlot,
+                [.. Sets.Select(set => indexes.Aggregate(0L, (mask, i) => (mask << 1) | (set.Contains(i) ? 0L : 1L)))]);
     }
 }

@@ -23,7 +23,8 @@ internal static class TuningSettings
         """;
 
     private static readonly Dictionary<string, string> s_all = Defaults.Split((char[])[' ', '\n'])
-        .Select(static setting => setting.Split('=')).ToDictionary(static parts => parts[0], static parts => parts[1], StringComparer.Ordinal);
+        .Select(static setting => setting.Split('='))
+        .ToDictionary(static parts => parts[0], static parts => parts[1], StringComparer.Ordinal);
 
     public static IReadOnlyDictionary<string, string> All => s_all;
 }

@@ -52,7 +52,8 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
             IsMatchFull = constraint.IsMatchFull,
             OnUpdate = constraint.OnUpdate,
             OnDelete = constraint.OnDelete,
-            OnDeleteColumns = [.. constraint.OnDeleteColumns.Distinct().Select(each => FindChanged(table, names, each, constraint.Position))],
+            OnDeleteColumns =
+                [.. constraint.OnDeleteColumns.Distinct().Select(each => FindChanged(table, names, each, constraint.Position))],
             Timing = constraint.IsInitiallyDeferred ? ConstraintTiming.Deferred
                 : constraint.IsDeferrable ? ConstraintTiming.Deferrable : ConstraintTiming.Immediate,
             IsValidated = !constraint.IsNotValid,

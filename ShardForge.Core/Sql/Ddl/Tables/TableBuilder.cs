@@ -290,7 +290,8 @@ internal sealed class TableBuilder
     /// <summary>Returns the columns of a view or composite type that LIKE names.</summary>
     private IEnumerable<Column> FindFields(ObjectName name) =>
         _context.Finder.Get(ObjectKind.Table, name).Relation is { Kind: 'v' or 'c' } relation
-            ? relation.Columns.Select(static each => new Column { Id = each.Id, Name = each.Name, Type = each.Type, Modifier = each.Modifier })
+            ? relation.Columns.Select(static each =>
+                new Column { Id = each.Id, Name = each.Name, Type = each.Type, Modifier = each.Modifier })
             : throw new SqlException(SqlState.WrongObjectType, $"relation \"{name.Name}\" is invalid in LIKE clause", name.Position);
 
     public Column BuildColumn(ColumnDefinition definition, int id)

@@ -279,7 +279,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async ValueTask<SqlValue[]> NumberAsync(SqlValue[] row, int at, SqlValue[] source, StatementRun run)
     {
-        row[at] = Casts.ToInteger(await run.Sequences!.NextAsync(Sequences[at]!, run.Cancellation).ConfigureAwait(false), Table.Columns[at].Type);
+        row[at] = Casts.ToInteger(await run.Sequences!.NextAsync(Sequences[at]!, run.Cancellation).ConfigureAwait(false),
+            Table.Columns[at].Type);
         return await BuildAsync(row, at + 1, source, run).ConfigureAwait(false);
     }
 }

@@ -475,7 +475,8 @@ internal sealed class TableScanNode : PlanNode
 
     /// <summary>Adds the row if the entry holds everything needed, and otherwise adds the key of the row to fetch.</summary>
     private void AddEntry(
-        List<SqlValue[]> rows, ref List<ReadOnlyMemory<byte>>? rowKeys, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
+        List<SqlValue[]> rows, ref List<ReadOnlyMemory<byte>>? rowKeys, ReadOnlySpan<byte> key, byte[] value, StatementRun run,
+        SqlValue[] seed)
     {
         if (_range.Index.IsPrimary || IsIndexOnly)
             AddRow(rows, key, value, run, seed);

@@ -162,7 +162,8 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
         {
             (Kind.Constant, []) => new ConstantValue(type, ReadValue(ref reader, type), modifier),
             (Kind.Place, []) => new SlotValue(type, modifier, reader.NotNegative()),
-            (Kind.Call, _) => new FunctionValue(new(ReadFunction(ref reader), [.. operands.Select(static each => each.Type)], type), operands),
+            (Kind.Call, _) =>
+                new FunctionValue(new(ReadFunction(ref reader), [.. operands.Select(static each => each.Type)], type), operands),
             (Kind.Cast, [var value]) when CastTable.TryFind(value.Type, type, CastContext.Explicit, out SqlCast? cast) =>
                 new CastValue(value, cast, modifier, isExplicit: true),
             (Kind.And or Kind.Or, _) => new LogicValue(kind == Kind.And, operands),

@@ -36,7 +36,8 @@ internal static class PartDependencies
         return table.Constraints.FirstOrDefault(each => each.ForeignKey is null && each.Index?.Oid == relation.Oid) is { } constraint
             ? [new Edge(RelationClass, relation.Oid, ConstraintClass, constraint.Oid, Column: 0, 'i')]
             : OnColumns(RelationClass, relation.Oid, table,
-                index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(id => table.FindColumn(id)?.Number ?? 0), 'a');
+                index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(id => table.FindColumn(id)?.Number ?? 0),
+                    'a');
     }
 
     private static IEnumerable<Edge> OfConstraint(ConstraintEntry constraint)
@@ -45,7 +46,8 @@ internal static class PartDependencies
         if (constraint.Referenced is not { } referenced)
             return own;
         own = own.Concat(OnColumns(ConstraintClass, constraint.Oid, referenced, constraint.ReferencedColumns, 'n'));
-        return constraint.Index is { } key ? own.Append(new Edge(ConstraintClass, constraint.Oid, RelationClass, key.Oid, Column: 0, 'n')) : own;
+        return constraint.Index is { } key ? own.Append(new Edge(ConstraintClass, constraint.Oid, RelationClass, key.Oid, Column: 0, 'n'))
+            : own;
     }
 
     // Column 0 stands for the whole table.

@@ -42,7 +42,8 @@ internal static class UserTypeRelations
                 ["typowner"] = static entry => Number(entry.Catalog.Security.OwnerOf(CatalogTypes.SourceOf(entry.Type.Oid))),
                 ["typlen"] = static entry => Number(entry.Type.Length),
                 ["typbyval"] = static entry => Flag(BaseType.Of(entry.Type).IsByValue),
-                ["typtype"] = static entry => Letter(entry.Type.IsArray ? 'b' : (char)(entry.Type.Definition?.Kind ?? UserTypeKind.Composite)),
+                ["typtype"] = static entry =>
+                    Letter(entry.Type.IsArray ? 'b' : (char)(entry.Type.Definition?.Kind ?? UserTypeKind.Composite)),
                 ["typcategory"] = static entry => Letter((char)entry.Type.Category),
                 ["typisdefined"] = static _ => Flag(true),
                 ["typdelim"] = static _ => Letter(','),

@@ -72,7 +72,7 @@ internal sealed class TriggerPlanner(PlanContext plan)
             : needed.HasFlag(Privileges.Update) ? TriggerType.Update : TriggerType.Delete;
         if (plan.Catalog.FindRules(view.Id)?.Triggers.Any(each => each.Has(TriggerType.InsteadOf) && each.Has(operation)) != true)
             return null;
-        return new Table { Id = view.Id, Schema = view.Schema, Name = view.Name, Columns = ViewExpander.ColumnsOf(plan, view), Indexes = [] };
+        return new() { Id = view.Id, Schema = view.Schema, Name = view.Name, Columns = ViewExpander.ColumnsOf(plan, view), Indexes = [] };
     }
 
     // ---- transition tables

@@ -27,7 +27,12 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
     {
         if (routine.IsSecurityDefiner && context.Server?.Catalog.Security is { } security)
             context = context.AsOwner(security.GetOwner(routine.Oid));
-        return routine.SearchPath is { } path ? context.WithPath(path) : context;
+        if (routine.SearchPath is { } path)
+            return context.WithPath(path);
+
+        // An index entry is computed without a session and its search path. The function then also finds the others of its schema.
+        return context.Server is not null || context.SearchPath.Contains(routine.Schema, StringComparer.Ordinal) ? context
+            : context with { SearchPath = [.. context.SearchPath, routine.Schema] };
     }
 
     /// <summary>Returns the cache key, which is equal for calls that can share a plan.</summary>

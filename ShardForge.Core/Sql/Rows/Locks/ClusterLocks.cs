@@ -133,7 +133,8 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         LockRequest asked = JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!;
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         if (asked.WritersAt != 0)
-            return PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(Writers.Report(new(asked.WritersAt)), LockJson.Default.WritersReport));
+            return PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(Writers.Report(new(asked.WritersAt)),
+                LockJson.Default.WritersReport));
         if (asked.AsksForAllNodes)
         {
             return await TryCollectDirectlyAsync(cancellationToken).ConfigureAwait(false) is { } all

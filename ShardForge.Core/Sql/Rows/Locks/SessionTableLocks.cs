@@ -200,7 +200,8 @@ internal sealed class SessionTableLocks : IDisposable
         }
     }
 
-    private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken) =>
+    private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step,
+        CancellationToken cancellationToken) =>
         new(
         wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
         ModesOn(wanted), step);

@@ -119,7 +119,8 @@ internal sealed class TableStorage
     /// <remarks><paramref name="places"/> has the target position of each table column, or -1 if the column is not needed.</remarks>
     public RowDecoder CreateDecoder(int[] places)
     {
-        KeyField[] key = [.. _keyOrdinals.Select((ordinal, i) => new KeyField(_keyColumns[i], _keyPlaces[ordinal] < 0 ? -1 : places[ordinal]))];
+        KeyField[] key =
+            [.. _keyOrdinals.Select((ordinal, i) => new KeyField(_keyColumns[i], _keyPlaces[ordinal] < 0 ? -1 : places[ordinal]))];
         IEnumerable<StoredField> stored = from ordinal in _storedOrdinals
                                           where places[ordinal] >= 0
                                           let column = Table.Columns[ordinal]
