@@ -1,0 +1,12 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Session;
+
+namespace ShardForge.Tests;
+
+/// <summary>Connects the stages of SQL, as opening a node does, so that a test of an early stage can run first or alone.</summary>
+[SetUpFixture]
+public sealed class SqlWiring
+{
+    [OneTimeSetUp]
+    public void Connect() => RuntimeHelpers.RunModuleConstructor(typeof(StageWiring).Module.ModuleHandle);
+}
