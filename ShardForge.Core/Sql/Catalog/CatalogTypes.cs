@@ -32,9 +32,15 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     /// <summary>Resolves a type name. Built-in types take precedence, wherever <c>pg_catalog</c> is in the search path.</summary>
     public SqlType? Find(ObjectName name, IEnumerable<string> schemas) =>
-        name.Schema is null or SystemRelation.PgCatalog && SqlTypes.TryGet(name.Name, out SqlType? builtIn) ? builtIn
+        name.Schema is null or SystemRelation.PgCatalog && SqlTypes.TryGet(name.Name, out SqlType? builtIn)
+        ? (name.Schema is null && YieldsToUserType(name.Name)
+            ? schemas.Select(schema => catalog.Defined.Types.Find(schema, name.Name)).FirstOrDefault(static own => own is not null)
+            : null) ?? builtIn
         : schemas.Select(schema => Find(schema, name.Name) ?? (name.Name is ['_', .. var element] ? Find(schema, element)?.Array : null))
             .FirstOrDefault(static found => found is not null);
+
+    /// <summary>Whether a released build lacked this built-in type, so that a program may mean its own by that name.</summary>
+    public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid";
 
     public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)
         ?? (catalog.IsTaken(schema, name) && catalog.Objects.TryGetRelation(schema, name, out RelationEntry? relation)

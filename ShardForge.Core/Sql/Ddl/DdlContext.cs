@@ -112,6 +112,11 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     public ValueTask RequireNewestLevelAsync(string what) =>
         Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, Cancellation, what);
 
+    /// <summary>Applies the COLLATE clause of a column, a field or a domain.</summary>
+    /// <remarks>Older nodes ignore <c>"C"</c>, and would compute other index entries, so it is ignored while there are any.</remarks>
+    public SqlType Collate(SqlType type, ObjectName? name) => CollationBinder.Collate(CreatePlan(), type, name) is var collated
+        && name is not null && Schema.HasOlderNodes && collated.Collation is { IsAscii: true, IsUserDefined: false } ? type : collated;
+
     /// <summary>The name of the command, as shown in messages and in the progress view.</summary>
     public string Command { get; set; } = "ALTER TABLE";
 

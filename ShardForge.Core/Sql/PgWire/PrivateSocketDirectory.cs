@@ -47,6 +47,13 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
                 return null;
             }
 
+            // Root can enter any user's directory, and under sudo its HOME may be that of a user who could then replace the socket.
+            if (new DirectoryInfo(path).LinkTarget is not null
+                || (!OperatingSystem.IsWindows() && Environment.IsPrivilegedProcess && home is not ("/root" or "/var/root")))
+            {
+                return null;
+            }
+
             CreatePrivate(path);
             return OperatingSystem.IsWindows() || (File.GetUnixFileMode(path) & ~UnixFileMode.SetGroup) == OwnerOnly ? path : null;
         }

@@ -177,8 +177,8 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
             return plan.Catalog.Collations.Find(name, plan.SchemasOf(name)) is { Rules.IsUserDefined: true } own
                 ? Join(own.Schema, own.Name) : null;
         if (at > 0 && tokens[at - 1].Is("::"))
-            return plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { IsUserDefined: true } type
-                ? Join(type.Schema, name.Name) : null;
+            return plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { } type
+                && (type.IsUserDefined || CatalogTypes.YieldsToUserType(name.Name)) ? Join(type.Schema, name.Name) : null;
         return tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count == 0
             && plan.FindRoutines(name) is [var first, ..] ? Join(first.Schema, name.Name) : null;
     }).ToString();

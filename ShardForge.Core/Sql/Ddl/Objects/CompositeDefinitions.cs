@@ -82,7 +82,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
         SqlType fieldType = Authorization.CheckType(context.Evaluation, context.CreatePlan().Types.Resolve(field.Type));
         if (fieldType.Contains(type.Oid))
             throw new SqlException(SqlState.InvalidTableDefinition, $"composite type {type.Name} cannot be made a member of itself");
-        fieldType = CollationBinder.Collate(context.CreatePlan(), fieldType, field.Collation);
+        fieldType = context.Collate(fieldType, field.Collation);
         context.Change.RequireStorable(field.Name, fieldType);
         TypePart part = new(field.Name, fieldType.Oid, TypeModifier.Encode(fieldType, field.Type), fieldType.OwnCollation);
         return type with { Parts = [.. type.Parts, part] };

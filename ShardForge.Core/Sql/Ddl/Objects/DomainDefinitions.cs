@@ -18,7 +18,7 @@ internal sealed class DomainDefinitions(DdlContext context)
         SqlType parent = Authorization.CheckType(context.Evaluation, context.CreatePlan().Types.Resolve(value.Type));
         if (parent.IsPseudo || parent == SqlTypes.Unknown)
             throw new SqlException(SqlState.DatatypeMismatch, $"\"{parent}\" is not a valid base type for a domain");
-        parent = CollationBinder.Collate(context.CreatePlan(), parent, value.Collation);
+        parent = context.Collate(parent, value.Collation);
         context.Change.RequireStorable(domain.Name, parent);
         if (value.Constraints.OfType<NullConstraint>().DistinctBy(static each => each.IsNullable).Count() > 1
             || value.Constraints.OfType<DefaultConstraint>().Count() > 1)

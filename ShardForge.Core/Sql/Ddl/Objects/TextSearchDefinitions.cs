@@ -12,13 +12,6 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// <summary>Runs CREATE and ALTER for text search configurations and dictionaries.</summary>
 internal sealed class TextSearchDefinitions(DdlContext context)
 {
-    /// <summary>Refuses a table that computes a vector while an older node, which could not write to it, is a member.</summary>
-    public async ValueTask RequireFeatureAsync()
-    {
-        if (context.Change.Tables.SelectMany(TextsOf).Any(static text => text.Contains("to_tsvector(", StringComparison.Ordinal)))
-            await RequireLevelAsync().ConfigureAwait(false);
-    }
-
     /// <summary>The expressions that a writer of a table evaluates.</summary>
     public static IEnumerable<string> TextsOf(Table table) =>
     [

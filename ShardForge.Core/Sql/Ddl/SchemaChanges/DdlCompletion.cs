@@ -1,13 +1,11 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
-using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -15,25 +13,20 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <remarks>The commit then starts a new epoch for each table whose writers are blocked (<c>CommitChecks</c>).</remarks>
 internal static class DdlCompletion
 {
-    // The built-in types that a node below feature level 4 does not know.
-    private static readonly SqlType[] s_newTypes =
-    [
-        SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
-        SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
-        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary,
-    ];
-
     public static async ValueTask CompleteAsync(DdlContext context)
     {
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
-        if (Array.Find(s_newTypes, type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid == 0 ? type.Oid : type.ArrayOid]))
-            is { } added)
+        if (Array.Find(NewerExpressions.Types,
+            type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid == 0 ? type.Oid : type.ArrayOid])) is { } added)
         {
             await context.Store.Client.Context.Features
                 .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
         }
 
-        await new TextSearchDefinitions(context).RequireFeatureAsync().ConfigureAwait(false);
+        if (change.Tables.Any(table => NewerExpressions.AreIn(table, context.Catalog)))
+            await context.RequireNewestLevelAsync("Such expressions").ConfigureAwait(false);
+        if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary))))
+            await context.RequireNewestLevelAsync("Deferrable primary keys").ConfigureAwait(false);
         if (change.HasCollations)
             await context.RequireNewestLevelAsync("Collations").ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);

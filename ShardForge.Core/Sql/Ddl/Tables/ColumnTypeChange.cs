@@ -36,7 +36,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             Column column = table.Columns[ordinal];
             if (values.ContainsKey(ordinal))
                 throw new SqlException(SqlState.FeatureNotSupported, $"cannot alter type of column \"{column.Name}\" twice");
-            SqlType type = CollationBinder.Collate(plan, plan.Types.Resolve(set.Type), set.Collation);
+            SqlType type = context.Collate(plan.Types.Resolve(set.Type), set.Collation);
             Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
             BoundExpression value = plan.Expressions.Bind(set.Using ?? new ColumnReference(set.Position, [column.Name]), scope);
             if (scope.Subqueries.Exists(static step => step.Arguments is null))

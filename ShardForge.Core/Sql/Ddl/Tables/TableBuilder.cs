@@ -298,8 +298,7 @@ internal sealed class TableBuilder
     {
         SqlType? serial = SerialType(definition.Type);
         ColumnClauses.Check(definition, isSerial: serial is not null, _table);
-        SqlType type = CollationBinder.Collate(
-            _context.CreatePlan(), serial ?? _context.CreatePlan().Types.Resolve(definition.Type), definition.Collation);
+        SqlType type = _context.Collate(serial ?? _context.CreatePlan().Types.Resolve(definition.Type), definition.Collation);
         if (type.IsPseudo || type == SqlTypes.Unknown)
         {
             throw new SqlException(SqlState.InvalidTableDefinition, $"column \"{definition.Name}\" has pseudo-type {type}",

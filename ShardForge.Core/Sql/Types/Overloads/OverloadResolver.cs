@@ -150,6 +150,9 @@ internal static class OverloadResolver
 
     private static List<Candidate> ChooseForLiterals(List<Candidate> candidates, IReadOnlyList<SqlType> arguments)
     {
+        // PostgreSQL finds trunc($1) ambiguous because of trunc(macaddr). A released build had no such type, and chose float8.
+        if (candidates.Exists(static each => each.Declared is [var only] && only == SqlTypes.Float8))
+            candidates = candidates.FindAll(static each => each.Declared is not [var only] || only != SqlTypes.MacAddress);
         List<Candidate> left = candidates;
         for (int i = 0; i < arguments.Count; i++)
         {

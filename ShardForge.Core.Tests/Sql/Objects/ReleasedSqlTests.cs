@@ -1,0 +1,60 @@
+using ShardForge.Metadata;
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Definitions;
+using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Tests.Sql.Objects;
+
+/// <summary>SQL that a released build accepted keeps its meaning, and such a build can write to every table during an upgrade.</summary>
+public sealed class ReleasedSqlTests
+{
+    [TestCase("select trunc('1.5')", "1")]
+    [TestCase("create domain money as numeric(19, 4); select '1.2345'::money::text", "1.2345")]
+    [TestCase("create table t (m text default '1'::money::text); create domain money as int; insert into t default values returning m",
+        "$1.00")]
+    public async Task A_new_built_in_type_changes_no_statement(string statements, string expected)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        string answer = "";
+        foreach (string statement in statements.Split("; "))
+            answer = await node.RunAsync(statement);
+
+        Assert.That(answer, Is.EqualTo(expected));
+    }
+
+    [TestCase("create table u (id text default pg_current_xact_id()::text)", "0A000")]
+    [TestCase("create table u (mac text check (mac::macaddr is not null))", "0A000")]
+    [TestCase("create table u (body text check (length(to_tsvector('simple', body)) > 0))", "0A000")]
+    [TestCase("create table u (id int primary key deferrable)", "0A000")]
+    [TestCase("create index on t (undeclared(a))", "0A000")]
+    [TestCase("create index on t (declared(a))", "done")]
+    [TestCase("create table u (money int check (money > 0), tsquery int default undeclared(1))", "done")]
+    public async Task What_older_nodes_cannot_evaluate_is_refused_during_an_upgrade(string statement, string expected)
+    {
+        await using ShardForgeCluster node = await OpenBesideOlderNodeAsync();
+
+        Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task A_column_in_collation_C_maps_case_as_older_nodes_do_during_an_upgrade()
+    {
+        await using ShardForgeCluster node = await OpenBesideOlderNodeAsync();
+        await node.RunAsync("create table u (name text collate \"C\")");
+
+        Assert.That(await node.RunAsync("insert into u values ('Ä') returning lower(name)"), Is.EqualTo("ä"));
+    }
+
+    private static async Task<ShardForgeCluster> OpenBesideOlderNodeAsync()
+    {
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await node.RunAsync("""
+            create table t (a int);
+            create function undeclared(i int) returns int return i + 1; create function declared(i int) returns int immutable return i + 1
+            """);
+        Func<int> older = static () => FeatureLevels.Namespaces;
+        node.Node.Transactions.Features = new ClusterFeatures(older, older, static (_, _) => new(false));
+        return node;
+    }
+}
