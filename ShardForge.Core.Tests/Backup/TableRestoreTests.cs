@@ -68,6 +68,25 @@ public sealed class TableRestoreTests
     }
 
     [Test]
+    public async Task A_restored_table_hides_its_rows_until_it_has_policies_again_and_a_partition_is_refused()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await OpenAsync();
+        await RunAsync(db, """
+            create role tenant; create table notes (id int); insert into notes values (1), (2); grant select on notes to tenant;
+            alter table notes enable row level security; create policy first on notes using (id = 1);
+            create table days (day int) partition by list (day); create table monday partition of days for values in (1)
+            """);
+        await db.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
+        await RunAsync(db, "drop table notes, days");
+
+        Assert.That((await db.RestoreAsync(store, s_all with { Tables = ["notes"] })).Warnings, Has.Some.Contains("policy first"));
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_all with { Tables = ["monday"] }), Throws.InvalidOperationException);
+        Assert.That(await RunAsync(db, "select count(*) from notes"), Is.EqualTo("2"));
+        Assert.That(await RunAsync(db, "set role tenant; select count(*) from notes"), Is.EqualTo("0"));
+    }
+
+    [Test]
     public async Task A_table_is_restored_to_a_point_in_time_beside_its_renamed_original()
     {
         MemoryStore store = new();

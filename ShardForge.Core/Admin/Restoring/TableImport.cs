@@ -35,6 +35,12 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         foreach (Table table in tables)
         {
+            if (table is { IsPartitioned: true } or { Parent: not 0 } or { Inherits: not 0 })
+            {
+                throw new InvalidOperationException($"The table {table.Name} is partitioned or has a parent, and cannot be restored by "
+                    + "itself. Restore its database under another name, and copy the rows. No table was restored.");
+            }
+
             RequireFree(table.Schema, table.Name);
             _added[Oids.Of(table.Oid)] = IdOf(table.Id);
         }
@@ -175,6 +181,13 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         };
         foreach (StoredEntry row in CatalogRows.Of(added))
             Put(row);
+        if (source.FindRules(table.Id) is not { } rules)
+            return;
+
+        // Row-level security stays on, so that the restored privileges show no row until there are policies again.
+        _change.Put(new RowRules(added.Id) { HasRowSecurity = rules.HasRowSecurity, ForcesRowSecurity = rules.ForcesRowSecurity });
+        _warnings.AddRange(
+            rules.All.Select(rule => $"The {NamedObject.WordOf(rule.Kind)} {rule.Name} of {table.Name} is left out. Create it again."));
     }
 
     private long SequenceOf(Sequence sequence) =>
@@ -209,7 +222,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         int[] columns = [.. key.ReferencedColumns.Select(id => was.Columns[was.IndexOfColumn(id)]).Select(wanted =>
             now.Columns.FirstOrDefault(column => column.Name == wanted.Name && column.Type.Oid == TypeOf(wanted.Type.Oid))?.Id ?? 0)];
-        return target.FindMaterialized(now.Id) is null
+        return target.FindMaterialized(now.Id) is null && !now.IsPartitioned
             && now.Indexes.Any(index => index.IsKey && columns.ToHashSet().SetEquals(index.Columns.Select(static each => each.ColumnId)))
             ? columns : null;
     }
