@@ -1,6 +1,5 @@
 using ShardForge.Metadata;
 using ShardForge.Sql;
-using ShardForge.Tests.Sql.Definitions;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
 

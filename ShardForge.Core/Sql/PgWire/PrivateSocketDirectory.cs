@@ -42,7 +42,7 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
         {
             if (home.Length == 0 || !Fits(path)
                 || (!OperatingSystem.IsWindows()
-                    && (File.GetUnixFileMode(home) & (UnixFileMode.GroupWrite | UnixFileMode.OtherWrite)) != 0))
+                    && (File.GetUnixFileMode(home) & (UnixFileMode.GroupWrite | UnixFileMode.OtherWrite)) != UnixFileMode.None))
             {
                 return null;
             }

@@ -43,12 +43,12 @@ internal sealed class PartitionRunner(DdlContext context)
                 return "ALTER INDEX";
             case Alter { Kind: ObjectKind.Table, IsStep: false } alter when context.CreatePlan().FindTable(alter.Name) is { } table
                 && (table.IsPartitioned || table.Parent != 0 || alter.Actions is [AttachPartition or DetachPartition]):
-                await (alter.Actions switch
-                {
-                    [AttachPartition attach] => new PartitionAttachment(context).AttachAsync(table, attach),
-                    [DetachPartition detach] => new PartitionAttachment(context).DetachAsync(table, detach),
-                    _ => new PartitionAlteration(context).RunAsync(alter, table),
-                }).ConfigureAwait(false);
+                if (alter.Actions is [AttachPartition attached])
+                    await new PartitionAttachment(context).AttachAsync(table, attached).ConfigureAwait(false);
+                else if (alter.Actions is [DetachPartition detached])
+                    await new PartitionAttachment(context).DetachAsync(table, detached).ConfigureAwait(false);
+                else
+                    await new PartitionAlteration(context).RunAsync(alter, table).ConfigureAwait(false);
                 return "ALTER TABLE";
             default:
                 return null;

@@ -30,8 +30,8 @@ internal sealed class PartitionChangeNode(
         {
             foreach (IGrouping<long, SqlValue[]> group in rows.ToLookup(row => row[found.Target.OidSlot].Integer))
             {
-                List<SqlValue[]> changed = await (mover is null ? leaves[group.Key].WriteAsync([.. group], run, seed)
-                    : mover.UpdateAsync(group.Key, leaves[group.Key], [.. group], run, seed)).ConfigureAwait(false);
+                List<SqlValue[]> changed = mover is null ? await leaves[group.Key].WriteAsync([.. group], run, seed).ConfigureAwait(false)
+                    : await mover.UpdateAsync(group.Key, leaves[group.Key], [.. group], run, seed).ConfigureAwait(false);
                 if (changed.Count > 0)
                     yield return changed;
             }

@@ -256,7 +256,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         };
     }
 
-    private Table WithSchemas(Table table) => !catalog.Defined.All.Any() ? table : table with
+    private Table WithSchemas(Table table) => table with
     {
         Columns = [.. table.Columns.Select(column => column with
         {
