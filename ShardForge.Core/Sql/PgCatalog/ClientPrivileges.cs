@@ -11,8 +11,8 @@ internal static class ClientPrivileges
         IsIn(server, RoleOf(server, client)) || ReadsAllStatistics(server)
             ? client
             : new ClientReport(client.ProcessId, client.User, client.Database, client.Application)
-        {
-            DatabaseId = client.DatabaseId,
+            {
+                DatabaseId = client.DatabaseId,
                 UserOid = client.UserOid,
                 Query = "<insufficient privilege>",
             };

@@ -7,8 +7,11 @@ namespace ShardForge.Cli.Sql;
 internal static class DatabaseChoice
 {
     public static Option<string?> CreateOption() =>
-        new("--database") { Description = "The SQL database. If omitted, the default one, which has the cluster's name.",
-            HelpName = "name" };
+        new("--database")
+        {
+            Description = "The SQL database. If omitted, the default one, which has the cluster's name.",
+            HelpName = "name"
+        };
 
     public static Task<IAdminSqlSession> OpenAsync(IClusterAdmin admin, string? database, CancellationToken cancellationToken) =>
         string.IsNullOrEmpty(database) ? admin.OpenSqlAsync(cancellationToken) : admin.OpenSqlInDatabaseAsync(database, cancellationToken);

@@ -254,8 +254,11 @@ internal sealed class PartitionAttachment(DdlContext context)
                 && !table.Checks.Any(check =>
                     PartitionSteps.Normalize(table, check.Condition) == PartitionSteps.Normalize(table, condition)))
             {
-                table = table with { Checks = [.. table.Checks, new(table.NextPartId, name, condition)],
-                    NextPartId = table.NextPartId + 1 };
+                table = table with
+                {
+                    Checks = [.. table.Checks, new(table.NextPartId, name, condition)],
+                    NextPartId = table.NextPartId + 1
+                };
             }
         }
 

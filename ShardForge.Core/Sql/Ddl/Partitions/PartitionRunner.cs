@@ -167,7 +167,8 @@ internal sealed class PartitionRunner(DdlContext context)
             : null;
         if (fault is var (state, detail))
             throw new SqlException(state,
-                $"cannot attach index \"{own.Name}\" as a partition of index \"{index.Name}\"") { Detail = detail };
+                $"cannot attach index \"{own.Name}\" as a partition of index \"{index.Name}\"")
+            { Detail = detail };
         await _steps.ReplaceAsync(table.Id, each => PartitionSteps.With(each, own, own with { Parent = index.Oid })).ConfigureAwait(false);
 
         // An index becomes valid with the last of its partitions, which may complete the index above it.

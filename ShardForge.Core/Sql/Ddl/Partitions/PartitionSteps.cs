@@ -205,7 +205,10 @@ internal sealed class PartitionSteps(DdlContext context)
         }
 
         return change.Replace(
-            table, table with { ForeignKeys =
-                [.. table.ForeignKeys.Select(each => each.Id == own.Id ? each with { Parent = key.Oid } : each)] });
+            table, table with
+            {
+                ForeignKeys =
+                [.. table.ForeignKeys.Select(each => each.Id == own.Id ? each with { Parent = key.Oid } : each)]
+            });
     }
 }

@@ -154,7 +154,8 @@ internal sealed class IndexBuilder(DdlContext context)
             Collation? wanted = CollationBinder.Collate(context.CreatePlan(), own, collation).Collation;
             if (wanted == own.Collation || (Collation.HaveSameOrder(wanted, own.Collation) && wanted?.IsUserDefined != true))
                 return ToColumn(table,
-                    item with { Value = value }) with { Collation = wanted == own.Collation ? 0 : (wanted ?? Collation.Default).Oid };
+                    item with { Value = value }) with
+                { Collation = wanted == own.Collation ? 0 : (wanted ?? Collation.Default).Oid };
         }
 
         return ToColumn(table, item with { Value = collation is null ? value : new CollateExpression(item.Position, value, collation) });

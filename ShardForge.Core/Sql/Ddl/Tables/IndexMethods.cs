@@ -115,8 +115,11 @@ internal static class IndexMethods
     {
         (double min, double max) = option.Name switch
         {
-            "siglen" when owner is { Method: OperatorClasses.Gist, Tokens: TokenScheme.Trigrams or
-                TokenScheme.Lexemes or TokenScheme.Pairs } =>
+            "siglen" when owner is
+            {
+                Method: OperatorClasses.Gist, Tokens: TokenScheme.Trigrams or
+                TokenScheme.Lexemes or TokenScheme.Pairs
+            } =>
                 (1, 2_024),
             "siglen" when owner.Name == "gist_ltree_ops" => (4, 2_024),
             "values_per_range" when owner.Name.EndsWith("_multi_ops", StringComparison.Ordinal) => (8, 256),

@@ -278,10 +278,10 @@ internal sealed class ModifyPlanner(PlanContext plan)
             [.. table.Checks.Select(check =>
             (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
         // DDL passes a changed copy of the table, whose rows are in the right partition already.
-            PartitionConstraint? partition = table.Parent != 0 && !plan.OnlyBinds
-                && ReferenceEquals(table, plan.Catalog.FindTable(table.Id))
-                ? PartitionConstraint.Of(plan.Catalog, table) : null;
-            RowConstraints rules = new(table, names, checks, generated) { Partition = partition };
+        PartitionConstraint? partition = table.Parent != 0 && !plan.OnlyBinds
+            && ReferenceEquals(table, plan.Catalog.FindTable(table.Id))
+            ? PartitionConstraint.Of(plan.Catalog, table) : null;
+        RowConstraints rules = new(table, names, checks, generated) { Partition = partition };
         plan.HideWritesFrom(scope);
         AsyncChecks? steps = scope.Subqueries.Count == 0 ? null : new AsyncChecks(SubqueryBinder.Apply(new SingleRowNode(), scope), rules);
         return (steps is null ? rules : new RowConstraints(table, names, [], generated) { Partition = partition }, steps);

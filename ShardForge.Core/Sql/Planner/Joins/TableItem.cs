@@ -33,8 +33,14 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     public override bool HasSideEffects => Barriers.Exists(static barrier => barrier.Exists(VolatilityCheck.IsVolatile));
 
     public TableItem WithoutLastBarrier() =>
-        new(Table, Names) { KeySlot = KeySlot, ValueSlot = ValueSlot, _tables = _tables, Barriers = Barriers[..^1],
-            Partitions = Partitions };
+        new(Table, Names)
+        {
+            KeySlot = KeySlot,
+            ValueSlot = ValueSlot,
+            _tables = _tables,
+            Barriers = Barriers[..^1],
+            Partitions = Partitions
+        };
 
     /// <summary>The partitions that stand in for the table's own storage, or null.</summary>
     public PartitionTree? Partitions { get; set; }

@@ -211,7 +211,7 @@ internal sealed class CatalogBuilder
             NextPartId = (int)Math.Max(row[3].Integer, indexes.Max(static index => index[1].Integer) + 1),
             Epoch = row[4].IsNull ? null : row[4].Uuid,
             IsUnlogged = row[8].Boolean,
-        ReplicaIdentity = row[9].IsNull ? ReplicaIdentityKind.Default : (ReplicaIdentityKind)row[9].Integer,
+            ReplicaIdentity = row[9].IsNull ? ReplicaIdentityKind.Default : (ReplicaIdentityKind)row[9].Integer,
             Statistics = SettingCells.ToStatistics(row[10]),
             Strategy = (PartitionStrategy)row[11].Integer,
             Parent = row[12].Integer,

@@ -21,7 +21,7 @@ internal sealed class PartitionKeyReader
     public PartitionMap Map { get; }
 
     /// <summary>See <see cref="PartitionMap.Find"/>.</summary>
-    public int Find(SqlValue[] row) => _parts is [(>= 0 and int only, _)] ? Map.Find(row.AsSpan(only, 1)) : Map.Find(KeyOf(row));
+    public int Find(SqlValue[] row) => _parts is [( >= 0 and int only, _)] ? Map.Find(row.AsSpan(only, 1)) : Map.Find(KeyOf(row));
 
     public SqlException Missing(SqlValue[] row, EvaluationContext context)
     {

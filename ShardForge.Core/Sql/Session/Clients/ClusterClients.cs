@@ -87,7 +87,7 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
         {
             if ((request.ProcessId ?? processId) != processId)
                 continue;
-            reports.Add(session.Report( store.Context.TimeProvider));
+            reports.Add(session.Report(store.Context.TimeProvider));
             if (request.Signal == ClientSignal.Cancel)
                 session.Cancel();
             if (request.Signal != ClientSignal.Terminate)

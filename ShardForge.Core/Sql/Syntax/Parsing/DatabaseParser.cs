@@ -73,8 +73,11 @@ internal sealed class DatabaseParser(Grammar grammar)
             // In "set role = x" the word is the name of a setting.
             if (!_tokens.Accept("role", "=") && !_tokens.Accept("role", "to"))
                 return alter with { Setting = grammar.Sessions.ParseSetVariable(position, isLocal: false) };
-            return alter with { Setting =
-                new(position, "role", _tokens.Accept("default") ? [] : [grammar.Options.ParseValue()], IsLocal: false) };
+            return alter with
+            {
+                Setting =
+                new(position, "role", _tokens.Accept("default") ? [] : [grammar.Options.ParseValue()], IsLocal: false)
+            };
         }
 
         string name = grammar.Sessions.ParseVariable();

@@ -200,7 +200,7 @@ internal static partial class HstoreFunctions
             ("key", SqlTypes.Text), ("value", SqlTypes.Text));
         table.AddWithOperator("%%", "hstore_to_array(hstore) text[]", static (arguments, _) => Flatten(arguments[0]));
         table.AddWithOperator("%#", "hstore_to_matrix(hstore) text[]", static (arguments, _) => Flatten(arguments[0]).Array is
-            { Lengths: [int length] } flat ? SqlValue.From(flat with { Lengths = [length / 2, 2], LowerBounds = [1, 1] }) : ToArray([]));
+        { Lengths: [int length] } flat ? SqlValue.From(flat with { Lengths = [length / 2, 2], LowerBounds = [1, 1] }) : ToArray([]));
         foreach ((string suffix, bool isLoose) in new[] { ("", false), ("_loose", true) })
         {
             table.Add($"hstore_to_json{suffix}(hstore) json", (arguments, _) => Text(ToJson(arguments[0], isLoose)));
