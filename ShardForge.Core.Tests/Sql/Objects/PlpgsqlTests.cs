@@ -1,3 +1,4 @@
+using System.Data.Common;
 using Npgsql;
 using ShardForge.Sql;
 using ShardForge.Testing;
@@ -35,6 +36,23 @@ public sealed class PlpgsqlTests
         Assert.That(await node.RunAsync("select count(*) from t"), Is.EqualTo("0"));
         Assert.That(await node.RunAsync("call work()").StateAsync(), Is.EqualTo("P0001"));
         Assert.That(await node.RunAsync("select n from t order by n"), Is.EqualTo("1 3 5"));
+    }
+
+    [Test]
+    public async Task A_trigger_sees_the_whole_query_of_its_client([Values] bool isOverWire)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("""
+            create table t (note text, query text);
+            create function note_query() returns trigger language plpgsql as 'begin new.query := current_query(); return new; end';
+            create trigger noted before insert on t for each row execute function note_query()
+            """);
+        await using DbConnection connection = isOverWire ? new NpgsqlConnection(node.ConnectionString) : node.Sql.CreateConnection();
+        await connection.OpenAsync();
+        await using DbCommand command = connection.CreateCommand();
+        command.CommandText = $"insert into t values ('{new string('x', 2_000)}') returning query";
+
+        Assert.That(await command.ExecuteScalarAsync(), Is.EqualTo(command.CommandText));
     }
 
     [TestCase("volatile", "read committed", "0 1")]

@@ -19,6 +19,9 @@ internal interface IPgCatalogSession : IDdlSession
 
     string ExportSnapshot();
 
+    /// <summary>The text that the client has sent, also inside a function or a trigger.</summary>
+    string? CurrentQuery { get; }
+
     /// <summary>Returns the value of a setting, or null if there is no such setting.</summary>
     string? FindSetting(string name);
 

@@ -89,6 +89,8 @@ internal sealed partial class SqlSession
 
     string IPgCatalogSession.ExportSnapshot() => ExportedSnapshots.Export(this);
 
+    string? IPgCatalogSession.CurrentQuery => Client is { } client ? client.RunningQuery : Activity.LastQuery;
+
     string? IPgCatalogSession.FindSetting(string name) => SettingAccess.Find(this, name);
 
     void IPgCatalogSession.SetConfig(string name, IReadOnlyList<string> values, bool isLocal, SecurityImage security) =>

@@ -23,7 +23,7 @@ internal static class MissingFeatures
         "crypt", "gen_salt", "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
         "cash_words", "cashlarger", "cashsmaller",
         "range_intersect_agg", "aclexplode",
-        "makeaclitem", "current_query", "has_parameter_privilege", "pg_column_size", "pg_column_compression",
+        "makeaclitem", "has_parameter_privilege", "pg_column_size", "pg_column_compression",
         "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage", "pg_partition_root", "pg_partition_tree",

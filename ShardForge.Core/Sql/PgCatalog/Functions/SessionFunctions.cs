@@ -78,6 +78,7 @@ internal static class SessionFunctions
         Add(catalog, "pg_backend_pid() int4", static (_, server, _) => Number(server.Session.ProcessId));
         Add(catalog, "pg_postmaster_start_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
         Add(catalog, "pg_conf_load_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
+        Add(catalog, "current_query() text", static (_, server, _) => Text(server.OwnSession.CurrentQuery), Volatility.Volatile);
         Add(catalog, "pg_export_snapshot() text", static (_, server, _) => Text(server.OwnSession.ExportSnapshot()), Volatility.Volatile);
         AddConstant(catalog, "pg_is_in_recovery() bool", Flag(false));
         AddConstant(catalog, "pg_is_wal_replay_paused() bool", Flag(false));

@@ -29,15 +29,20 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
 
     public Action<ClientSignal> Signal { get; } = signal;
 
+    /// <summary>The whole text of the running query, which only the session itself may read. Null while it is idle.</summary>
+    public string? RunningQuery { get; private set; }
+
     public void BeginQuery(string text)
     {
+        RunningQuery = text;
+
         // The word "password" may be in the part that is cut off, so a long text is redacted first.
         _query = text.Length <= QueryLengthMax ? text : StatementText.WithoutPasswords(text, QueryLengthMax);
         _stateAt = _queryAt = Now(session);
         _isActive = true;
     }
 
-    public void BecomeIdle() => (_isActive, _stateAt) = (false, Now(session));
+    public void BecomeIdle() => (_isActive, _stateAt, RunningQuery) = (false, Now(session), null);
 
     public bool Matches(ClientRequest request) => (request.ProcessId ?? ProcessId) == ProcessId
         && (request.CancelKey ?? CancelKey) == CancelKey

@@ -44,6 +44,8 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
 
     public long LastBegun => _begun;
 
+    public string LastQuery => _query;
+
     public void Begin(ClusterClients clients, string query, long begun, SessionSettings settings)
     {
         (_query, _begun, _settings, _login, _isActive) = (query, begun, settings.Values, settings.Login, true);
