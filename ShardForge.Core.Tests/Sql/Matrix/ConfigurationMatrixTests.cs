@@ -107,7 +107,7 @@ public sealed partial class ConfigurationMatrixTests
     private static async Task<string> AnswerInStyleOfAsync(string file, ShardForgeConnection connection, string text)
     {
         string folder = file.Split('/')[0];
-        string answer = folder is "Definitions" or "Objects" or "Security"
+        string answer = folder is "Definitions" or "Objects" or "Security" or "Text"
             ? await DefinitionAnswers.AnswerAsync(connection, text) : await SqlAnswers.AnswerAsync(connection, text);
         return folder == "Security" && answer.StartsWith("ERROR", StringComparison.Ordinal) ? answer.Split('\n')[0] : answer;
     }
