@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Sql;
+using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
@@ -95,6 +96,54 @@ public sealed class OutboxTests
         await writing;
         Assert.That(read.Order(), Is.EqualTo(Enumerable.Range(0, Writers * Rows)), $"seed {cluster.Seed}");
         Assert.That(await cluster[0].RunAsync("select count(distinct writer) from outbox"), Is.EqualTo($"{Writers * Rows}"));
+    }
+
+    [Test]
+    public async Task Transactions_end_while_a_snapshot_visits_the_sessions()
+    {
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection busy = await db.OpenAsync("create table plain (n int)"), other = await db.OpenAsync("table plain");
+        Thread asking = new(() => db.Node.Sql.Locks.Writers.Report(default)) { IsBackground = true };
+
+        await Task.Factory.StartNew(
+            () =>
+            {
+                lock (busy.Session.TableLocks.Shared.Gate)
+                {
+                    asking.Start();
+                    Assert.That(SpinWait.SpinUntil(() => asking.ThreadState.HasFlag(ThreadState.WaitSleepJoin), SqlCalls.Limit), Is.True);
+                    Task ending = Task.Run(() => other.RunAsync("begin; table plain; commit; insert into plain values (1)"));
+                    Assert.That(SpinWait.SpinUntil(() => ending.IsCompletedSuccessfully, SqlCalls.Limit), Is.True);
+                }
+            },
+            CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+    }
+
+    [Test]
+    public async Task A_writer_whose_request_for_an_id_was_cancelled_holds_back_xmin()
+    {
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await db.RunAsync("create table plain (n int)");
+        await using ShardForgeConnection writer = await db.OpenAsync("begin; insert into plain values (1)");
+        await Assert.ThatAsync(
+            () => db.Node.Sql.TransactionIds.AssignAsync(writer.Session.Transaction.Store!, new CancellationToken(canceled: true)).AsTask(),
+            Throws.InstanceOf<OperationCanceledException>());
+
+        Assert.That(await db.RunAsync("select count(*) from pg_snapshot_xip(pg_current_snapshot())"), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task A_transaction_that_a_snapshot_has_given_up_cannot_commit()
+    {
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await db.RunAsync(Table);
+        await using ShardForgeConnection writer = await db.OpenAsync("begin; insert into outbox values (1)");
+        OpenTransaction row = writer.Session.Transaction.Store!.FullId!.Row!;
+
+        await TransactionIdRows.EndAsync(db.Node.Client, row.Key, row.Owner, isAborted: true, CancellationToken.None);
+
+        Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await db.RunAsync($"select count(*), pg_xact_status('{row.Id}') from outbox"), Is.EqualTo("0|aborted"));
     }
 
     [TestCase("in (select ctid from job where id = 1)")]

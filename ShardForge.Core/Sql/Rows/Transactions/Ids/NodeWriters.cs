@@ -18,7 +18,8 @@ internal sealed class NodeWriters(NodeTableLocks locks)
 {
     private const int CommitsKept = 8_192;
 
-    private readonly Lock _gate = new();
+    // Writers take the gate when they end, so a report visits the sessions outside it. Reports take turns under a lock of their own.
+    private readonly Lock _gate = new(), _reporting = new();
     private readonly HashSet<OperationId> _owners = [];
     private Dictionary<OperationId, Timestamp> _standIns = [];
     private (Timestamp StandIn, Timestamp Committed)[]? _commits;
@@ -32,6 +33,14 @@ internal sealed class NodeWriters(NodeTableLocks locks)
             _owners.Add(transaction.Id);
     }
 
+    /// <summary>Undoes <see cref="NoteOwner"/> for a transaction that has not got its id.</summary>
+    public void ForgetOwner(ClientTransaction transaction)
+    {
+        lock (_gate)
+            _owners.Remove(transaction.Id);
+    }
+
+    /// <summary>Notes the end of a transaction that has written or has an id. The caller still holds its table locks.</summary>
     public void NoteEnded(ClientTransaction transaction, bool hasWritten)
     {
         lock (_gate)
@@ -47,12 +56,18 @@ internal sealed class NodeWriters(NodeTableLocks locks)
         }
     }
 
+    /// <remarks>A writer that has ended before its session is visited is among the commits. One that ends later counts as open.</remarks>
     public WritersReport Report(Timestamp at)
+    {
+        lock (_reporting)
+            return Report(at, [.. locks.Sessions.Select(FindWriter).OfType<ClientTransaction>()]);
+    }
+
+    private WritersReport Report(Timestamp at, ClientTransaction[] open)
     {
         lock (_gate)
         {
-            _standIns = locks.Sessions.Select(FindWriter).OfType<ClientTransaction>().Select(each => (each.Id, StandIn: StandInOf(each)))
-                .Where(static each => !each.StandIn.IsZero).ToDictionary();
+            _standIns = open.Select(each => (each.Id, StandIn: StandInOf(each))).Where(static each => !each.StandIn.IsZero).ToDictionary();
             List<Timestamp> writers = [.. _standIns.Values];
             foreach ((Timestamp standIn, Timestamp committed) in _commits ?? [])
             {

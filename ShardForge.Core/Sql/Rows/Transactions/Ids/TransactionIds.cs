@@ -56,12 +56,21 @@ internal sealed class TransactionIds(StoreClient client, ClusterLocks locks)
                 throw new TransactionConflictException("The transaction's id could not be assigned. Nothing was written.", error);
             throw;
         }
+        finally
+        {
+            // The transaction may go on after a rollback to a savepoint, and then needs a stand-in like any other writer.
+            if (store.FullId is null)
+                locks.Writers.ForgetOwner(store.Transaction);
+        }
     }
 
     /// <summary>Called when a session's transaction has committed or rolled back.</summary>
     /// <returns>A task that completes when snapshots no longer list the transaction.</returns>
     public Task End(TransactionStore store, bool hasWritten)
     {
+        // A reader is in no snapshot, and stays away from the lock that all sessions of the node share.
+        if (!hasWritten && store.FullId is null)
+            return Task.CompletedTask;
         locks.Writers.NoteEnded(store.Transaction, hasWritten);
         if (store.FullId is not { Row: { } row } id)
             return Task.CompletedTask;
