@@ -3,6 +3,7 @@ using ShardForge.Sql;
 using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
@@ -144,6 +145,24 @@ public sealed class OutboxTests
 
         Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
         Assert.That(await db.RunAsync($"select count(*), pg_xact_status('{row.Id}') from outbox"), Is.EqualTo("0|aborted"));
+    }
+
+    [Test]
+    public async Task A_snapshot_fails_once_its_node_has_forgotten_the_commits_since()
+    {
+        const int CommitsKept = 8_192;
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await db.RunAsync("create table plain (n int)");
+        await using ShardForgeConnection writer = await db.OpenAsync("begin; insert into plain values (1)");
+        await using ShardForgeConnection old = await db.OpenAsync("begin isolation level repeatable read; table plain");
+        ClientTransaction committed = writer.Session.Transaction.Store!.Transaction;
+        await writer.RunAsync("commit");
+
+        for (int i = 0; i < CommitsKept; i++)
+            db.Node.Sql.Locks.Writers.NoteEnded(committed, hasWritten: true);
+
+        Assert.That(await old.RunAsync("select pg_current_snapshot()").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await db.RunAsync("select pg_current_snapshot()").StateAsync(), Is.EqualTo("done"));
     }
 
     [TestCase("in (select ctid from job where id = 1)")]

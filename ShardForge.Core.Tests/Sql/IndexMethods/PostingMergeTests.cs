@@ -1,0 +1,46 @@
+using System.Buffers.Binary;
+using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Tests.Sql.IndexMethods;
+
+public sealed class PostingMergeTests
+{
+    [Test]
+    public void A_range_of_tokens_with_more_rows_than_a_block_gives_each_row_once()
+    {
+        const int Rows = 50_000, Tokens = 6;
+        TokenColumn column = new(0, SqlTypes.Int4, new ScalarTokenizer());
+        PostingMerge merge = new(column.HasBetween(low: null, high: null), head: [], rowHeadBytes: 0, start: [], blockMin: 1, default);
+        List<int> found = [];
+
+        for (MergeOutcome outcome = merge.Step(); outcome != MergeOutcome.End; outcome = merge.Step())
+        {
+            if (outcome == MergeOutcome.Starved)
+                Load(merge.Starved.Single());
+            if (outcome != MergeOutcome.Match)
+                continue;
+            found.Add(BinaryPrimitives.ReadInt32BigEndian(merge.Row));
+            merge.Pass();
+        }
+
+        Assert.That(found, Is.EqualTo(Enumerable.Range(0, Rows)));
+
+        // Each row has two tokens.
+        void Load(PostingList list)
+        {
+            list.BeginBlock(merge.Row);
+            for (int token = 0; token < Tokens; token++)
+            {
+                byte[] key = [.. column.Has([(byte)token]).Token, .. new byte[sizeof(int)]];
+                for (int row = token / 2; row < Rows; row += Tokens / 2)
+                {
+                    BinaryPrimitives.WriteInt32BigEndian(key.AsSpan(^sizeof(int)..), row);
+                    list.Add(key, []);
+                }
+            }
+
+            list.EndBlock();
+        }
+    }
+}
