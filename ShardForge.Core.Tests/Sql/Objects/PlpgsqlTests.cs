@@ -153,6 +153,22 @@ public sealed class PlpgsqlTests
             + "SQL statement \"SELECT inner_one(0)\"\nPL/pgSQL function inline_code_block line 1 at PERFORM"));
     }
 
+    [Test]
+    public async Task A_prepared_statement_does_not_share_its_plan_with_a_security_definer_function()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("""
+            create role guest; create table secrets as select 7 as n;
+            create function report() returns int language plpgsql security definer as
+                $$ declare n int; begin execute 'execute secret(1)' into n; return n; end $$
+            """);
+        await using ShardForgeConnection guest = await node.OpenAsync("set session authorization guest");
+        await guest.RunAsync("prepare secret(int) as select n + $1 from secrets");
+
+        Assert.That(await guest.RunAsync("select report()"), Is.EqualTo("8"));
+        Assert.That(await guest.RunAsync("execute secret(1)").StateAsync(), Is.EqualTo("42501"));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task On_three_nodes_an_exception_block_undoes_its_writes_and_frees_its_locks_and_plans_follow_DDL()

@@ -54,8 +54,7 @@ internal sealed class UtilityStatements(BlockRunner runner)
             return Set(parsed, new SetVariable(0, name, [], IsLocal: false));
         if (sql is not null)
             arguments = [.. runner.Variables.Types.Select((type, slot) => runner.Variables.Get(slot) with { Type = type })];
-        using ScriptRun script = parsed.Statement is Execute execute
-            ? _session.Prepared.Open(_session, execute, null, _context.Cancellation)
+        using ScriptRun script = parsed.Statement is Execute execute ? OpenPrepared(execute)
             : new ScriptRun(_session,
                 new PreparedText([parsed], sql is null ? null : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
                 Array.ConvertAll(arguments, static each => new StatementParameter(each.Type, each.Value)), _context.Cancellation);
@@ -90,6 +89,16 @@ internal sealed class UtilityStatements(BlockRunner runner)
         {
             _session.RoutineContext = outer;
         }
+    }
+
+    /// <summary>Opens a copy of a prepared statement, whose own cached plan is for the session's role and search path.</summary>
+    private ScriptRun OpenPrepared(Execute execute)
+    {
+        using ScriptRun prepared = _session.Prepared.Open(_session, execute, null, _context.Cancellation);
+        return new ScriptRun(_session, new PreparedText(prepared.Text.Statements, prepared.Text.ParameterNames), [], _context.Cancellation)
+        {
+            ComputeParameters = prepared.ComputeParameters,
+        };
     }
 
     /// <summary>Runs SET or RESET with the routine's privileges. Under a SET clause, a local path ends with the call.</summary>
