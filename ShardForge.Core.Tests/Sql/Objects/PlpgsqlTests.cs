@@ -169,6 +169,30 @@ public sealed class PlpgsqlTests
         Assert.That(await guest.RunAsync("execute secret(1)").StateAsync(), Is.EqualTo("42501"));
     }
 
+    [TestCase("select count(*) from ts_stat('select words from documents')", "2")]
+    [TestCase("select numnode(ts_rewrite('a'::tsquery, 'select ''a''::tsquery, ''b | c''::tsquery from documents'))::bigint", "3")]
+    public async Task An_immutable_function_can_run_the_query_of_a_text_search_function(string body, string expected)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create table documents as select 'a b'::tsvector as words");
+        await node.RunAsync($"create function f() returns bigint language sql immutable as $${body}$$");
+
+        Assert.That(await node.RunAsync("select f()"), Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task A_function_that_is_computed_in_place_does_not_block_its_thread_for_a_lock()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("""
+            create type item as (n int);
+            create function locked(i item) returns int language plpgsql as 'begin perform pg_advisory_xact_lock(i.n); return i.n; end';
+            create function f(i item) returns int language plpgsql immutable as 'begin return (i).locked; end'
+            """);
+
+        Assert.That(await node.RunAsync("select f(row(1))").StateAsync(), Is.EqualTo("0A000"));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task On_three_nodes_an_exception_block_undoes_its_writes_and_frees_its_locks_and_plans_follow_DDL()

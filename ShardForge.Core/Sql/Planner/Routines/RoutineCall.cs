@@ -77,6 +77,10 @@ internal static class RoutineCall
     {
         Routine routine = call.Instance.Routine;
         CallFrame frame = CreateFrame(caller, routine.Volatility == Volatility.Volatile, call);
+
+        // The caller's text does not show every call: (item).price can stand for price(item).
+        if (frame.IsSynchronous && !call.IsSynchronous && SelfContainedRoutines.CallsOf(routine) is null)
+            throw SqlException.NotSupported($"Calling {routine.Name}, which uses tables or has to wait, from a function computed in place");
         bool changesStack = !frame.IsSynchronous
             && frame.Depth % (routine.IsProcedural ? ProceduralLevelsPerStack : SqlLevelsPerStack) == 0;
         if (changesStack)
@@ -110,7 +114,7 @@ internal static class RoutineCall
         };
         ValueTask<SqlValue> running = RunAsync(new RoutineInvocation(instance, arguments, catalog) { IsSynchronous = true }, caller);
 
-        // Only a very deep plan leaves the thread, and it then needs nothing but another thread of the pool.
+        // Nothing may yield or wait in a synchronous frame. Each level of a recursion would block one more thread of the pool here.
         return running.IsCompleted ? running.GetAwaiter().GetResult() : running.AsTask().GetAwaiter().GetResult();
     }
 

@@ -23,7 +23,7 @@ internal static class SelfContainedRoutines
         {
             if (next.Extension is not null || next.IsAggregate)
                 continue;
-            if (s_calls.GetValue(next, static each => new StrongBox<ObjectName[]?>(FindCalls(each))).Value is not { } calls)
+            if (CallsOf(next) is not { } calls)
                 return false;
             IReadOnlyList<string> path = RoutinePlan.Enter(next, plan.Evaluation).SearchPath;
             foreach (Routine called in calls.SelectMany(
@@ -38,6 +38,9 @@ internal static class SelfContainedRoutines
     }
 
     /// <summary>Returns the names that a routine may call, or null if it is not self-contained itself.</summary>
+    public static ObjectName[]? CallsOf(Routine routine) =>
+        s_calls.GetValue(routine, static each => new StrongBox<ObjectName[]?>(FindCalls(each))).Value;
+
     private static ObjectName[]? FindCalls(Routine routine)
     {
         try
@@ -47,8 +50,7 @@ internal static class SelfContainedRoutines
                 return null;
             List<ObjectName> calls = [];
             return texts.Concat(routine.Parameters.Select(static each => $"select {each.Default}")).All(text => TryAddCalls(text, calls))
-                && !calls.Exists(static name => SequenceCall.IsSequenceFunction(name.Name) || SessionCall.IsSessionFunction(name.Name))
-                ? [.. calls.Distinct()] : null;
+                && !calls.Exists(static name => MayWait(name.Name)) ? [.. calls.Distinct()] : null;
         }
         catch (SqlException error) when (error.SqlState != SqlState.StatementTooComplex)
         {
@@ -56,6 +58,9 @@ internal static class SelfContainedRoutines
             return null;
         }
     }
+
+    private static bool MayWait(string function) => SequenceCall.IsSequenceFunction(function) || SessionCall.IsSessionFunction(function)
+        || function is TextSearchQueryNode.Statistics or TextSearchQueryNode.Rewrite;
 
     private static bool TryAddCalls(string text, List<ObjectName> calls)
     {

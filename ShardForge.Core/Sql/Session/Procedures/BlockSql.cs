@@ -323,7 +323,10 @@ internal sealed class BlockSql
             return;
         part.UndoWrites?.Invoke();
         part.UndoSession();
-        await Session.Released.ConfigureAwait(false);
+
+        // A call that is computed in place has taken no locks, and must not wait for the release of earlier ones.
+        if (!_context.Frame.IsSynchronous)
+            await Session.Released.ConfigureAwait(false);
         if (_store?.Schema is not null)
             await ReadCatalogAsync(beginsStatement: true).ConfigureAwait(false);
         Synchronize();
