@@ -65,14 +65,54 @@ internal static class SelfContainedRoutines
     private static bool TryAddCalls(string text, List<ObjectName> calls)
     {
         Grammar grammar = new(text, parameterNames: null) { Relations = [], CteNames = [] };
-        if (!grammar.Statements.ParseAll().TrueForAll(static parsed => parsed.Statement is Query query && query.OnlyReads())
-            || grammar.Relations.Exists(name => name.Schema is not null || !grammar.CteNames.Contains(name.Name)))
+        if (!grammar.Statements.ParseAll().TrueForAll(static parsed => parsed.Statement is Query query && query.OnlyReads()))
             return false;
         ReadOnlySpan<Token> tokens = grammar.Tokens.TakenSince(0);
+        if (grammar.Relations.Count > 0 && !AreAllCtes(grammar.Relations, [.. grammar.CteNames], tokens))
+            return false;
         for (int at = 0; at + 1 < tokens.Length; at++)
         {
             if (tokens[at + 1].Is("(") && tokens[at].Kind != TokenKind.Symbol)
                 calls.Add(new ObjectName(0, at > 1 && tokens[at - 1].Is(".") ? tokens[at - 2].Text : null, tokens[at].Text));
+        }
+
+        return true;
+    }
+
+    /// <summary>Returns whether each relation is a CTE in scope. In <c>with t as (select * from t)</c>, the second t is a table.</summary>
+    /// <remarks>After WITH RECURSIVE, which allows forward references, the name alone decides.</remarks>
+    private static bool AreAllCtes(List<ObjectName> relations, HashSet<string> ctes, ReadOnlySpan<Token> tokens)
+    {
+        if (relations.Exists(name => name.Schema is not null || !ctes.Contains(name.Name)))
+            return false;
+        HashSet<int> positions = [.. relations.Select(static name => name.Position)];
+        List<string> visible = [];
+        Stack<(string? LastName, bool IsBody, int VisibleCount)> brackets = new();
+        string? lastName = null;
+        for (int at = 0; at < tokens.Length && !tokens[at].Is("recursive"); at++)
+        {
+            Token token = tokens[at];
+            if (token.Is("("))
+            {
+                brackets.Push((lastName, at > 0 && (tokens[at - 1].Is("as") || tokens[at - 1].Is("materialized")), visible.Count));
+            }
+            else if (token.Is(")") && brackets.TryPop(out (string? LastName, bool IsBody, int VisibleCount) open))
+            {
+                visible.RemoveRange(open.VisibleCount, visible.Count - open.VisibleCount);
+                lastName = open.LastName;
+                if (open.IsBody && lastName is not null)
+                    visible.Add(lastName);
+            }
+            else if (token.Is(";") && brackets.Count == 0)
+            {
+                visible.Clear();
+            }
+            else if (ctes.Contains(token.Text))
+            {
+                if (positions.Contains(token.Position) && !visible.Contains(token.Text))
+                    return false;
+                lastName = token.Text;
+            }
         }
 
         return true;
