@@ -208,6 +208,20 @@ public sealed class PlpgsqlTests
         Assert.That(await node.RunAsync("create index on t (f(n))").StateAsync(), Is.EqualTo(stateOfIndex));
     }
 
+    [TestCase("close c", "open c for select f(); fetch c into n", "24000")]
+    [TestCase("execute 'close all'", "open c for select f(); fetch c into n; close c", "done")]
+    [TestCase("open c for select 1", "open c for insert into t values (f()) returning a", "42P03")]
+    public async Task The_query_of_a_cursor_cannot_close_or_open_that_cursor(string inner, string outer, string state)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync($"""
+            create table t (a int);
+            create function f() returns int language plpgsql as $$ declare c refcursor := 'c'; begin {inner}; return 1; end $$
+            """);
+
+        Assert.That(await node.RunAsync($"do $$ declare c refcursor := 'c'; n int; begin {outer}; end $$").StateAsync(), Is.EqualTo(state));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task On_three_nodes_an_exception_block_undoes_its_writes_and_frees_its_locks_and_plans_follow_DDL()

@@ -39,6 +39,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>Whether a FOR loop of PL/pgSQL is reading the cursor, which then cannot be closed.</summary>
     public bool IsPinned { get; set; }
 
+    public bool IsRunning => source.IsRunning;
+
     public bool CanScroll => canScroll != false;
 
     public required string Name { get; init; }

@@ -90,14 +90,18 @@ internal sealed class CursorList(SessionTransaction transaction)
         if (name is not null)
         {
             Cursor cursor = Get(name);
-            if (cursor.IsPinned)
-                throw new SqlException(SqlState.InvalidCursorState, $"cannot drop pinned portal \"{name}\"");
+            if (cursor.IsPinned || cursor.IsRunning)
+            {
+                throw new SqlException(
+                    SqlState.InvalidCursorState, $"cannot drop {(cursor.IsPinned ? "pinned" : "active")} portal \"{name}\"");
+            }
+
             _cursors.Remove(name);
             await cursor.DisposeAsync().ConfigureAwait(false);
             return;
         }
 
-        foreach (Cursor cursor in _cursors.Values.Where(static cursor => !cursor.IsPinned).ToArray())
+        foreach (Cursor cursor in _cursors.Values.Where(static cursor => !cursor.IsPinned && !cursor.IsRunning).ToArray())
         {
             _cursors.Remove(cursor.Name);
             await cursor.DisposeAsync().ConfigureAwait(false);

@@ -33,17 +33,28 @@ internal sealed class CursorSource : IAsyncDisposable
     /// <summary>Whether the query has failed, so that no more rows can be read.</summary>
     public bool HasFailed { get; private set; }
 
+    /// <summary>Whether the query is computing a batch. A function that it calls may then try to close the cursor.</summary>
+    public bool IsRunning { get; private set; }
+
     /// <returns>The next batch of rows, or null at the end.</returns>
     public async ValueTask<List<SqlValue[]>?> ReadAsync(CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
         if (_held is not null)
             return _held.Read(ref _heldPosition);
-        HasFailed = true;
+        HasFailed = IsRunning = true;
         bool hasMore;
-        await using (cancellationToken.UnsafeRegister(static stop => ((CancellationTokenSource)stop!).Cancel(), _stop)
-            .ConfigureAwait(false))
-            hasMore = await _batches.MoveNextAsync().ConfigureAwait(false);
+        try
+        {
+            await using (cancellationToken.UnsafeRegister(static stop => ((CancellationTokenSource)stop!).Cancel(), _stop)
+                .ConfigureAwait(false))
+                hasMore = await _batches.MoveNextAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            IsRunning = false;
+        }
+
         _stop.Token.ThrowIfCancellationRequested();
         HasFailed = false;
         return hasMore ? _batches.Current : null;

@@ -27,11 +27,9 @@ internal readonly struct BlockCursors(BlockRunner runner)
     public async ValueTask OpenAsync(int slot, EmbeddedSql? query, bool? canScroll)
     {
         SqlValue given = runner.Variables.Get(slot).Value;
-        if (!given.IsNull && Session.Cursors.Find(given.Text) is not null)
-            throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{given.Text}\" already in use");
+        RequireUnused(given);
         if (given.IsNull && runner.Program.Variables[slot].IsConstant)
             throw BlockErrors.Constant(runner.Program.Variables[slot]);
-        await Session.Cursors.DisposeEndedAsync().ConfigureAwait(false);
         BlockRows rows = await runner.Sql.StartAsync(query, RowsUse.Cursor).ConfigureAwait(false);
         StoreView view = (StoreView)runner.Sql.Run.View.Freeze();
         BlockBinding? binding = rows.Binding;
@@ -40,6 +38,10 @@ internal readonly struct BlockCursors(BlockRunner runner)
         {
             if (rows.MustFinish || binding is null)
                 await source.HoldAsync(runner.Context.Cancellation).ConfigureAwait(false);
+
+            // A function that the statement has called may have used the name meanwhile.
+            RequireUnused(given);
+            await Session.Cursors.DisposeEndedAsync().ConfigureAwait(false);
         }
         catch
         {
@@ -63,6 +65,12 @@ internal readonly struct BlockCursors(BlockRunner runner)
         Session.Cursors.Add(cursor);
         runner.Variables.Set(slot, SqlValue.From(cursor.Name));
         await runner.Sql.EndAsync().ConfigureAwait(false);
+    }
+
+    private void RequireUnused(SqlValue name)
+    {
+        if (!name.IsNull && Session.Cursors.Find(name.Text) is not null)
+            throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{name.Text}\" already in use");
     }
 
     // The cursor may outlive this call and its statement, so it gets a call stack and a cancellation token of its own.
