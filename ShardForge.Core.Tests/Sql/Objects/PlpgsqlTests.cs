@@ -222,6 +222,32 @@ public sealed class PlpgsqlTests
         Assert.That(await node.RunAsync($"do $$ declare c refcursor := 'c'; n int; begin {outer}; end $$").StateAsync(), Is.EqualTo(state));
     }
 
+    [Test]
+    public async Task A_function_does_not_keep_the_privileges_of_a_security_definer_function_that_has_called_it()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("""
+            create role guest; create table secrets (n int);
+            create function peek() returns bigint language plpgsql as 'begin return (select count(*) from secrets); end';
+            create function report() returns bigint language plpgsql security definer as 'begin return peek(); end'
+            """);
+        await using ShardForgeConnection guest = await node.OpenAsync("set session authorization guest");
+
+        Assert.That(await guest.RunAsync("select report()"), Is.EqualTo("0"));
+        Assert.That(await guest.RunAsync("select peek()").StateAsync(), Is.EqualTo("42501"));
+    }
+
+    [Test]
+    public async Task A_handler_releases_the_table_locks_of_its_block()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create table t (n int)");
+        await using ShardForgeConnection open = await node.OpenAsync(
+            "begin; do 'begin lock table t; raise division_by_zero; exception when others then null; end'");
+
+        Assert.That(await node.RunAsync("begin; lock table t nowait; commit").StateAsync(), Is.EqualTo("done"));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task On_three_nodes_an_exception_block_undoes_its_writes_and_frees_its_locks_and_plans_follow_DDL()
