@@ -149,8 +149,6 @@ internal sealed class QueryLoop(BlockRunner runner, BlockRegion region, BlockTar
     private long _heldPosition;
     private int _next;
 
-    public BlockRows Source => source;
-
     public static async ValueTask EnterAsync(BlockRunner runner, BlockRegion region, BlockTarget[] targets, EmbeddedSql? query)
     {
         BlockRows rows = await runner.Sql.StartAsync(query, RowsUse.Loop).ConfigureAwait(false);
