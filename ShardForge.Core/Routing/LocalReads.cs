@@ -142,7 +142,7 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     {
         Task[] writes = maps.Current is not { } map ? [] : [.. map.FindAll(range.SlotsBy(map.PartitionRule))
             .Select(route => findReplica(route.Shard)).OfType<ShardReplica>()
-            .Select(replica => replica.FindWritesIn(range.Keys, readAt)).Where(static write => write != Task.CompletedTask)];
+            .Select(replica => replica.FindWritesIn(range.Keys, readAt)).Where(static write => !write.IsCompleted)];
         if (writes.Length == 0)
             return false;
         Task all = Task.WhenAll(writes);
