@@ -34,7 +34,10 @@ internal static class SearchBenchmark
         SearchCorpus corpus = new(folder, documents);
         using NodeProcesses node = await NodeProcesses.StartInAsync(
             folder: null, count: 1, options.ContainsKey("memory") ? [("MemoryBytes", $"{Number("memory", 0) * 1024L * 1024}")] : []);
-        using PostgresProcesses? postgres = PostgresProcesses.TryStart(count: 1, "shared_buffers=2GB", "maintenance_work_mem=512MB");
+
+        // Starting parallel workers or the JIT compiler takes PostgreSQL longer than such a search.
+        using PostgresProcesses? postgres = PostgresProcesses.TryStart(
+            count: 1, "shared_buffers=2GB", "maintenance_work_mem=512MB", "max_parallel_workers_per_gather=0", "jit=off");
         SqlServers[] servers = postgres is null ? [node] : [node, postgres];
         Step[] steps = [.. ListSteps(corpus, documents)];
         List<(SqlServers Server, Step Step, double Seconds, double Cpu, long Rows)> results = [];
