@@ -152,8 +152,8 @@ internal sealed class CommandExecution : IDisposable
         }
 
         PreparedText one = new([script.Text.Statements[_describedCount++]], script.Text.ParameterNames);
-        StatementDescription description = await _session
-            .DescribeAsync(one, [.. script.Parameters.Select(static parameter => parameter.Type)], _cancel.Token).ConfigureAwait(false);
+        StatementDescription description = await StatementDescriber.DescribeAsync(
+            _session, one, [.. script.Parameters.Select(static parameter => parameter.Type)], _cancel.Token).ConfigureAwait(false);
         return new StatementResult { Tag = "", Columns = description.Columns ?? [], HasRows = description.Columns is not null };
     }
 

@@ -34,5 +34,5 @@ internal sealed class PreparedStatement(string name, string source, PreparedText
     public async ValueTask<StatementDescription> DescribeAsync(SqlSession session, CancellationToken cancellationToken) =>
         Description = IsEmpty ? new StatementDescription(givenTypes, Columns: null)
             : IsPlanned && Description is not null ? Description
-            : await session.DescribeAsync(Text, givenTypes, cancellationToken).ConfigureAwait(false);
+            : await StatementDescriber.DescribeAsync(session, Text, givenTypes, cancellationToken).ConfigureAwait(false);
 }

@@ -44,12 +44,10 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private const int RestartsMax = 10_000;
 
     private static readonly TimeSpan s_releaseWaitMax = TimeSpan.FromSeconds(2);
-    private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
 
     // A sentinel result: the query calls a function that may write, so it needs a transaction and not just a snapshot.
     private static readonly StatementResult s_needsTransaction = new() { Tag = "" };
 
-    private readonly SessionRandom _random = new((ulong)(engine.Client.Context.NextRandom() * long.MaxValue));
     private SessionChannels? _channels;
     private SessionNotices? _notices;
     private SessionAdvisoryLocks? _locks;
@@ -58,7 +56,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
     private InProcessActivity? _activity;
-    private SettingsView? _viewOfContext;
+
+    /// <summary>The options of the transaction in which an autocommit query reads.</summary>
+    public static TransactionOptions Reading { get; } = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
 
     public SqlEngine Engine { get; } = engine;
 
@@ -145,8 +145,10 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>The rows that the last successful call of a <see cref="KeyQuery"/> has read.</summary>
     public int FastPathRowsRead { get; set; }
 
-    /// <summary>The evaluation context of the last statement, which is needed to format its values as text.</summary>
-    public EvaluationContext Context { get; private set; } = EvaluationContext.Default;
+    public SessionContexts Contexts => field ??= new SessionContexts(this);
+
+    /// <inheritdoc cref="SessionContexts.Last"/>
+    public EvaluationContext Context => Contexts.Last;
 
     /// <summary>Parses a text and prepares to run it. No statement runs before the first <see cref="ScriptRun.NextAsync"/>.</summary>
     /// <exception cref="SqlException">The text has a syntax error. An open transaction is aborted.</exception>
@@ -188,56 +190,6 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         };
     }
 
-    /// <summary>Plans the single statement in <paramref name="text"/> without running it, to find its parameter and result types.</summary>
-    /// <remarks>In <paramref name="types"/>, <see cref="SqlTypes.Unknown"/> marks a parameter whose type is to be inferred.</remarks>
-    public async ValueTask<StatementDescription> DescribeAsync(
-        PreparedText text, IReadOnlyList<SqlType> types, CancellationToken cancellationToken)
-    {
-        Statement statement = text.Statements[0].Statement;
-        if (statement is Fetch { IsMove: false } fetch)
-            return new StatementDescription(types, Cursors.Find(fetch.Cursor)?.Columns);
-        if (statement is Execute execute && Prepared.Find(execute.Name) is { IsPlanned: true } prepared)
-            return await prepared.DescribeAsync(this, cancellationToken).ConfigureAwait(false) with { ParameterTypes = types };
-        if (statement is DeclareCursor or Explain { Statement: Query or Insert or Update or Delete or Merge })
-        {
-            Statement inner = (statement as DeclareCursor)?.Query ?? ((Explain)statement).Statement;
-            PreparedText planned = new([text.Statements[0] with { Statement = inner }], text.ParameterNames);
-            types = (await DescribeAsync(planned, types, cancellationToken).ConfigureAwait(false)).ParameterTypes;
-        }
-
-        if (statement is not (Query or Insert or Update or Delete or Merge))
-            return StatementDescription.OfUnplanned(statement, types);
-        if (Transaction.Status != TransactionStatus.Idle)
-        {
-            TransactionStore open = await Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
-            await open.BeginStatementAsync(cancellationToken, takesSnapshot: false).ConfigureAwait(false);
-            return await DescribeAsync(text, types, open, cancellationToken).ConfigureAwait(false);
-        }
-
-        ClientTransaction transaction =
-            await Engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
-        try
-        {
-            return await DescribeAsync(text, types, new TransactionStore(transaction, Engine.Client), cancellationToken)
-                .ConfigureAwait(false);
-        }
-        finally
-        {
-            transaction.Rollback();
-        }
-    }
-
-    private async ValueTask<StatementDescription> DescribeAsync(
-        PreparedText text, IReadOnlyList<SqlType> types, TransactionStore store, CancellationToken cancellationToken)
-    {
-        CatalogImage catalog = await Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
-        StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
-        StatementPlan plan = Authorization.PlanToDescribe(CreateContext(catalog).WithCancellation(cancellationToken), evaluation =>
-            text.GetPlan(0, catalog, parameters, evaluation, Settings.View.Key));
-        bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
-        return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
-    }
-
     // ---- queries, DML and DDL
 
     /// <summary>Runs a statement in its own transaction (autocommit).</summary>
@@ -272,11 +224,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             return found;
         }
 
-        if (FastPathRunner.TryRunWithoutTables(this, script, index, s_reading) is { } computed)
+        if (FastPathRunner.TryRunWithoutTables(this, script, index, Reading) is { } computed)
             return computed;
         ClientTransaction transaction = LeasedSnapshot.Find(this, script, index) is (_, Timestamp leased)
-            ? Engine.Client.BeginAt(leased, s_reading, Engine.Client.Context.TimeProvider.GetTimestamp())
-            : await Engine.Client.BeginReadingAsync(s_reading, script.Cancellation).ConfigureAwait(false);
+            ? Engine.Client.BeginAt(leased, Reading, Engine.Client.Context.TimeProvider.GetTimestamp())
+            : await Engine.Client.BeginReadingAsync(Reading, script.Cancellation).ConfigureAwait(false);
         try
         {
             TransactionStore store = new(transaction, Engine.Client);
@@ -407,13 +359,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
         if (DdlRunner.CanRun(statement))
         {
-            bool onlyDrops = statement is Drop or Truncate or DropOwned && store.Transaction.Writes.Count <= store.DropWriteCount;
-            StatementResult done = await RunDdlAsync(statement, script, new DdlContext(store, catalog, evaluation, cancellationToken))
+            return await new DdlStatements(this, script)
+                .RunAsync(script.Text.Statements[index], new DdlContext(store, catalog, evaluation, cancellationToken))
                 .ConfigureAwait(false);
-            DdlEvents.Write(this, script.Text.Statements[index], catalog, store);
-            if (onlyDrops)
-                store.DropWriteCount = store.Transaction.Writes.Count;
-            return done;
         }
 
         StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
@@ -460,42 +408,6 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             ChangedCount = statement is not Query ? count : -1,
             Rows = returned?.Read() ?? AsyncEnumerable.Empty<List<SqlValue[]>>(),
         };
-    }
-
-    private async ValueTask<StatementResult> RunDdlAsync(Statement statement, ScriptRun script, DdlContext context)
-    {
-        await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
-        return TemporaryNames.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
-            : await Temporary.CreateAsync(statement, context, RunWithAsync).ConfigureAwait(false);
-
-        async ValueTask<StatementResult> RunWithAsync(Statement placed, CatalogImage catalog)
-        {
-            DdlContext current =
-                new(context.Store, catalog, CreateContext(catalog).WithCancellation(context.Cancellation), context.Cancellation);
-            return placed is CreateTableAs { IsMaterializedView: false } create
-                ? await CreateFromQueryAsync(create, script, current.Store, catalog, current.Evaluation, current.Cancellation)
-                    .ConfigureAwait(false)
-                : SessionStatements.Done(await new DdlRunner(current).RunAsync(placed).ConfigureAwait(false));
-        }
-    }
-
-    private async ValueTask<StatementResult> CreateFromQueryAsync(CreateTableAs create, ScriptRun script, TransactionStore store,
-        CatalogImage catalog, EvaluationContext evaluation, CancellationToken cancellationToken)
-    {
-        PlanContext context = new(catalog, evaluation with { OnlyDescribes = !create.WithData }, script.CreateParameters());
-        DdlContext definition = new(store, catalog, evaluation, cancellationToken);
-        Insert? insert = TableFromQuery.Create(definition, create, context);
-        await definition.CompleteAsync().ConfigureAwait(false);
-        if (insert is null)
-            return SessionStatements.Done("CREATE TABLE AS");
-        CatalogImage changed = await store.ReadCatalogAsync(Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
-        StatementPlan plan = StatementPlan.Create(insert, changed, evaluation, script.CreateParameters());
-        await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
-        StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
-        long count = 0;
-        await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
-            count += rows.Count;
-        return SessionStatements.Done($"SELECT {count}");
     }
 
     public StatementRun CreateRun(
@@ -569,60 +481,13 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             await id.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>
-    /// Returns a context for a statement that does not read the clock. The previous context is reused if the settings and catalog are
-    /// unchanged.
-    /// </summary>
-    public EvaluationContext GetTimelessContext(CatalogImage catalog) =>
-        ReferenceEquals(_viewOfContext, Settings.View) && Context.Server!.Catalog == catalog ? Context : CreateContext(catalog);
+    public EvaluationContext CreateContext(CatalogImage catalog) => Contexts.Create(catalog);
 
-    public EvaluationContext CreateContext(CatalogImage catalog)
-    {
-        if (RoutineContext is { } routine)
-            return Renew(routine, catalog);
-        _viewOfContext = Settings.View;
-        return Context = BuildContext(catalog);
-    }
+    /// <inheritdoc cref="SessionContexts.OfRoutine"/>
+    public EvaluationContext? RoutineContext { get => Contexts.OfRoutine; set => Contexts.OfRoutine = value; }
 
-    /// <summary>The context of the routine whose DDL or other utility statement is running, or null for a client's statement.</summary>
-    public EvaluationContext? RoutineContext { get; set; }
-
-    /// <summary>Returns a routine's context with the current settings and a catalog. It keeps its times, role and search path.</summary>
-    public EvaluationContext Renew(EvaluationContext routine, CatalogImage catalog)
-    {
-        EvaluationContext context = BuildContext(catalog).WithCancellation(routine.GetCancellation()) with
-        {
-            Frame = routine.Frame,
-            RoutinePath = routine.RoutinePath,
-            StatementStart = routine.StatementStart,
-            TransactionStart = routine.TransactionStart,
-        };
-        return routine.RunsAsOwner ? context.AsOwner(routine.Server!.User)
-            : routine.RoutinePath is { } path ? context.WithPath(path) : context;
-    }
-
-    private EvaluationContext BuildContext(CatalogImage catalog)
-    {
-        SettingsView view = Settings.View;
-        long now = Timestamps.ToMicroseconds(Engine.Client.Context.TimeProvider.GetUtcNow());
-        return new EvaluationContext
-        {
-            TimeZone = view.TimeZone,
-            DateOrder = view.DateOrder,
-            DateStyle = view.DateStyle,
-            IntervalStyle = view.IntervalStyle,
-            TextSearchConfiguration = view.TextSearchConfiguration,
-            DisabledFastPaths = view.DisabledFastPaths,
-            SearchPath = view.GetPath(catalog),
-            TemporarySchema = view.TemporarySchema,
-            StatementStart = now,
-            TransactionStart = Transaction.Status == TransactionStatus.Idle ? now : Timestamps.ToMicroseconds(Transaction.BegunAt),
-            Clock = Engine.Client.Context.TimeProvider,
-            Random = _random,
-            DatabaseName = DatabaseName,
-            Host = new ServerView(catalog, this),
-        };
-    }
+    /// <inheritdoc cref="SessionContexts.Renew"/>
+    public EvaluationContext Renew(EvaluationContext routine, CatalogImage catalog) => Contexts.Renew(routine, catalog);
 
     /// <summary>Counts an error that is about to reach the client.</summary>
     public void CountError(string sqlState) => Engine.Client.Context.Instruments.SqlFailed(sqlState);

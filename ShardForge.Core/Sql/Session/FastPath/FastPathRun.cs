@@ -30,7 +30,7 @@ internal sealed class FastPathRun
     /// <exception cref="SqlException">A parameter cannot be converted to the type that the plan expects.</exception>
     public static FastPathRun Begin(SqlSession session, StatementPlan plan, StatementParameter[] parameters, bool mayReadClock)
     {
-        EvaluationContext context = mayReadClock ? session.CreateContext(plan.Catalog) : session.GetTimelessContext(plan.Catalog);
+        EvaluationContext context = mayReadClock ? session.CreateContext(plan.Catalog) : session.Contexts.GetTimeless(plan.Catalog);
         FastPathRun? run = session.NewestFastPathRun;
         for (int count = 1; run is not null && !ReferenceEquals(run._plan, plan); run = run._older, count++)
         {

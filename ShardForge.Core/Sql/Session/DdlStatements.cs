@@ -1,0 +1,64 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Monitoring;
+using ShardForge.Sql.Session.Temporary;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>Runs DDL with the parts that need a session: temporary objects, the rows of CREATE TABLE AS, and the event history.</summary>
+internal sealed class DdlStatements(SqlSession session, ScriptRun script)
+{
+    public async ValueTask<StatementResult> RunAsync(ParsedStatement parsed, DdlContext context)
+    {
+        (TransactionStore store, CatalogImage before) = (context.Store, context.Catalog);
+        bool onlyDrops = parsed.Statement is Drop or Truncate or DropOwned && store.Transaction.Writes.Count <= store.DropWriteCount;
+        StatementResult done = await DefineAsync(parsed.Statement, context).ConfigureAwait(false);
+        DdlEvents.Write(session, parsed, before, store);
+        if (onlyDrops)
+            store.DropWriteCount = store.Transaction.Writes.Count;
+        return done;
+    }
+
+    private async ValueTask<StatementResult> DefineAsync(Statement statement, DdlContext context)
+    {
+        await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
+        return TemporaryNames.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
+            : await session.Temporary.CreateAsync(statement, context, RunWithAsync).ConfigureAwait(false);
+
+        async ValueTask<StatementResult> RunWithAsync(Statement placed, CatalogImage catalog)
+        {
+            DdlContext current =
+                new(context.Store, catalog, session.CreateContext(catalog).WithCancellation(context.Cancellation), context.Cancellation);
+            return placed is CreateTableAs { IsMaterializedView: false } create
+                ? await CreateFromQueryAsync(create, current.Store, catalog, current.Evaluation, current.Cancellation)
+                    .ConfigureAwait(false)
+                : SessionStatements.Done(await new DdlRunner(current).RunAsync(placed).ConfigureAwait(false));
+        }
+    }
+
+    private async ValueTask<StatementResult> CreateFromQueryAsync(CreateTableAs create, TransactionStore store,
+        CatalogImage catalog, EvaluationContext evaluation, CancellationToken cancellationToken)
+    {
+        PlanContext context = new(catalog, evaluation with { OnlyDescribes = !create.WithData }, script.CreateParameters());
+        DdlContext definition = new(store, catalog, evaluation, cancellationToken);
+        Insert? insert = TableFromQuery.Create(definition, create, context);
+        await definition.CompleteAsync().ConfigureAwait(false);
+        if (insert is null)
+            return SessionStatements.Done("CREATE TABLE AS");
+        CatalogImage changed = await store.ReadCatalogAsync(session.Engine.Catalogs, onlyReads: false, cancellationToken)
+            .ConfigureAwait(false);
+        StatementPlan plan = StatementPlan.Create(insert, changed, evaluation, script.CreateParameters());
+        await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
+        StatementRun run = session.CreateRun(plan, script, store, evaluation, cancellationToken);
+        long count = 0;
+        await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
+            count += rows.Count;
+        return SessionStatements.Done($"SELECT {count}");
+    }
+}
