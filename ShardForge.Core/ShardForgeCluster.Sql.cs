@@ -1,15 +1,12 @@
 using System.Net;
-using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Node;
 using ShardForge.Sql;
-using ShardForge.Sql.PgWire;
 
 namespace ShardForge;
 
 public sealed partial class ShardForgeCluster
 {
     private ShardForgeDataSource? _sql;
-    private PostgresListener? _postgres;
 
     /// <summary>
     /// The ADO.NET data source for PostgreSQL-compatible SQL on this node. Any node can query all data. The data source is thread-safe;
@@ -29,7 +26,7 @@ public sealed partial class ShardForgeCluster
     /// The address on which this node accepts PostgreSQL clients, with the actual port if port 0 was configured, or null if there is no
     /// listener.
     /// </summary>
-    public EndPoint? PostgresEndPoint => _postgres?.EndPoint;
+    public EndPoint? PostgresEndPoint => Listeners.EndPoint;
 
     /// <summary>
     /// A connection string with which Npgsql, and so Entity Framework Core and other PostgreSQL libraries, reach this node without a port
@@ -45,30 +42,14 @@ public sealed partial class ShardForgeCluster
     /// <example><code>
     /// services.AddDbContext&lt;Library&gt;(options => options.UseNpgsql(db.ConnectionString));
     /// </code></example>
-    public string ConnectionString => PrivateListener.Start();
+    public string ConnectionString => Listeners.Private.Start();
 
-    internal PrivateListener PrivateListener { get; }
+    internal NodeListeners Listeners { get; }
 
-    private ILogger CreateSqlLogger() => (_node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Sql");
-
-    private void StartPostgres()
-    {
-        if (_node.Config.Postgres is not { } options)
-            return;
-        using (ExecutionContext.SuppressFlow())
-            _postgres = PostgresListener.Start(new ListenerContext(options, _node.Sql, WaitUntilReadyAsync, CreateSqlLogger()));
-    }
-
-    /// <summary>
-    /// Stops the PostgreSQL listeners. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.
-    /// </summary>
-    internal async ValueTask StopPostgresAsync(bool isKill) =>
-        await Task.WhenAll(_postgres?.StopAsync(isKill) ?? Task.CompletedTask, PrivateListener.StopAsync(isKill)).ConfigureAwait(false);
-
-    /// <summary>Stops the listener before the node, so that clients are told why and their transactions end cleanly.</summary>
+    /// <summary>Stops the listeners before the node, so that clients are told why and their transactions end cleanly.</summary>
     private async Task StopAsync()
     {
-        await StopPostgresAsync(isKill: false).ConfigureAwait(false);
+        await Listeners.StopAsync(isKill: false).ConfigureAwait(false);
         await _node.StopAsync().ConfigureAwait(false);
     }
 }

@@ -3,7 +3,6 @@ using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Replication.Protocol;
-using ShardForge.Sql.PgWire;
 using ShardForge.Transactions;
 
 namespace ShardForge;
@@ -38,11 +37,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         _client = node.Client;
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
-        PrivateListener = new PrivateListener(node.Config.Postgres, node.Sql, WaitUntilReadyAsync, CreateSqlLogger())
-        {
-            HasPeers = node.Config.ListenEndPoint is not null || node.Config.Members.Count > 1,
-            Given = environment.PrivateSocket,
-        };
+        Listeners = new NodeListeners(node.Config, node.Sql, WaitUntilReadyAsync, environment.PrivateSocket);
     }
 
     /// <summary>The id of this node.</summary>
@@ -88,7 +83,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
             await NodeRuntime.OpenAsync(config, environment, cancellationToken).ConfigureAwait(false), environment);
         try
         {
-            cluster.StartPostgres();
+            cluster.Listeners.Start();
             return cluster;
         }
         catch

@@ -366,7 +366,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             string directory = owner._sockets.GetOrCreate();
             try
             {
-                _cluster?.PrivateListener.Start();
+                _cluster?.Listeners.Private.Start();
             }
             catch (ObjectDisposedException)
             {
@@ -405,7 +405,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     PrivateSocket = (owner._sockets, Port),
                 }, cancellationToken).ConfigureAwait(false);
                 if (owner._sockets.IsCreated)
-                    _cluster.PrivateListener.Start();
+                    _cluster.Listeners.Private.Start();
                 _cluster.Node.ReloadElectionSlack();      // the delay may have changed while the node was opening
             }
             finally
@@ -457,7 +457,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 if (_cluster is not { } cluster)
                     return;
                 _cluster = null;
-                await cluster.StopPostgresAsync(isKill: how != EndOfNode.Stop).ConfigureAwait(false);
+                await cluster.Listeners.StopAsync(isKill: how != EndOfNode.Stop).ConfigureAwait(false);
                 switch (how)
                 {
                     case EndOfNode.Stop:

@@ -1,0 +1,44 @@
+using System.Net;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Sql.PgWire;
+using ShardForge.Sql.Session;
+
+namespace ShardForge.Node;
+
+/// <summary>The PostgreSQL listeners of a node: the configured one, and the private one behind its connection string.</summary>
+[System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "StopAsync disposes everything.")]
+internal sealed class NodeListeners
+{
+    private readonly ListenerContext? _context;
+    private PostgresListener? _configured;
+
+    public NodeListeners(
+        ShardForgeConfig config, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, (PrivateSocketDirectory, int)? socket)
+    {
+        ILogger logger = (config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Sql");
+        _context = config.Postgres is { } options ? new ListenerContext(options, engine, waitUntilReady, logger) : null;
+        Private = new PrivateListener(config.Postgres, engine, waitUntilReady, logger)
+        {
+            HasPeers = config.ListenEndPoint is not null || config.Members.Count > 1,
+            Given = socket,
+        };
+    }
+
+    public PrivateListener Private { get; }
+
+    /// <summary>The address of the configured listener, or null if there is none.</summary>
+    public EndPoint? EndPoint => _configured?.EndPoint;
+
+    /// <summary>Starts the configured listener. The private one starts on first use.</summary>
+    public void Start()
+    {
+        if (_context is null)
+            return;
+        using (ExecutionContext.SuppressFlow())
+            _configured = PostgresListener.Start(_context);
+    }
+
+    /// <summary>Stops both. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.</summary>
+    public Task StopAsync(bool isKill) => Task.WhenAll(_configured?.StopAsync(isKill) ?? Task.CompletedTask, Private.StopAsync(isKill));
+}
