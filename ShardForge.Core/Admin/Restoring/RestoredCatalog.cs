@@ -67,7 +67,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         _databases = options.IsPartOfSql ? [_source] : [.. catalogs.AllOf(_source)];
         _target = options.TargetDatabase ?? options.Database;
         _chosen = options.Tables.Count == 0 ? null : [.. options.Tables.Select(Find).DistinctBy(static table => table.Id)];
-        if (_chosen is null && (_target is not null || _source.Contents.Rows.HasAny(DatabaseTables.Everything.Keys)))
+        if (_chosen is null && _target is not null)
             await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
                 .ConfigureAwait(false);
     }

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using ShardForge.Backup.Catalog;
+using ShardForge.Backup.Produce;
 using ShardForge.Backup.Runs;
 using ShardForge.Backup.Sealing;
 using ShardForge.Common;
@@ -366,6 +367,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
                 Objects = [.. run.Tables.Select(static table => table.Object)],
                 HasOnlyKeys = !NamespaceKey.IsReserved(run.Last),
                 IsFirst = _isFirst,
+                FeatureLevel = BackupSource.FeatureLevelOf(_client),
                 Key = key is null ? null : new ManifestKey(key.KeyName, key.Wrapped),
             };
             await _catalog.AddSegmentAsync(_options.Chain, segment, _stop.Token).ConfigureAwait(false);

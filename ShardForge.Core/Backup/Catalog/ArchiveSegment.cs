@@ -26,6 +26,9 @@ internal sealed record ArchiveSegment
     /// </summary>
     public bool? IsFirst { get; init; }
 
+    /// <inheritdoc cref="BackupManifest.FeatureLevel"/>
+    public int? FeatureLevel { get; init; }
+
     /// <summary>The wrapped data key, or null if the segment is not encrypted.</summary>
     public ManifestKey? Key { get; init; }
 }

@@ -26,6 +26,9 @@ internal sealed record BackupManifest
     /// </summary>
     public IReadOnlyList<string>? FormerClusters { get; init; }
 
+    /// <summary>The cluster's feature level, which a restore of its SQL objects needs. Null in manifests from older versions.</summary>
+    public int? FeatureLevel { get; init; }
+
     /// <summary>The snapshot timestamp. The backup reflects exactly the commits at or below it.</summary>
     public required ulong Timestamp { get; init; }
 

@@ -122,6 +122,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
             if (isResumed)
                 manifest = await RecountAsync(manifest, cancellationToken).ConfigureAwait(false);
             manifest = await CheckChainAsync(manifest, cancellationToken).ConfigureAwait(false);
+            manifest = manifest with { FeatureLevel = BackupSource.FeatureLevelOf(client) };
             await _catalog.AddAsync(manifest, cancellationToken).ConfigureAwait(false);
             await hold.KeepDeletesAsync(manifest, _before, cancellationToken).ConfigureAwait(false);
             _progress.Finish(manifest.Keys, manifest.Bytes);

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Produce;
@@ -11,4 +12,8 @@ internal sealed record BackupSource(string Cluster, string PartitionRule, int Sh
     public static BackupSource Of(StoreClient client, ClusterStatus status) =>
         new($"{status.ClusterId:N}", (client.Context.Router.Maps.Current?.PartitionRule ?? ShardForge.PartitionRule.WholeKey).ToString(),
             status.Shards.Count);
+
+    /// <summary>Returns the level to which the cluster has been raised. Call it after reading the data that it is to cover.</summary>
+    public static int FeatureLevelOf(StoreClient client) =>
+        Enumerable.Range(FeatureLevels.First, FeatureLevels.Supported).LastOrDefault(client.Context.Features.IsAgreed);
 }

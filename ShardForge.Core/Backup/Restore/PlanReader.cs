@@ -18,6 +18,10 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
 
     public KeyRange Saved => saved;
 
+    /// <summary>The highest feature level that the source cluster had, or null if older versions wrote all of the plan.</summary>
+    public int? FeatureLevel => plan.Backups.Select(static backup => backup.FeatureLevel)
+        .Concat(planned.Select(static table => table.FeatureLevel)).Max();
+
     /// <summary>Whether the plan is a single full backup in which no key occurs twice. A resumed backup may repeat keys.</summary>
     public bool HasEachKeyOnce => plan is { Backups.Count: 1, Spans.Count: 0 }
         && planned.Zip(planned.Skip(1)).All(static pair => BackupRanges.Compare(pair.First.Details!.Last, pair.Second.Details!.First) < 0);
@@ -86,6 +90,9 @@ internal sealed record PlanTable(string Folder, ManifestObject Object, BackupKey
 
     /// <summary>See <see cref="ArchiveSegment.HasOnlyKeys"/>.</summary>
     public bool HasOnlyKeys { get; init; }
+
+    /// <summary>See <see cref="ArchiveSegment.FeatureLevel"/>.</summary>
+    public int? FeatureLevel { get; init; }
 
     public bool MayHave(KeyRange range) => Details is null
         ? !HasOnlyKeys || !NamespaceKey.IsReserved(range.Start.Span)

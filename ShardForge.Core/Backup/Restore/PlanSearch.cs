@@ -147,8 +147,11 @@ internal sealed class PlanSearch(ChainState state, KeyRange range, BackupEncrypt
                     ArchiveSegment segment = await read.ConfigureAwait(false);
                     BackupKey? key = await BackupKey.OfAsync(encryption, $"{state.ArchivePath}/{span.Name}", segment.Key, cancellationToken)
                         .ConfigureAwait(false);
-                    _segments[span] = [.. segment.Objects.Select(
-                        part => new PlanTable(state.ArchivePath, part, key) { HasOnlyKeys = segment.HasOnlyKeys })];
+                    _segments[span] = [.. segment.Objects.Select(part => new PlanTable(state.ArchivePath, part, key)
+                    {
+                        HasOnlyKeys = segment.HasOnlyKeys,
+                        FeatureLevel = segment.FeatureLevel,
+                    })];
                     if (FaultOf(_segments[span]) is { } fault)
                         _unusable[span.Name] = (span.UpTo, fault);
                 }

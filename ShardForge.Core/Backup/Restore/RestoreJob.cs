@@ -142,6 +142,9 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
             }
         }
 
+        // Catalog rows are copied without being understood, so they need whatever their cluster needed (R42).
+        if (definitions.Count > 0 && reader.FeatureLevel is { } level)
+            await client.Context.Features.RequireAsync(level, cancellationToken, "The SQL objects of this backup").ConfigureAwait(false);
         await sql.LoadAsync(definitions, options, cancellationToken).ConfigureAwait(false);
     }
 
