@@ -87,6 +87,35 @@ public sealed class TableRestoreTests
     }
 
     [Test]
+    public async Task A_table_brings_its_operators_casts_aggregates_and_operator_classes([Values] bool hasOwnObjects)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenAsync(), db = await OpenAsync();
+        await RunAsync(source, """
+            create extension pg_trgm; create extension btree_gin;
+            create type size as enum ('s', 'm');
+            create function length_of(size) returns int language sql immutable return length($1::text);
+            create cast (size as int) with function length_of(size);
+            create function near(int, int) returns bool language sql immutable return abs($1 - $2) < 2;
+            create operator ~=~ (leftarg = int, rightarg = int, function = near);
+            create function times(int, int) returns int language sql immutable return $1 * $2;
+            create aggregate product(int) (sfunc = times, stype = int, initcond = '1');
+            create function six() returns int language sql as 'select product(i) from generate_series(1, 3) i';
+            create table things (n int check (n ~=~ 5) default six(), size size check (size::int = 1), name text);
+            create index on things using gin (name gin_trgm_ops, n)
+            """);
+        await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
+        if (hasOwnObjects)
+            await RunAsync(db, "create function near(int, int) returns bool language sql immutable return abs($1 - $2) < 2");
+
+        await db.RestoreAsync(store, s_all with { Tables = ["things"] });
+        Assert.That(await StateOfAsync(db, "insert into things (size) values ('m') returning n"), Is.EqualTo("6"));
+        Assert.That(await StateOfAsync(db, "insert into things (n) values (9)"), Is.EqualTo("23514"));
+        Assert.That(await RunAsync(db, "select extname from pg_extension order by 1"), Is.EqualTo("btree_gin pg_trgm plpgsql"));
+        Assert.That(await RunAsync(db, "select count(*) from pg_namespace where nspname = 'pg_catalog'"), Is.EqualTo("1"));
+    }
+
+    [Test]
     public async Task A_table_is_restored_to_a_point_in_time_beside_its_renamed_original()
     {
         MemoryStore store = new();

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Indexing;
 using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Admin.Restoring;
@@ -24,11 +25,16 @@ internal sealed class TableDependencies
         _tables = [.. tables.Select(static table => table.Id)];
         Column[] columns = [.. tables.SelectMany(static table => table.Columns)];
         Add(columns.SelectMany(static column => (uint[])[column.DeclaredType.Oid, column.Type.Collation?.Oid ?? 0]),
-            tables.SelectMany(static table => table.Indexes).SelectMany(static index => index.Expressions));
+            tables.SelectMany(static table => table.Indexes).SelectMany(static index => index.Expressions)
+                .Concat(tables.SelectMany(ExtensionsOf)));
         Follow();
         _shaping = [.. _objects.Keys];
         Add([], columns.SelectMany(static column => new[] { column.Default, column.Generated }));
         Add([], tables.SelectMany(static table => table.Checks).Select(static check => check.Condition));
+        Follow();
+
+        // No expression names a cast, so the casts of the imported types come along.
+        Add([.. catalog.Defined.Routines.Values.Where(IsCastOfImported).Select(static cast => cast.Oid)], []);
         Follow();
         foreach (Sequence sequence in catalog.Sequences)
         {
@@ -56,7 +62,8 @@ internal sealed class TableDependencies
             else if (item is TextSearchObject)
                 Add((item as TextSearchConfiguration)?.Dictionaries ?? [], [(item as TextSearchDictionary)?.Template]);
             else if (item is Routine routine)
-                Add(TypesOf(routine), [routine.Body, routine.Extension, .. routine.Parameters.Select(static each => each.Default)]);
+                Add(TypesOf(routine).Concat(PartsOf(routine)),
+                    [routine.Body, routine.Extension, .. routine.Parameters.Select(static each => each.Default)]);
             else
                 Add([], _catalog.Defined.Routines.Values.Where(each => each.Extension == item.Name).Select(static each => each.Name));
         }
@@ -78,7 +85,24 @@ internal sealed class TableDependencies
 
     // A routine that takes or returns a table's row type belongs to that table, and is not imported as a dependency.
     private bool HasRowType(SchemaObject item) =>
-        item is Routine routine && TypesOf(routine).Any(type => _catalog.Defined.Types.Find(type) is null);
+        item is Routine routine && TypesOf(routine).Concat(PartsOf(routine))
+            .Any(oid => _catalog.Defined.Types.Find(oid) is null && _catalog.Defined.Find(oid) is null);
+
+    private bool IsCastOfImported(Routine routine) => routine.IsCast
+        && TypesOf(routine).Select(type => _catalog.Defined.Find(CatalogTypes.SourceOf(type))).OfType<SchemaObject>().ToArray()
+            is [_, ..] types && Array.TrueForAll(types, type => _objects.ContainsKey(type.Id));
+
+    /// <summary>Returns the extensions that bring the operator classes of a table's indexes.</summary>
+    private static IEnumerable<string?> ExtensionsOf(Table table) =>
+        from index in table.Indexes
+        where index.Method is not null
+        from part in index.Columns
+        select (part is { OperatorClass: null, Expression: null }
+            ? OperatorClasses.FindDefault(index.Method!, table.Columns[table.IndexOfColumn(part.ColumnId)].Type)
+            : OperatorClasses.All.FirstOrDefault(each => each.Method == index.Method && each.Name == part.OperatorClass))?.Extension;
+
+    private static IEnumerable<uint> PartsOf(Routine routine) =>
+        routine.Parts.Select(static part => part.Oid).Where(static oid => oid != 0);
 
     private static IEnumerable<uint> TypesOf(Routine routine) => routine.Parameters.Select(static each => each.Type).Append(routine.Result);
 

@@ -103,7 +103,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
-        (Routine ours, Routine theirs) => ours.Body == theirs.Body
+        (Routine ours, Routine theirs) => ours.Body == theirs.Body && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)
             && (TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Result, theirs.IsStrict, theirs.Volatility),
         (CollationDefinition { Rules: var ours }, CollationDefinition { Rules: var theirs }) =>
             (ours.Provider, ours.Locale, ours.IsDeterministic) == (theirs.Provider, theirs.Locale, theirs.IsDeterministic),
@@ -120,13 +120,14 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         },
         TextSearchConfiguration configuration => configuration with
         {
-            Mappings = configuration.Mappings.ToImmutableSortedDictionary(static each => each.Key, each => Array.ConvertAll(each.Value,
-                oid => source.Defined.Find(oid) is { } dictionary ? FindInTarget(dictionary)?.Oid ?? Oids.Of(IdOf(dictionary.Id)) : oid)),
+            Mappings = configuration.Mappings.ToImmutableSortedDictionary(
+                static each => each.Key, each => Array.ConvertAll(each.Value, OidOf)),
         },
         Routine routine => routine with
         {
             Result = TypeOf(routine.Result),
             Parameters = [.. routine.Parameters.Select(each => each with { Type = TypeOf(each.Type) })],
+            Parts = [.. routine.Parts.Select(Renumber)],
         },
         CollationDefinition collation => collation with { Rules = Renumber(collation.Rules)! },
         _ => item,
@@ -134,9 +135,14 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
 
     private TypePart Renumber(TypePart part) => part with { Type = TypeOf(part.Type), Collation = Renumber(part.Collation) };
 
+    private RoutinePart Renumber(RoutinePart part) =>
+        part with { Oid = source.Defined.Find(part.Oid) is Routine ? OidOf(part.Oid) : TypeOf(part.Oid) };
+
     private Collation? Renumber(Collation? collation) =>
-        collation is { IsUserDefined: true } && source.Defined.Find(collation.Oid) is { } item
-        ? collation with { Oid = FindInTarget(item)?.Oid ?? Oids.Of(IdOf(item.Id)) } : collation;
+        collation is { IsUserDefined: true } ? collation with { Oid = OidOf(collation.Oid) } : collation;
+
+    /// <summary>Returns the OID that an object has in the target, or will have there. That of a built-in one is the same.</summary>
+    private uint OidOf(uint oid) => source.Defined.Find(oid) is { } item ? FindInTarget(item)?.Oid ?? Oids.Of(IdOf(item.Id)) : oid;
 
     private uint TypeOf(uint oid) => source.Defined.Types.Find(oid & ~UserTypes.ArrayBit)?.Definition is UserType type
         ? (FindInTarget(type)?.Oid ?? Oids.Of(IdOf(type.Id))) | (oid & UserTypes.ArrayBit)
