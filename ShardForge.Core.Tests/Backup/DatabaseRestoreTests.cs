@@ -20,6 +20,9 @@ public sealed class DatabaseRestoreTests
         await db.RunAsync("create database own");
         await Assert.ThatAsync(() => db.RestoreAsync(store, s_all), Throws.InvalidOperationException.With.Message.Contains("database own"));
         await db.RunAsync("drop database own");
+        await RunAsync(db, "template1", "create view own as select 1");
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_all), Throws.InvalidOperationException.With.Message.Contains("template1"));
+        await RunAsync(db, "template1", "drop view own");
         await db.RestoreAsync(store, s_all);
         Assert.That(await RunAsync(db, "shop", Look), Does.EndWith("|a|1MB"));
         Assert.That(await RunAsync(db, "twin", Look), Does.EndWith("|b|64MB"));

@@ -172,13 +172,12 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         tables.SelectMany(CatalogRows.Of, static (table, row) => (table.Catalog!.Database, row))
             .Concat(sequences.Select(static sequence => (sequence.Database, CatalogRows.Of(sequence))));
 
-    private static void RequireEmpty(CatalogImage target)
+    private void RequireEmpty(CatalogImage target)
     {
-        string? found = NamedObject.AllOf(target)
-            .LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString()
+        string? found = FindObject(target)
             ?? target.Security.Roles.Where(static role => SecurityImage.Empty.Find(role.Name) is null)
                 .Select(static role => $"role {role.Name}").FirstOrDefault()
-            ?? target.Databases.All.Where(each => !each.Id.IsBuiltIn || DatabaseTables.HasRows(target, each.Id, SystemTables.Tables))
+            ?? target.Databases.All.Where(each => !each.Id.IsBuiltIn || FindObject(engine.Catalogs.Of(target, each.Id)) is not null)
                 .Select(static each => $"database {each.Name}").FirstOrDefault();
         if (found is not null)
         {
@@ -186,6 +185,9 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
                 $"The cluster is not empty: it has the {found}. Drop its objects, restore single tables or a range of keys, "
                 + "or restore into another cluster. No table was restored.");
         }
+
+        static string? FindObject(CatalogImage catalog) => NamedObject.AllOf(catalog)
+            .LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString();
     }
 
     private Table Find(string name)
