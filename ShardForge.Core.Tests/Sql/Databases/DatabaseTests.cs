@@ -141,6 +141,31 @@ public sealed class DatabaseTests
     }
 
     [Test]
+    public async Task An_owner_neither_ends_the_sessions_of_others_nor_drops_the_default_database_from_its_own()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("create role eve login; create database home owner eve; create database shared owner eve");
+        await using ShardForgeConnection eve = await node.Sql.ForDatabase("home").OpenConnectionAsync(),
+            other = await node.Sql.ForDatabase("shared").OpenConnectionAsync();
+        await eve.RunAsync("set role eve");
+        Assert.That(await StateAsync(eve.RunAsync("drop database shared with (force)")), Is.EqualTo("42501"));
+        Assert.That(await StateAsync(eve.RunAsync($"drop database \"{node.Sql.Database}\"")), Is.EqualTo("42501"));
+        Assert.That(await StateAsync(eve.RunAsync("alter database home set \"SESSION_REPLICATION_ROLE\" = replica")), Is.EqualTo("42501"));
+        Assert.That(await StateAsync(node.Sql.ForDatabase("template0").OpenConnectionAsync().AsTask()), Is.EqualTo("55000"));
+    }
+
+    [Test]
+    public async Task The_default_database_is_not_dropped_from_another_one_after_a_change_in_the_same_text()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("create table t (id int); create database home; create database spare");
+        await using ShardForgeConnection home = await node.Sql.ForDatabase("home").OpenConnectionAsync();
+        await using ShardForgeCommand both = new($"drop database spare; drop database \"{node.Sql.Database}\"", home);
+        Assert.That(await StateAsync(both.ExecuteNonQueryAsync()), Is.EqualTo("25001"));
+        Assert.That(await node.RunAsync("select count(*) from t"), Is.EqualTo("0"));
+    }
+
+    [Test]
     public async Task Force_ends_the_sessions_on_all_nodes()
     {
         await _cluster[0].RunAsync("create database forced");

@@ -51,6 +51,9 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         bool isDefault = name is not null && _server.FindDatabase(name) is { Id.IsDefault: true };
         if (isDefault && !session.Engine.Database.IsDefault)
         {
+            // The other session would wait for the locks of this one, which waits for it.
+            if (_store.Transaction.Writes.Count > 0)
+                throw new SqlException(SqlState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
             await _default.ForwardAsync(parsed).ConfigureAwait(false);
             return SessionStatements.Done(tag);
         }
