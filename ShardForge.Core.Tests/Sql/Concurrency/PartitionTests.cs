@@ -37,6 +37,17 @@ public sealed class PartitionTests
         Assert.That(await WaitForAsync(writer, Attach).StateAsync(), Is.EqualTo("23514"));
     }
 
+    [TestCase("only t", "done")]
+    [TestCase("only t, t", "55P03")]
+    [TestCase("only t, everything", "55P03")]
+    public async Task Lock_table_skips_the_partitions_only_if_nothing_in_its_list_reaches_them(string list, string state)
+    {
+        await _cluster[0].RunAsync("create view everything as table t");
+        await using ShardForgeConnection holder = await _cluster[1].OpenAsync($"begin; lock table {list}");
+
+        Assert.That(await _cluster[2].RunAsync("begin; lock table low nowait; commit").StateAsync(), Is.EqualTo(state));
+    }
+
     [Test]
     public async Task A_writer_that_waits_for_attach_is_routed_by_the_new_bounds()
     {

@@ -91,10 +91,15 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
         Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
             | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
         List<(long Id, EvaluationContext User)> relations = [.. statement.Tables.Select(each => (Find(plan, each.Name), evaluation))];
-        HashSet<long> alone = [.. statement.Tables.Where(static each => each.IsOnly).Select(each => Find(plan, each.Name))];
-        foreach (RelationEntry relation in FindRelations(relations, enough)
-            .SelectMany(each => each.Table is not { } whole || !(whole.IsPartitioned || whole.HasHadHeirs)
-            || alone.Contains(whole.Id) ? [each] : catalog.FamilyOf(whole).Select(table => catalog.Objects.GetRelation(table.Id))))
+        List<RelationEntry> found = FindRelations(relations, enough);
+        HashSet<long> withDescendants =
+        [
+            .. statement.Tables.Where(static each => !each.IsOnly).Select(each => Find(plan, each.Name)),
+            .. found.Where(static each => each.Table is null).SelectMany(static each => each.View?.Sources ?? []),
+        ];
+        foreach (RelationEntry relation in found.SelectMany(each =>
+            each.Table is { } whole && (whole.IsPartitioned || whole.HasHadHeirs) && withDescendants.Contains(whole.Id)
+                ? catalog.FamilyOf(whole).Select(table => catalog.Objects.GetRelation(table.Id)) : [each]))
         {
             TableLock wanted = new(relation.Table?.Id ?? relation.View!.Id, TableLockModes.Parse(statement.Mode));
             if (!await store.Tables!.TakeAsync(wanted, waits: !statement.IsNoWait, cancellationToken).ConfigureAwait(false))
