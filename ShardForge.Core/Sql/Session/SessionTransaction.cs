@@ -218,7 +218,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         if (Status != TransactionStatus.Idle)
             return;
         (Status, Store, Level, IsImplicit, IsUsed, HasOneStatement) = (TransactionStatus.Open, store, store.Level, true, true, false);
-        BegunAt = DateTimeOffset.UnixEpoch.AddTicks(
+        BegunAt = session.Activity.TransactionAt = DateTimeOffset.UnixEpoch.AddTicks(
             (begunAt - Timestamps.ToMicroseconds(DateTimeOffset.UnixEpoch)) * TimeSpan.TicksPerMicrosecond);
         store.MaySkipLocks = false;
         store.Transaction.OnEnd += () =>
