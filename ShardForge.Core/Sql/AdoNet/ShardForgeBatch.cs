@@ -64,7 +64,7 @@ public sealed class ShardForgeBatch : DbBatch
     /// <inheritdoc/>
     protected override DbBatchCommand CreateDbBatchCommand() => new ShardForgeBatchCommand();
 
-    private Task<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
+    private async Task<ShardForgeDataReader> ExecuteAsync(CommandBehavior behavior, CancellationToken cancellationToken)
     {
         ShardForgeBatchCommand[] commands = [.. BatchCommands.All];
         (string, ShardForgeParameterCollection)[] texts =
@@ -72,12 +72,13 @@ public sealed class ShardForgeBatch : DbBatch
         cancellationToken.ThrowIfCancellationRequested();
         foreach (ShardForgeBatchCommand command in commands)
             command.ChangedCount = -1;
-        ShardForgeConnection connection =
-            Connection ?? Source?.OpenConnection() ?? throw new InvalidOperationException("The batch has no connection.");
+        ShardForgeConnection connection = Connection
+            ?? await (Source ?? throw new InvalidOperationException("The batch has no connection."))
+                .OpenConnectionAsync(cancellationToken).ConfigureAwait(false);
         if (Connection is null)
             behavior |= CommandBehavior.CloseConnection;
-        return ShardForgeCommand.RunAsync(connection, texts, Timeout, behavior, started => _running = started, commands, cancellationToken)
-            .AsTask();
+        return await ShardForgeCommand.RunAsync(
+            connection, texts, Timeout, behavior, started => _running = started, commands, cancellationToken).ConfigureAwait(false);
     }
 
     /// <inheritdoc/>
