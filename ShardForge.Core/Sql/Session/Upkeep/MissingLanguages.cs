@@ -20,7 +20,7 @@ internal static partial class MissingLanguages
         {
             try
             {
-                await Task.Delay(engine.SchemaChanges.Round, context.Stopping).ConfigureAwait(false);
+                await Task.Delay(engine.SchemaChanges.Round, context.TimeProvider, context.Stopping).ConfigureAwait(false);
 
                 // The first use of text search raises the feature level.
                 if (context.Features.IsAgreed(FeatureLevels.Locks))
