@@ -5,7 +5,6 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Monitoring;
-using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 

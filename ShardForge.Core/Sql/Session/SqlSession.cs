@@ -1,8 +1,6 @@
-using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
-using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.PgCatalog;
@@ -18,14 +16,12 @@ using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Session.FastPath;
-using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
-using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session;
