@@ -99,7 +99,7 @@ public sealed partial class ShardForgeConnection : DbConnection
     }
 
     /// <returns>False if the connection is still closed, because the catalog has to be read first.</returns>
-    internal bool TryOpenNow()
+    private bool TryOpenNow()
     {
         if (State == ConnectionState.Open)
             throw new InvalidOperationException("The connection is open already.");

@@ -87,10 +87,9 @@ public sealed class ShardForgeDataSource : DbDataSource
     public new ValueTask<ShardForgeConnection> OpenConnectionAsync(CancellationToken cancellationToken = default)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        ShardForgeConnection connection = CreateConnection();
-        return connection.TryOpenNow() ? new(connection) : WaitAsync(connection, cancellationToken);
+        return OpenAsync(CreateConnection(), cancellationToken);
 
-        static async ValueTask<ShardForgeConnection> WaitAsync(ShardForgeConnection opening, CancellationToken cancellation)
+        static async ValueTask<ShardForgeConnection> OpenAsync(ShardForgeConnection opening, CancellationToken cancellation)
         {
             await opening.OpenAsync(cancellation).ConfigureAwait(false);
             return opening;
