@@ -67,6 +67,38 @@ public sealed class PartitionTests
         Assert.That(await _cluster[0].RunAsync(Places), Is.EqualTo("rest:2"));
     }
 
+    [TestCase("read committed", "create unique index on rest (n)", "23505")]
+    [TestCase("repeatable read", "create unique index on rest (n)", "23505")]
+    [TestCase("read committed", "alter table rest add check (n > 0)", "23514")]
+    [TestCase("read committed", Attach, "low:1 low:2 loose:150 rest:250")]
+    [TestCase("repeatable read", "create table unrelated (n int)", "low:1 low:2 rest:150 rest:250")]
+    public async Task A_writer_obeys_DDL_that_commits_on_a_later_partition_while_its_trigger_runs(string level, string ddl, string outcome)
+    {
+        await _cluster[0].RunAsync("""
+            create table gate (id int primary key); insert into gate values (1);
+            create function pass() returns trigger language plpgsql as $$
+            begin perform from gate for update; delete from gate where id = 2; return new; end $$;
+            create trigger passing before insert on low for each row execute function pass()
+            """);
+        await using ShardForgeConnection migration = await _cluster[1].OpenAsync($"begin; select from gate for update; {ddl}");
+
+        string state =
+            await WaitForAsync(migration, $"begin isolation level {level}; insert into t values (2), (150), (250); commit").StateAsync();
+
+        Assert.That(state == "done" ? await _cluster[0].RunAsync(Places) : state, Is.EqualTo(outcome));
+    }
+
+    [Test]
+    public async Task A_trigger_cannot_alter_a_partition_that_its_statement_writes_later()
+    {
+        await _cluster[0].RunAsync("""
+            create function add_index() returns trigger language plpgsql as 'begin create unique index on rest (n); return new; end';
+            create trigger indexing before insert on low for each row execute function add_index()
+            """);
+
+        Assert.That(await _cluster[0].RunAsync("insert into t values (2), (150), (250)").StateAsync(), Is.EqualTo("55006"));
+    }
+
     [Test]
     public async Task Attach_does_not_block_the_writers_of_other_partitions()
     {

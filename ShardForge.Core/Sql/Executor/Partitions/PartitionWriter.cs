@@ -4,6 +4,7 @@ using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Partitions;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Partitions;
@@ -29,7 +30,25 @@ internal sealed class PartitionWriter(CatalogImage catalog, Table table, WorkTab
 
     public FastPaths FastPaths => FastPaths.None;
 
-    public ValueTask LockAsync(StatementRun run) => run.Transaction.LockTablesAsync(this, run.Cancellation);
+    /// <remarks>
+    /// The lock finds only the DDL that has committed since the transaction last read the catalog. A trigger or function of this statement
+    /// may have read it again, or run DDL itself. The operator would then miss a new index, so the definitions are compared as well.
+    /// </remarks>
+    /// <exception cref="StatementOutdatedException">Another session has changed the partition since the statement was planned.</exception>
+    public async ValueTask LockAsync(StatementRun run)
+    {
+        TransactionStore store = run.Transaction;
+        await store.LockTablesAsync(this, run.Cancellation).ConfigureAwait(false);
+        if (ReferenceEquals(store.Catalog, catalog) || run.Access?.TableLocks.Contains(TableLocks[0]) == true)
+            return;
+        CatalogImage present = await run.Session.Engine.Catalogs.ReadAsync(store, run.Cancellation).ConfigureAwait(false);
+        if (present.Version == catalog.Version || IsUnchangedIn(present))
+            return;
+        if (!store.Tables!.KeepsWritersOutOf(table.Id))
+            throw new StatementOutdatedException();
+        throw new SqlException(SqlState.ObjectInUse,
+            $"cannot alter partition \"{table.Name}\" because it is being used by active queries in this session");
+    }
 
     /// <returns>The rows that were changed.</returns>
     public async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> rows, StatementRun run, SqlValue[] seed)
@@ -43,6 +62,17 @@ internal sealed class PartitionWriter(CatalogImage catalog, Table table, WorkTab
             written.AddRange(some);
         return written;
     }
+
+    // A default partition also changes with its siblings.
+    private bool IsUnchangedIn(CatalogImage present) => catalog.LineOf(table).All(each =>
+            catalog.AnswersAlike(present, new CatalogLookup(CatalogLookupKind.Object, each.Id, Schema: "", Name: ""))
+            && (each.Parent == 0 || each.Bound.Count > 0 || PartitionsOf(catalog, each).SequenceEqual(PartitionsOf(present, each))))
+        && ForeignKeysTo(catalog).SequenceEqual(ForeignKeysTo(present));
+
+    private static IEnumerable<long> PartitionsOf(CatalogImage version, Table sibling) =>
+        PartitionMap.Of(version, sibling.Parent).Partitions.Select(static each => each.Id);
+
+    private IEnumerable<long> ForeignKeysTo(CatalogImage version) => version.ReferencesTo(table.Id).Select(static each => each.Key.Oid);
 }
 
 /// <summary>Takes new rows of a partitioned table to their leaves.</summary>

@@ -90,8 +90,10 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
         return set;
     }
 
+    // A writer compares its catalog with the present one, so the plan must not be reused in a later version.
     private Dictionary<long, PartitionWriter> ForLeaves(Func<Table, PlanNode> build) => Tree.Leaves.ToDictionary(
-        static leaf => (long)Oids.Of(leaf.Id), leaf => new PartitionWriter(plan.Catalog, leaf, _batch, build(leaf)));
+        static leaf => (long)Oids.Of(leaf.Id),
+        leaf => new PartitionWriter(CatalogDependencies.NoteAll(plan.Catalog), leaf, _batch, build(leaf)));
 
     private TargetRows RowsOf(Table leaf, TargetRows found) => found.With(_batch, found.Target.Leaves![Oids.Of(leaf.Id)]);
 
