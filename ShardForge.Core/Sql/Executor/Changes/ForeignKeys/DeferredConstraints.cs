@@ -24,7 +24,10 @@ internal sealed class DeferredConstraints : IDeferredChecks
         public long Table => Trigger?.Relation ?? (Check.IsParentEvent ? Check.Link.Target : Check.Link.Table).Id;
     }
 
-    public int Count => _events.Count + _keys.Count;
+    public int Count => _events.Count + _keys.Count + Firing.Count;
+
+    /// <summary>For each queue whose triggers are firing, the test whether it still has events of a table.</summary>
+    public List<Func<long, bool>> Firing { get; } = [];
 
     public Action SetSavepoint()
     {
@@ -56,7 +59,7 @@ internal sealed class DeferredConstraints : IDeferredChecks
     /// <remarks>PostgreSQL queues a unique check only for a duplicate, so the other unique checks are completed here.</remarks>
     public async ValueTask<bool> HasEventsOfAsync(long table, CatalogImage catalog, StatementRun run)
     {
-        if (_events.Exists(each => each.Table == table))
+        if (_events.Exists(each => each.Table == table) || Firing.Exists(hasEvents => hasEvents(table)))
             return true;
         try
         {
@@ -162,18 +165,30 @@ internal sealed class DeferredConstraints : IDeferredChecks
     /// <summary>Runs the pending checks and triggers that are due, in their order, and then those that the triggers add.</summary>
     public async ValueTask CompleteAsync(CatalogImage catalog, StatementRun run, bool isCommit)
     {
-        Dictionary<BoundTrigger, BoundTrigger?> current = [];
         for (bool hasFired = true; hasFired;)
         {
-            hasFired = false;
             ImmutableList<Pending> due = isCommit ? _events : _events.RemoveAll(IsDeferred);
             _events = isCommit ? [] : _events.FindAll(IsDeferred);
             KeyEvent[] keys = [.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)];
             _keys = isCommit ? [] : _keys.FindAll(IsCheckedAtCommit);
             await DeferredKeys.CheckAsync(keys, isCommit, run).ConfigureAwait(false);
-            List<ForeignKeyEvent> checks = [];
-            foreach (Pending each in due)
+            hasFired = await RunAsync(due, catalog, run).ConfigureAwait(false);
+            catalog = run.Transaction.Catalog ?? catalog;
+        }
+    }
+
+    /// <returns>Whether there was a trigger, which may have added events.</returns>
+    private async ValueTask<bool> RunAsync(ImmutableList<Pending> due, CatalogImage catalog, StatementRun run)
+    {
+        Dictionary<BoundTrigger, BoundTrigger?> current = [];
+        List<ForeignKeyEvent> checks = [];
+        int position = 0;
+        Firing.Add(table => due.Skip(position).Any(each => each.Table == table));
+        try
+        {
+            foreach ((int index, Pending each) in due.Index())
             {
+                position = index;
                 if (each.Trigger is not { } queued)
                 {
                     checks.Add(each.Check);
@@ -185,12 +200,15 @@ internal sealed class DeferredConstraints : IDeferredChecks
                 await run.YieldIfDue();
                 if ((current.TryGetValue(queued, out BoundTrigger? known) ? known : current[queued] = queued.In(catalog)) is { } trigger)
                     await trigger.FireAsync(each.Old, each.New, run).ConfigureAwait(false);
-                hasFired = true;
             }
-
-            await CheckAsync(checks, catalog, run).ConfigureAwait(false);
-            catalog = run.Transaction.Catalog ?? catalog;
         }
+        finally
+        {
+            Firing.RemoveAt(Firing.Count - 1);
+        }
+
+        await CheckAsync(checks, catalog, run).ConfigureAwait(false);
+        return current.Count > 0;
     }
 
     private static async ValueTask CheckAsync(List<ForeignKeyEvent> events, CatalogImage catalog, StatementRun run)

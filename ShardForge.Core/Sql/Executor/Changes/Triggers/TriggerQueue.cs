@@ -24,6 +24,7 @@ internal sealed class TriggerQueue : IDisposable
 {
     private const int HeadValues = 3;
 
+    private readonly List<long> _relations = [];
     private List<AfterEvent> _events = [];
     private RowBuffer? _spilled;
     private List<(BoundTrigger Trigger, TriggerState? State)>? _sources;
@@ -46,6 +47,8 @@ internal sealed class TriggerQueue : IDisposable
     public void Add(AfterEvent added, StatementRun run)
     {
         _events.Add(added);
+        if (!_relations.Contains(added.Trigger.Relation))
+            _relations.Add(added.Trigger.Relation);
         if (_events.Count < PlanNode.BatchRowsMax)
             return;
         (_spilled ??= new RowBuffer(run)).Add(_events.ConvertAll(ToRow));
@@ -65,18 +68,29 @@ internal sealed class TriggerQueue : IDisposable
         (_events, _spilled) = ([], null);
         using IEnumerator<ForeignKeyEvent> next = checks.GetEnumerator();
         long position = 0;
-        foreach (AfterEvent each in events)
-        {
-            if (position < each.Position)
-                await ProcessAsync(each.Position).ConfigureAwait(false);
-            await run.YieldIfDue();
-            if (each.EndCount > 0 && each.EndCount != each.State!.EndCount)
-                continue;
-            if (!run.Transaction.Deferred.TryDefer(each))
-                await each.Trigger.FireAsync(each.Old, each.New, run, each.State?.CallOf(each.Trigger)).ConfigureAwait(false);
-        }
 
-        await ProcessAsync(long.MaxValue).ConfigureAwait(false);
+        // The queued rows have the present columns, so no trigger may alter their tables.
+        List<Func<long, bool>> firing = run.Transaction.Deferred.Firing;
+        firing.Add(_relations.Contains);
+        try
+        {
+            foreach (AfterEvent each in events)
+            {
+                if (position < each.Position)
+                    await ProcessAsync(each.Position).ConfigureAwait(false);
+                await run.YieldIfDue();
+                if (each.EndCount > 0 && each.EndCount != each.State!.EndCount)
+                    continue;
+                if (!run.Transaction.Deferred.TryDefer(each))
+                    await each.Trigger.FireAsync(each.Old, each.New, run, each.State?.CallOf(each.Trigger)).ConfigureAwait(false);
+            }
+
+            await ProcessAsync(long.MaxValue).ConfigureAwait(false);
+        }
+        finally
+        {
+            firing.RemoveAt(firing.Count - 1);
+        }
 
         async ValueTask ProcessAsync(long end)
         {
