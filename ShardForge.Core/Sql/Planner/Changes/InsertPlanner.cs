@@ -31,29 +31,30 @@ internal sealed class InsertPlanner(PlanContext plan)
         ModifyTarget target = new(plan, insert.Table, needed);
         Table table = target.Item.Table;
         plan.AddTarget(table.Id, TableLockMode.RowExclusive);
+        IReadOnlyList<Column> columns = target.GetColumnsToInsert();
         int[] ordinals = BindColumns(target, insert);
-        BoundExpression?[] values = new BoundExpression?[table.Columns.Count];
+        BoundExpression?[] values = new BoundExpression?[columns.Count];
         bool[] isGiven = new bool[values.Length];
         PlanNode source = insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null }
             && !RowBinder.HasStar(body.Rows[0])
-            ? BindValuesInOrder(table, ordinals, body, insert, around, values, isGiven)
-            : BindQuery(table, ordinals, insert, around, values, isGiven);
+            ? BindValuesInOrder(columns, ordinals, body, insert, around, values, isGiven)
+            : BindQuery(columns, ordinals, insert, around, values, isGiven);
         Scope defaults = new(outer: null);
         int[] missing = [.. Enumerable.Range(0, values.Length)
-            .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && table.Columns[i].Identity != IdentityKind.None))];
+            .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && columns[i].Identity != IdentityKind.None))];
         foreach (int i in missing)
         {
-            values[i] = _changes.BindDefault(table.Columns[i], defaults);
-            if (table.Columns[i].SequenceId is { } drawn)
+            values[i] = _changes.BindDefault(columns[i], defaults);
+            if (columns[i].SequenceId is { } drawn)
                 plan.Sequences.NoteDraw(Oids.Of(drawn));
         }
 
         // A default that calls a sequence function, such as currval('orders_id_seq'), must see the values that earlier columns drew.
-        if (defaults.Subqueries.Count > 0 && missing.Any(i => table.Columns[i].SequenceId is not null))
+        if (defaults.Subqueries.Count > 0 && missing.Any(i => columns[i].SequenceId is not null))
         {
             defaults = new Scope(outer: null);
-            foreach (int i in missing.Where(i => !table.Columns[i].IsHidden))
-                values[i] = _changes.BindAnyDefault(table.Columns[i], defaults);
+            foreach (int i in missing.Where(i => !columns[i].IsHidden))
+                values[i] = _changes.BindAnyDefault(columns[i], defaults);
         }
 
         // Such a default must also run before the next VALUES row draws its number, so the numbers cannot be drawn in a batch.
@@ -125,14 +126,15 @@ internal sealed class InsertPlanner(PlanContext plan)
     /// </summary>
     /// <returns>An expression for each such target, and null for the other targets. The last target of a column has the column's complete
     /// value.</returns>
-    private BoundExpression?[] BindParts(Table table, int[] ordinals, Insert insert, Func<int, BoundExpression> bindValue, Scope scope)
+    private BoundExpression?[] BindParts(
+        IReadOnlyList<Column> columns, int[] ordinals, Insert insert, Func<int, BoundExpression> bindValue, Scope scope)
     {
         BoundExpression?[] wholes = new BoundExpression?[insert.Columns.Count];
         for (int i = 0; i < wholes.Length; i++)
         {
             if (PartOf(insert, i) is not { } path)
                 continue;
-            Column column = table.Columns[ordinals[i]];
+            Column column = columns[ordinals[i]];
             int earlier = ordinals.AsSpan(0, i).LastIndexOf(ordinals[i]);
             ConstantValue none = new(column.Type, SqlValue.Null, column.Modifier);
             wholes[i] = new SubfieldAssignment(plan, scope).Bind(path, earlier < 0 ? none : wholes[earlier]!, bindValue(i));
@@ -157,17 +159,17 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     /// <summary>Binds the list. If it calls <c>currval</c>, the columns draw their numbers in PostgreSQL's order.</summary>
     /// <remarks>A single row is computed in the order of the table's columns, and a row of a longer list from left to right.</remarks>
-    private PlanNode BindValuesInOrder(
-        Table table, int[] ordinals, ValuesBody body, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
+    private PlanNode BindValuesInOrder(IReadOnlyList<Column> columns, int[] ordinals, ValuesBody body, Insert insert, Scope around,
+        BoundExpression?[] values, bool[] isGiven)
     {
         int readCount = plan.Sequences.ReadCount;
-        PlanNode list = BindValues(table, ordinals, body, insert, around, values, isGiven, drawsInList: false);
-        if (plan.Sequences.ReadCount == readCount || !table.Columns.Where((_, i) => !isGiven[i]).Any(static each => each.SequenceId > 0))
+        PlanNode list = BindValues(columns, ordinals, body, insert, around, values, isGiven, drawsInList: false);
+        if (plan.Sequences.ReadCount == readCount || !columns.Where((_, i) => !isGiven[i]).Any(static each => each.SequenceId > 0))
             return list;
         if (body.Rows is not [var row] || insert.Columns.Any(static target => target.Path is not ColumnReference))
-            return BindValues(table, ordinals, body, insert, around, values, isGiven, drawsInList: true);
+            return BindValues(columns, ordinals, body, insert, around, values, isGiven, drawsInList: true);
         Scope scope = new(around);
-        foreach ((int i, Column column) in table.Columns.Index().Where(each => isGiven[each.Index] || each.Item.SequenceId is not null))
+        foreach ((int i, Column column) in columns.Index().Where(each => isGiven[each.Index] || each.Item.SequenceId is not null))
         {
             values[i] = isGiven[i] ? BindValue(column, row[Array.IndexOf(ordinals, i)], isGiven: true, scope)
                 : _changes.BindAnyDefault(column, scope);
@@ -177,8 +179,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         return SubqueryBinder.Apply(new SingleRowNode(), scope);
     }
 
-    private PlanNode BindValues(Table table, int[] ordinals, ValuesBody body, Insert insert, Scope around, BoundExpression?[] values,
-        bool[] isGiven, bool drawsInList)
+    private PlanNode BindValues(IReadOnlyList<Column> columns, int[] ordinals, ValuesBody body, Insert insert, Scope around,
+        BoundExpression?[] values, bool[] isGiven, bool drawsInList)
     {
         Scope scope = new(around);
         int count = body.Rows[0].Count;
@@ -186,7 +188,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         int[] slots = new int[count];
         for (int i = 0; i < count; i++)
         {
-            Column column = table.Columns[ordinals[i]];
+            Column column = columns[ordinals[i]];
             bool isDefault = body.Rows.All(row => row.Count > i && row[i] is DefaultValue);
             slots[i] = plan.Layout.Allocate();
             if (isDefault && !(drawsInList && column is { SequenceId: not null, Identity: IdentityKind.None }))
@@ -198,7 +200,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 
         bool hasParts = insert.Columns.Any(static target => target.Path is not ColumnReference);
         if (!hasParts && body.Rows is LiteralRows literals
-            && FastPathPlanner.TryPlanLiteralRows(plan, literals, Array.ConvertAll(ordinals, at => table.Columns[at]), slots) is { } plain)
+            && FastPathPlanner.TryPlanLiteralRows(plan, literals, Array.ConvertAll(ordinals, at => columns[at]), slots) is { } plain)
         {
             return plain;
         }
@@ -211,10 +213,10 @@ internal sealed class InsertPlanner(PlanContext plan)
             IReadOnlyList<Expression> given = body.Rows[r];
             if (given.Count != count)
                 throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", given[0].Position);
-            BoundExpression?[]? parts = hasParts ? BindParts(table, ordinals, insert, BinderOf(given, scope), scope) : null;
+            BoundExpression?[]? parts = hasParts ? BindParts(columns, ordinals, insert, BinderOf(given, scope), scope) : null;
             rows[r] = new BoundExpression[count];
             for (int i = 0; i < count; i++)
-                rows[r][i] = parts?[i] ?? BindValue(table.Columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+                rows[r][i] = parts?[i] ?? BindValue(columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
             steps.AddRange(scope.Subqueries);
             if (scope.Subqueries.Count > 0)
                 inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
@@ -256,7 +258,8 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- any other query
 
-    private PlanNode BindQuery(Table table, int[] ordinals, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
+    private PlanNode BindQuery(
+        IReadOnlyList<Column> columns, int[] ordinals, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
     {
         if (insert.Source is null && CopiedRows is null)
             return new SingleRowNode();
@@ -264,13 +267,13 @@ internal sealed class InsertPlanner(PlanContext plan)
         int position = insert.Source?.Position ?? 0;
         CheckCount(query.Columns.Count, ordinals, insert, position);
         Scope scope = new(around);
-        BoundExpression?[] parts = BindParts(table, ordinals, insert, i => query.Columns[i].Value, scope);
+        BoundExpression?[] parts = BindParts(columns, ordinals, insert, i => query.Columns[i].Value, scope);
         for (int i = 0; i < query.Columns.Count; i++)
         {
-            CheckIdentity(table.Columns[ordinals[i]], insert);
+            CheckIdentity(columns[ordinals[i]], insert);
             isGiven[ordinals[i]] = true;
             values[ordinals[i]] = parts.ElementAtOrDefault(i)
-                ?? _changes.BindStored(table.Columns[ordinals[i]], query.Columns[i].Value, position);
+                ?? _changes.BindStored(columns[ordinals[i]], query.Columns[i].Value, position);
         }
 
         return SubqueryBinder.Apply(query.Node, scope);

@@ -182,21 +182,16 @@ internal sealed class ModifyPlanner(PlanContext plan)
                 }
 
                 // As in PostgreSQL, DEFAULT means the view's default here and not the table's. Only a domain can give a view one.
-                if (given[i] is DefaultValue && target.IsView)
-                {
-                    given[i] = table.Columns[ordinal].DeclaredType.Definition?.Default is { } text
-                        ? SqlParser.ParseExpression(text) : new NullLiteral(given[i].Position);
-                }
-
-                bool isComputed = table.Columns[ordinal] is { Identity: IdentityKind.Always } or { Generated: not null };
-                if (isComputed && given[i] is not DefaultValue)
+                Column column = target.IsView ? ModifyTarget.WithViewDefault(table.Columns[ordinal]) : table.Columns[ordinal];
+                bool isComputed = column is { Identity: IdentityKind.Always } or { Generated: not null };
+                if (isComputed && (given[i] is not DefaultValue || target.IsView))
                 {
                     throw AlwaysGenerated(table.Columns[ordinal],
                         $"column \"{table.Columns[ordinal].Name}\" can only be updated to DEFAULT");
                 }
 
                 BoundExpression value = given[i] is DefaultValue && path is ColumnReference
-                    ? BindAnyDefault(table.Columns[ordinal], scope) : found?[i] ?? plan.Expressions.Bind(given[i], scope);
+                    ? BindAnyDefault(column, scope) : found?[i] ?? plan.Expressions.Bind(given[i], scope);
                 values[ordinal] = path is ColumnReference ? BindStored(table.Columns[ordinal], value, given[i].Position)
                     : new SubfieldAssignment(plan, scope)
                         .Bind(path, values[ordinal] ?? target.Item.Names.Columns[ordinal].Read(table: null), value);

@@ -77,6 +77,16 @@ internal sealed class ModifyTarget
 
     public string? ViewName => _view?.Name;
 
+    /// <summary>Returns the table's columns with the defaults that an INSERT uses.</summary>
+    /// <remarks>A view's default comes before the table's, and a column of a view has the default of its domain.</remarks>
+    public IReadOnlyList<Column> GetColumnsToInsert() => _inner is null ? Item.Table.Columns
+        : _inner._inner is not null ? _inner.GetColumnsToInsert()
+        : [.. Item.Table.Columns.Select((column, i) => column is { Generated: null, DeclaredType.Definition.Default: not null }
+            && Names.Columns.Any(shown => shown.Original == Item.Names.Columns[i]) ? WithViewDefault(column) : column)];
+
+    /// <summary>Returns a table's column without a default of its own, as a view shows it.</summary>
+    public static Column WithViewDefault(Column column) => column with { Default = null, SequenceId = null };
+
     /// <summary>Returns the view's SELECT if each row of the view is one row of a single relation, and null otherwise.</summary>
     public static SelectBody? FindSimple(View view) =>
         view is { IsMaterialized: false, Sources.Count: > 0, Query: { With: null, Limit: null, Offset: null } }
