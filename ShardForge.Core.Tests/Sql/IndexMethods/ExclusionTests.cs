@@ -1,6 +1,8 @@
 using ShardForge.Sql;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.IndexMethods;
 
@@ -25,6 +27,33 @@ public sealed class ExclusionTests
         await first.RunAsync("commit");
 
         Assert.That(await second.RunAsync("commit").StateAsync(), Is.EqualTo(overlaps ? "23P01" : "done"));
+    }
+
+    [Test]
+    public async Task A_commit_that_loses_its_guard_lock_after_the_check_fails_if_another_row_has_committed()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+
+        // A deferred trigger runs after the commit's check, and holds the commit there.
+        await node.RunAsync($"""
+            {Bookings};
+            create function pause() returns trigger language plpgsql as 'begin perform pg_advisory_xact_lock(1); return null; end';
+            create constraint trigger pausing after insert on bookings initially deferred for each row when (new.id = 1)
+                execute function pause()
+            """);
+        await using ShardForgeConnection gate = await node.OpenAsync("select pg_advisory_lock(1)");
+        await using ShardForgeConnection first = await node.OpenAsync("begin; insert into bookings values (1, 1, '[1,5)')");
+        (int waiting, int holding) = (await first.PidAsync(), await gate.PidAsync());
+        TransactionRowLocks locks = first.Session.Transaction.Store!.Transaction.Rows;
+        Task<string> committing = first.RunAsync("commit").StateAsync();
+        await node.UntilBlockedAsync(waiting, holding);
+        locks.End();
+        await locks.Released;
+
+        await node.RunAsync("insert into bookings values (2, 1, '[4,9)')");
+        await gate.RunAsync("select pg_advisory_unlock(1)");
+
+        Assert.That((await committing, await node.RunAsync("select id from bookings")), Is.EqualTo(("40001", "2")));
     }
 
     [Test]
