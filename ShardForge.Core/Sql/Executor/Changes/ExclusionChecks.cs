@@ -44,7 +44,7 @@ internal static class ExclusionChecks
     public static async ValueTask<Func<SqlValue[], ValueTask<bool>>?> BeginArbitersAsync(
         Table table, ConflictAction action, List<NewRow> rows, StatementRun run)
     {
-        if (!table.Indexes.Any(static index => index.IsExclusion))
+        if (!table.Indexes.Any(index => index.IsExclusion && action.IsArbiter(index)))
             return null;
         ExclusionRule[] rules =
             [.. table.Indexes.Where(index => index.IsExclusion && action.IsArbiter(index))

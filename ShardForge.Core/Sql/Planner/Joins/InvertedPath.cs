@@ -52,7 +52,7 @@ internal sealed class InvertedPath
 
     private SearchTerm? FindTerm(BoundExpression condition)
     {
-        switch (condition)
+        switch (StackGuard.Descend(condition))
         {
             case LogicValue logic:
                 SearchTerm?[] parts = [.. logic.Operands.Select(FindTerm)];
