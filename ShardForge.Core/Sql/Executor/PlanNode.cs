@@ -165,7 +165,9 @@ internal abstract class PlanNode
             await EmptyStack();
         }
 
-        static ConfiguredTaskAwaitable EmptyStack() => Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        // The caller of a function that is computed in place would block its thread, so such a plan stays on the stack.
+        ConfiguredTaskAwaitable EmptyStack() => Task.CompletedTask.ConfigureAwait(
+            run.Context.Frame?.IsSynchronous == true ? ConfigureAwaitOptions.None : ConfigureAwaitOptions.ForceYielding);
     }
 
     [SuppressMessage("Usage", "CA2200", Justification = "Each level copies the stack trace, which takes quadratic time unless it is cut.")]
@@ -174,6 +176,7 @@ internal abstract class PlanNode
     {
         try
         {
+            StackGuard.Check();
             return await batches.MoveNextAsync().ConfigureAwait(false);
         }
         catch (Exception error) when (error is SqlException or OperationCanceledException)
