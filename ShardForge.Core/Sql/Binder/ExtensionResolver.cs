@@ -9,16 +9,18 @@ namespace ShardForge.Sql.Binder;
 /// <summary>Resolves operators and aggregates among the built-in ones and those of the installed extensions.</summary>
 /// <remarks>
 /// A statement sees an extension if its schema is in the search path. A stored definition sees all, so that it means the same in every
-/// session: <c>email in ('a', 'b')</c> has no place for a schema. The same holds for a condition that the planner derives, at position 0.
+/// session: <c>email in ('a', 'b')</c> has no place for a schema. The same holds for a condition that the planner derives, at position 0,
+/// which never uses a user-defined operator.
 /// </remarks>
 internal static class ExtensionResolver
 {
     public static ResolvedFunction ResolveOperator(BindContext plan, OperatorName name, SqlType? left, SqlType right)
     {
-        SqlFunction[] added = plan.Catalog.Defined.Extensions.Count == 0 ? []
-            : [.. plan.Catalog.Extensions.GetOperators(name.Symbol, SchemasOf(plan, name.Schema, name.Position))];
-        Dictionary<SqlFunction, Routine>? defined = plan.Operators.Find(name.Symbol, SchemasOf(plan, name.Schema, name.Position));
-        added = defined is null ? added : [.. added, .. defined.Keys];
+        IReadOnlyList<string>? schemas = SchemasOf(plan, name.Schema, name.Position);
+        SqlFunction[] ofExtensions =
+            plan.Catalog.Defined.Extensions.Count == 0 ? [] : [.. plan.Catalog.Extensions.GetOperators(name.Symbol, schemas)];
+        Dictionary<SqlFunction, Routine>? defined = name.Position == 0 ? null : plan.Operators.Find(name.Symbol, schemas);
+        SqlFunction[] added = defined is null ? ofExtensions : [.. ofExtensions, .. defined.Keys];
         bool hasBuiltIn = name.Schema is null or SystemRelation.PgCatalog;
         if (added.Length == 0 && hasBuiltIn && plan.Operators.ImplicitCasts is null)
             return OverloadResolver.ResolveOperator(FunctionCatalog.BuiltIn, name.Symbol, left, right, name.Position);
@@ -28,7 +30,37 @@ internal static class ExtensionResolver
             ? OverloadResolver.ResolveOperator([.. FunctionCatalog.BuiltIn.GetOperators(name.Symbol), .. added], name.Symbol, left, right,
                 name.Position)
             : OverloadResolver.ResolveOperator(added, $"{name.Schema}.{name.Symbol}", left, right, name.Position));
-        return defined?.GetValueOrDefault(resolved.Function) is { } chosen ? plan.Operators.Bind(chosen, resolved, name) : resolved;
+        if (defined?.GetValueOrDefault(resolved.Function) is not { } chosen)
+            return resolved;
+
+        // This comes before the check, because CREATE OPERATOR must see that an existing definition would use the new operator.
+        ResolvedFunction bound = plan.Operators.Bind(chosen, resolved, name);
+
+        // Any role with a schema could otherwise define = for varchar, and have it run by the readers of every later view and policy.
+        if (schemas is null && !plan.Catalog.Security.GetOwner(chosen.Oid).IsSuperuser && IsBuiltIn(name, ofExtensions, left, right))
+        {
+            throw new SqlException(SqlState.FeatureNotSupported,
+                $"operator {chosen.Schema}.{name.Symbol} would replace a built-in operator in a stored definition", name.Position)
+            {
+                Hint = "Write OPERATOR() with the schema of the one that is meant, or drop the user-defined operator.",
+            };
+        }
+
+        return bound;
+    }
+
+    private static bool IsBuiltIn(OperatorName name, SqlFunction[] ofExtensions, SqlType? left, SqlType right)
+    {
+        try
+        {
+            _ = OverloadResolver.ResolveOperator(
+                [.. FunctionCatalog.BuiltIn.GetOperators(name.Symbol), .. ofExtensions], name.Symbol, left, right, name.Position);
+            return true;
+        }
+        catch (SqlException error) when (error.SqlState is SqlState.UndefinedFunction or SqlState.AmbiguousFunction)
+        {
+            return false;
+        }
     }
 
     public static bool HasAggregate(BindContext plan, ObjectName name) => GetAggregates(plan, name).Any();
