@@ -75,4 +75,14 @@ public sealed class CitextTests
 
         Assert.That(await connection.RunAsync($"select count(*) from public.t where {text}"), Is.EqualTo("1"), text);
     }
+
+    [Test]
+    public async Task A_standard_function_body_does_not_depend_on_the_search_path_of_its_caller()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync(
+            "create extension citext; create function f(a citext) returns int return (a = 'A')::int; set search_path = ''");
+
+        Assert.That(await connection.RunAsync("select public.f('a')"), Is.EqualTo("1"));
+    }
 }

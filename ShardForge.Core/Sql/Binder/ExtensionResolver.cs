@@ -76,7 +76,8 @@ internal static class ExtensionResolver
 
     private static IReadOnlyList<string>? SchemasOf(BindContext plan, string? schema, int position) =>
         schema is not null ? [plan.Evaluation.ResolveSchema(schema)]
-        : position == 0 || plan.View is not null || plan.Expressions.IsInStoredExpression ? null : plan.Evaluation.SearchPath;
+        : position == 0 || plan.View is not null || plan.Expressions.IsInStoredExpression
+            || plan.Parameters.Variables is { IsOfStoredBody: true } ? null : plan.Evaluation.SearchPath;
 
     private static ResolvedFunction Note(BindContext plan, int position, ResolvedFunction resolved)
     {
