@@ -85,4 +85,18 @@ public sealed class CitextTests
 
         Assert.That(await connection.RunAsync("select public.f('a')"), Is.EqualTo("1"));
     }
+
+    // The printer has no form for a slice, so these conditions are shown from their stored text.
+    [TestCase("alter table t add check (a = 'A' and b[1:2] is null)", "pg_get_constraintdef(oid) from pg_constraint where contype = 'c'")]
+    [TestCase("create index i on t (a) where a = 'A' and b[1:2] is null", "pg_get_indexdef('public.i'::regclass)")]
+    [TestCase("create function f(a citext) returns bool return a = 'A'", "pg_get_function_sqlbody('public.f'::regproc)")]
+    [TestCase("create procedure f() begin atomic select 1; delete from t where a = 'A'; end", "pg_get_functiondef('public.f'::regproc)")]
+    public async Task A_dumped_definition_names_the_schema_of_its_operators(string definition, string query)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync(
+            $"create extension citext; create table t (a citext, b int[]); {definition}; set search_path = ''");
+
+        Assert.That(await connection.RunAsync($"select {query}"), Does.Contain("((a) OPERATOR(public.=) ('A'))"));
+    }
 }

@@ -3,7 +3,6 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.PgCatalog.Functions;
@@ -150,7 +149,7 @@ internal static class RowRuleRelations
 
     private static IEnumerable<Edge> ReadEdges(ServerView server)
     {
-        StoredTexts texts = new(ContextOf(server.OwnSession.Context with { Host = server }));
+        StoredTexts texts = new(OperatorText.ContextOf(server.OwnSession.Context with { Host = server }));
         foreach ((RelationEntry relation, RowRule rule) in Read<RowRule>(server))
         {
             yield return new Edge(rule, "pg_class", relation.Oid, 'a');
@@ -193,21 +192,16 @@ internal static class RowRuleRelations
         ["event_object_table"] = static each => Text(each.Relation.Name),
     }.InDatabase("trigger_catalog", "event_object_catalog");
 
-    // Binding a text reads no rows, so it needs no store.
-    private static DdlContext ContextOf(EvaluationContext context) =>
-        new(store: null!, context.Server!.Catalog, context, CancellationToken.None);
-
     private static string? TextOf(RuleCondition? condition, RelationEntry relation, EvaluationContext context)
     {
-        string? text = condition is null ? null : new RuleConditions(ContextOf(context)).TextOf(condition, relation);
+        string? text = condition is null ? null : new RuleConditions(OperatorText.ContextOf(context)).TextOf(condition, relation);
         if (text is null || !RuleBinder.HasSubquery(text))
             return text;
 
         // A condition with a subquery is shown as it is stored, and not printed from its bound form.
-        BoundText bound = new StoredTexts(ContextOf(context)).Bind(condition! with { Text = text, Alias = relation.Name }, relation);
-        TokenEdits edits = new(text);
-        OperatorText.Qualify(edits, text, isExpression: true, bound.Objects, context);
-        return edits.ToString();
+        StoredTexts texts = new(OperatorText.ContextOf(context));
+        BoundText bound = texts.Bind(condition! with { Text = text, Alias = relation.Name }, relation);
+        return OperatorText.Qualify(bound, isExpression: true, context);
     }
 
     private static SqlValue Print(RuleCondition? condition, RelationEntry relation, EvaluationContext context) =>

@@ -67,6 +67,7 @@ internal static class DefinitionText
                 list.Arguments.Select(each => OfExpression(ExpressionText.Write(each.Value), relation, isPretty, context)));
         }
 
-        return StoredExpression.Write(text, relation.Table, context.Server!.Catalog, isPretty, context);
+        return OperatorText.QualifyIfUnprinted(
+            StoredExpression.Write(text, relation.Table, context.Server!.Catalog, isPretty, context), text, relation.Table, context);
     }
 }

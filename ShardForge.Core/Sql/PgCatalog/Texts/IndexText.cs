@@ -29,7 +29,8 @@ internal static class IndexText
         IEnumerable<string> columns = index.Columns.Select((column, i) => OfColumn(table, column, isPretty, context)
             + CollationRelations.ClauseOf(table, column, context) + ClassOf(table, index, column, context) + OrderOf(column)
             + (isConstraint ? $" WITH {index.Operators[i]}" : ""));
-        string? condition = index.Condition is null ? null : StoredExpression.WriteOfIndex(table, index.Condition, isPretty, context);
+        string? condition = index.Condition is null ? null : OperatorText.QualifyIfUnprinted(
+            StoredExpression.WriteOfIndex(table, index.Condition, isPretty, context), index.Condition, table, context);
         IEnumerable<string> options = index.Options.Select(static option => option.Split('=', 2)).Select(static parts =>
             Identifiers.Quote(parts[1]) == parts[1] ? $"{parts[0]}={parts[1]}"
             : $"{parts[0]}='{parts[1].Replace("'", "''", StringComparison.Ordinal)}'");

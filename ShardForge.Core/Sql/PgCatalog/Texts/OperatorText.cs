@@ -1,4 +1,7 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -6,13 +9,33 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgCatalog.Texts;
 
-/// <summary>Names the schema of each extension's operator in a view or policy, if the search path lacks it, as in pg_dump.</summary>
+/// <summary>Names the schema of each extension's operator in a stored text, if the search path lacks it, as in pg_dump.</summary>
 /// <remarks>
 /// Otherwise a restored <c>email = 'a'</c> would compare as text. OPERATOR() has a precedence of its own, so the operands get parentheses:
 /// <c>((email) OPERATOR(public.=) ('a'))</c>. As in PostgreSQL, USING, NULLIF, CASE and IS DISTINCT FROM have no place for a schema.
 /// </remarks>
 internal static class OperatorText
 {
+    /// <summary>Qualifies the operators of a body that is written with RETURN or BEGIN ATOMIC.</summary>
+    public static string QualifyBody(Routine routine, EvaluationContext context) =>
+        Qualify(new StoredTexts(ContextOf(context)).Bind(routine), isExpression: false, context);
+
+    /// <summary>Qualifies the operators of a table's expression if the printer has fallen back to its stored text.</summary>
+    public static string QualifyIfUnprinted(string printed, string stored, Table? table, EvaluationContext context) =>
+        context.Server is null || (printed != stored && printed != $"({stored})") ? printed
+        : Qualify(new StoredTexts(ContextOf(context)).Bind(printed, table?.Columns ?? []), isExpression: true, context);
+
+    /// <summary>Binding a text reads no rows, so it needs no store.</summary>
+    public static DdlContext ContextOf(EvaluationContext context) =>
+        new(store: null!, context.Server!.Catalog, context, CancellationToken.None);
+
+    public static string Qualify(BoundText bound, bool isExpression, EvaluationContext context)
+    {
+        TokenEdits edits = new(bound.Text);
+        Qualify(edits, bound.Text, isExpression, bound.Objects, context);
+        return edits.ToString();
+    }
+
     public static void Qualify(
         TokenEdits edits, string text, bool isExpression, IEnumerable<UsedObject> objects, EvaluationContext context)
     {

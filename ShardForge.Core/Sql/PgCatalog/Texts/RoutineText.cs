@@ -55,8 +55,9 @@ internal sealed class RoutineText(Routine routine, EvaluationContext context)
 
     private string? StandardBody() => routine.BodyKind switch
     {
-        RoutineBodyKind.Return => "RETURN" + routine.Body["SELECT".Length..],
-        RoutineBodyKind.Atomic => routine.Body.Length == 0 ? "BEGIN ATOMIC\nEND" : $"BEGIN ATOMIC\n {routine.Body};\nEND",
+        RoutineBodyKind.Return => "RETURN" + OperatorText.QualifyBody(routine, context)["SELECT".Length..],
+        RoutineBodyKind.Atomic =>
+            routine.Body.Length == 0 ? "BEGIN ATOMIC\nEND" : $"BEGIN ATOMIC\n {OperatorText.QualifyBody(routine, context)};\nEND",
         _ => null,
     };
 
