@@ -121,6 +121,8 @@ public sealed class TextSearchTests
     [TestCase("select repeat('(', 1000000)::tsquery", "54001")]
     [TestCase("select 'a'::tsvector @@ websearch_to_tsquery(repeat('-', 1000000) || 'cat')", "54001")]
     [TestCase("with recursive r(q) as (select 'a'::tsquery union all select q && q from r) select count(*) from r", "54000")]
+    [TestCase("with recursive r(q) as (select repeat('a', 2000)::tsquery union all select q && q from r where numnode(q) < 99999) "
+        + "select count(*) from r", "54000")]
     [TestCase("select * from ts_stat('delete from t returning to_tsvector(body)')", "0A000")]
     public async Task What_cannot_be_done_is_refused(string statement, string state)
     {
@@ -132,6 +134,27 @@ public sealed class TextSearchTests
             """);
 
         Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Does.StartWith($"ERROR {state}"));
+    }
+
+    [TestCase("0000000101000000", "22P03")]
+    [TestCase("7FFFFFFF0201", "54000")]
+    public void A_binary_query_with_an_empty_lexeme_or_too_many_nodes_is_refused(string bytes, string state) => Assert.That(
+        Assert.Throws<SqlException>(() => SqlTypes.TsQuery.Format.Read(Convert.FromHexString(bytes)))!.SqlState, Is.EqualTo(state));
+
+    [Test]
+    public void A_rewrite_that_is_too_large_is_refused_before_it_is_built()
+    {
+        TsNode operand = new TsOperand([(byte)'a'], Weights: 0, IsPrefix: false), query = Double(operand, 10);
+        TsNode substitute = Double(operand, 13);
+        long before = GC.GetAllocatedBytesForCurrentThread();
+
+        SqlException error = Assert.Throws<SqlException>(() => TsRewrite.Apply(query, [(operand, substitute)], sortsResult: false))!;
+
+        Assert.That(error.SqlState, Is.EqualTo("54000"));
+        Assert.That(GC.GetAllocatedBytesForCurrentThread() - before, Is.LessThan(500_000_000));
+
+        static TsNode Double(TsNode node, int times) =>
+            Enumerable.Range(0, times).Aggregate(node, static (half, _) => new TsBinary(TsOperator.Phrase, half, half));
     }
 
     private static SqlValue Parse(SqlType type, string text) => type.Format.Parse(text, EvaluationContext.Default);

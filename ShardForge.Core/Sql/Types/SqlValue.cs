@@ -82,7 +82,7 @@ internal readonly struct SqlValue
         SqlArray array => 120 + BytesOf(array.AsSpan()),
         SqlRecord record => 80 + BytesOf(record.Values),
         JsonValue json => BytesOf(json),
-        TsQuery query => 64 * (query.Root?.Size ?? 1),
+        TsQuery { Root: { } root } => (64 * root.Size) + root.LexemeBytes,
         _ => 16,
     };
 

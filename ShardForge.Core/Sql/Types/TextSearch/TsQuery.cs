@@ -49,18 +49,25 @@ internal enum TsOperator
 internal abstract record TsNode
 {
     // Operators share their operands, so repeating q && q takes no memory, but doubles the work of reading the query.
-    private const int SizeMax = 1 << 21;
+    private const int SizeMax = 1 << 21, LexemeBytesMax = 1 << 24;
 
     // A tree of at most this size is too shallow to exhaust the margin that the runtime's stack check guarantees.
     private const int SmallSizeMax = 32;
 
-    protected TsNode(int size, int operandCount) => (Size, OperandCount) = size <= SizeMax
-        ? (size, operandCount) : throw new SqlException(SqlState.LimitExceeded, "tsquery is too large");
+    protected TsNode(int size, int operandCount, int lexemeBytes) =>
+        (Size, OperandCount, LexemeBytes) = (CheckSize(size), operandCount, lexemeBytes <= LexemeBytesMax ? lexemeBytes : throw TooLarge());
 
     /// <summary>The number of nodes in the tree.</summary>
     public int Size { get; }
 
     public int OperandCount { get; }
+
+    public int LexemeBytes { get; }
+
+    /// <exception cref="SqlException">54000: no query may have this many nodes.</exception>
+    public static int CheckSize(long size) => size <= SizeMax ? (int)size : throw TooLarge();
+
+    private static SqlException TooLarge() => new(SqlState.LimitExceeded, "tsquery is too large");
 
     /// <summary>Guards a recursion that is about to descend into this node.</summary>
     public void CheckStack()
@@ -71,16 +78,16 @@ internal abstract record TsNode
 }
 
 /// <summary>A lexeme to look for. <paramref name="Weights"/> is a set of <see cref="TsWeights"/>.</summary>
-internal sealed record TsOperand(byte[] Lexeme, byte Weights, bool IsPrefix) : TsNode(1, 1)
+internal sealed record TsOperand(byte[] Lexeme, byte Weights, bool IsPrefix) : TsNode(1, 1, Lexeme.Length)
 {
     public bool Names(ReadOnlySpan<byte> lexeme) => IsPrefix ? lexeme.StartsWith(Lexeme) : lexeme.SequenceEqual(Lexeme);
 }
 
-internal sealed record TsNot(TsNode Operand) : TsNode(Operand.Size + 1, Operand.OperandCount);
+internal sealed record TsNot(TsNode Operand) : TsNode(Operand.Size + 1, Operand.OperandCount, Operand.LexemeBytes);
 
 /// <summary><paramref name="Distance"/> is the N of <c>&lt;N&gt;</c>, and 0 for the other operators.</summary>
 internal sealed record TsBinary(TsOperator Operator, TsNode Left, TsNode Right, int Distance = 0)
-    : TsNode(Left.Size + Right.Size + 1, Left.OperandCount + Right.OperandCount)
+    : TsNode(Left.Size + Right.Size + 1, Left.OperandCount + Right.OperandCount, Left.LexemeBytes + Right.LexemeBytes)
 {
     /// <summary>Joins two trees, of which either may be missing.</summary>
     public static TsNode? Join(TsOperator kind, TsNode? left, TsNode? right, int distance = 0) =>

@@ -95,7 +95,7 @@ internal sealed class TsQueryFormat : TypeFormat, IKeyedFormat
     public override SqlValue Read(ReadOnlySpan<byte> bytes)
     {
         Stack<(TsOperand? Operand, byte Code, int Distance)> nodes = [];
-        for (uint left = (uint)BinaryFields.ReadInt32(ref bytes); left > 0; left--)
+        for (int left = TsNode.CheckSize((uint)BinaryFields.ReadInt32(ref bytes)); left > 0; left--)
             nodes.Push(ReadNode(ref bytes));
         Stack<TsNode> trees = [];
         foreach ((TsOperand? operand, byte code, int distance) in nodes)
@@ -115,7 +115,10 @@ internal sealed class TsQueryFormat : TypeFormat, IKeyedFormat
         if (head is [OperatorTag, >= Not and <= (byte)TsOperator.Phrase])
             return (null, head[1], head[1] == (byte)TsOperator.Phrase ? BinaryFields.ReadUInt16(ref bytes) : 0);
         bool isPrefix = head is [OperandTag, <= 0xF] ? BinaryFields.Take(ref bytes, 1)[0] != 0 : throw Malformed();
-        return (new TsOperand(Texts.ToUtf8(BinaryFields.ReadTerminated(ref bytes)), head[1], isPrefix), 0, 0);
+
+        // The text form has no empty or overlong lexeme, so a dump with one could not be restored.
+        string lexeme = LexemeText.CheckLength(BinaryFields.ReadTerminated(ref bytes));
+        return (new TsOperand(lexeme.Length > 0 ? Texts.ToUtf8(lexeme) : throw Malformed(), head[1], isPrefix), 0, 0);
     }
 
     private static SqlException Malformed() => InvalidBinary("malformed tsquery");
@@ -135,7 +138,7 @@ internal sealed class TsQueryFormat : TypeFormat, IKeyedFormat
         TsQuery query = TsQuery.Of(value);
         ArrayBufferWriter<byte> key = new();
         key.WriteInt32(query.Root?.Size ?? 0);
-        key.WriteInt32((int)query.Operands.Sum(static operand => operand.Lexeme.Length + 1L));
+        key.WriteInt32(query.Root is null ? 0 : query.Root.LexemeBytes + query.Root.OperandCount);
         if (query.Root is { } root)
             AppendKey(key, root);
         return key.WrittenSpan.ToArray();

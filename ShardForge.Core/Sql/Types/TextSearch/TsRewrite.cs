@@ -25,12 +25,21 @@ internal static class TsRewrite
         {
             if (term is null || target is null)
                 continue;
-            term = Replace(term, Flatten(ToTerm(target)), substitute);
+
+            // Each match gets a copy of the substitute, so the size is checked before the copy is made.
+            long size = SizeOf(term);
+            term = Replace(term, Flatten(ToTerm(target)), () =>
+            {
+                TsNode.CheckSize(size += (substitute?.Size ?? 0) - target.Size);
+                return substitute is null ? null : ToTerm(substitute) with { IsSubstitute = true };
+            });
             term = term is not null && sortsResult ? Flatten(term) : term;
         }
 
         return term is null ? null : ToNode(term);
     }
+
+    private static long SizeOf(Term term) => Math.Max(1, term.Children.Count - 1) + StackGuard.Descend(term).Children.Sum(SizeOf);
 
     private static Term ToTerm(TsNode node) => new(node, StackGuard.Descend(node) switch
     {
@@ -59,19 +68,17 @@ internal static class TsRewrite
         return low;
     }
 
-    private static Term? Replace(Term term, Term target, TsNode? substitute)
+    private static Term? Replace(Term term, Term target, Func<Term?> substitute)
     {
         if (StackGuard.Descend(term).IsSubstitute)
             return term;
         if (Compare(term, target) == 0)
-            return Substitute();
+            return substitute();
         if (term.IsCommutative && term.Code == target.Code && Without(term.Children, target.Children) is { Count: > 0 } rest)
-            term = Sort(term with { Children = Substitute() is { } added ? [.. rest, SortDeeply(added)] : rest });
+            term = Sort(term with { Children = substitute() is { } added ? [.. rest, SortDeeply(added)] : rest });
         List<Term> kept = [.. term.Children.Select(child => Replace(child, target, substitute)).OfType<Term>()];
         return term.Source is TsOperand ? term : kept.Count == 0 ? null
             : kept.Count == 1 && term.Source is TsBinary ? kept[0] : term with { Children = kept };
-
-        Term? Substitute() => substitute is null ? null : ToTerm(substitute) with { IsSubstitute = true };
     }
 
     private static Term SortDeeply(Term term) => Sort(term with { Children = StackGuard.Descend(term).Children.ConvertAll(SortDeeply) });
