@@ -2,6 +2,7 @@ using Npgsql;
 using NpgsqlTypes;
 using ShardForge.Sql;
 using ShardForge.Sql.Session.Upkeep;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Tests.Cluster;
@@ -155,6 +156,19 @@ public sealed class TextSearchTests
 
         static TsNode Double(TsNode node, int times) =>
             Enumerable.Range(0, times).Aggregate(node, static (half, _) => new TsBinary(TsOperator.Phrase, half, half));
+    }
+
+    [Test]
+    public void Matching_prefixes_against_many_lexemes_can_be_cancelled()
+    {
+        byte[] vector = Parse(SqlTypes.TsVector, string.Join(' ', Enumerable.Range(0, 20_000).Select(static i => $"a{i}:1"))).Bytes;
+        TsQuery query = TsQuery.Of(Parse(SqlTypes.TsQuery, string.Join('|', Enumerable.Repeat("a:*A", 100))));
+
+        Assert.Throws<OperationCanceledException>(() =>
+        {
+            using Interrupts.Scope scope = Interrupts.WatchCall(new CancellationToken(canceled: true));
+            _ = TsMatch.Matches(new(vector), query);
+        });
     }
 
     private static SqlValue Parse(SqlType type, string text) => type.Format.Parse(text, EvaluationContext.Default);

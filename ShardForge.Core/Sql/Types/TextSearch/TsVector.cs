@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.TextSearch;
 
@@ -81,6 +82,7 @@ internal readonly ref struct TsVector
         int end = first = first < 0 ? ~first : first;
         while (end < Count && _entries[StartOf(end)..].StartsWith(operand.Lexeme))
             end++;
+        Interrupts.Spend(16L * (end - first));
         return (first, end);
     }
 
