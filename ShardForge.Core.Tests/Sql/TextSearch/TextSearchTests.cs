@@ -124,11 +124,14 @@ public sealed class TextSearchTests
     [TestCase("with recursive r(q) as (select 'a'::tsquery union all select q && q from r) select count(*) from r", "54000")]
     [TestCase("with recursive r(q) as (select repeat('a', 2000)::tsquery union all select q && q from r where numnode(q) < 99999) "
         + "select count(*) from r", "54000")]
+    [TestCase("select (repeat('a|', 70000) || 'a')::lquery is null", "54000")]
+    [TestCase("select (repeat('a&', 500) || 'a')::ltxtquery is null", "54000")]
     [TestCase("select * from ts_stat('delete from t returning to_tsvector(body)')", "0A000")]
     public async Task What_cannot_be_done_is_refused(string statement, string state)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync("""
+            create extension ltree;
             create text search configuration own (copy = simple);
             create table t (body text);
             create index on t (to_tsvector('own', body))

@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.JsonPaths;
+using ShardForge.Sql.Types.Ltrees;
 using ShardForge.Sql.Types.Ranges;
 using ShardForge.Sql.Types.TextSearch;
 
@@ -83,6 +84,8 @@ internal readonly struct SqlValue
         SqlRecord record => 80 + BytesOf(record.Values),
         JsonValue json => BytesOf(json),
         TsQuery { Root: { } root } => (64 * root.Size) + root.LexemeBytes,
+        PathQuery query => 192 * query.Size,
+        LabelQuery query => 96 * query.Size,
         _ => 16,
     };
 

@@ -9,6 +9,13 @@ internal sealed record LabelQuery(LabelPattern? Pattern, char Operator = ' ', La
 {
     private const string TypeName = "ltxtquery";
 
+    // A stored query is parsed again by recursion, which must succeed on any thread.
+    private const int SizeMax = 1_000;
+
+    /// <summary>The number of labels and operators.</summary>
+    public int Size { get; } = 1 + (Left?.Size ?? 0) + (Right?.Size ?? 0) is <= SizeMax and int size ? size
+        : throw new SqlException(SqlState.LimitExceeded, $"an ltxtquery can have at most {SizeMax} labels and operators");
+
     public bool Matches(string[] labels) => StackGuard.Descend(Operator) switch
     {
         '!' => !Left!.Matches(labels),

@@ -25,7 +25,9 @@ internal sealed class PathQuery
 
     private PathQuery(string text)
     {
-        CheckCount(text);
+        Size = CheckCount(text).AsSpan().CountAny('.', '|') + 1;
+        if (Size > LabelsMax)
+            throw new SqlException(SqlState.LimitExceeded, $"an lquery can have at most {LabelsMax} labels and stars");
         int at = 0;
         do
         {
@@ -38,6 +40,9 @@ internal sealed class PathQuery
         if (at < text.Length)
             throw SyntaxError(TypeName, at);
     }
+
+    /// <summary>The number of labels and stars.</summary>
+    public int Size { get; }
 
     /// <summary>Matches item by item, and keeps the numbers of labels that the items so far can have taken.</summary>
     public bool Matches(string[] labels)
