@@ -59,4 +59,18 @@ public sealed class CollationTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
     }
+
+    [TestCase("select a < 'b' from t")]
+    [TestCase("select length(a) from t order by a")]
+    [TestCase("select count(*) from (select from t group by a) s")]
+    public async Task A_text_that_is_too_long_for_ICU_is_refused(string statement)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection connection = await node.OpenAsync("""
+            create collation ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+            create view t as select repeat('a', 4194304 + i) collate ci as a from generate_series(1, 2) i
+            """);
+
+        Assert.That(await connection.RunAsync(statement).StateAsync(), Is.EqualTo("54000"));
+    }
 }

@@ -10,6 +10,10 @@ internal sealed unsafe class IcuCollator : SafeHandle
 {
     private const int KeptMax = 256, StackKeyBytes = 256;
 
+    // One character can expand to 18 collation elements. ICU keeps them in native memory, counts a key's bytes in 32 bits, and cannot be
+    // cancelled.
+    private const int TextLengthMax = 1 << 22;
+
     private static readonly ConcurrentDictionary<string, IcuCollator> s_kept = new(StringComparer.Ordinal);
 
     private readonly delegate* unmanaged[Cdecl]<nint, char*, int, char*, int, int> _compare;
@@ -48,7 +52,7 @@ internal sealed unsafe class IcuCollator : SafeHandle
     {
         int order;
         fixed (char* first = left, second = right)
-            order = _compare(handle, first, left.Length, second, right.Length);
+            order = _compare(handle, first, LengthOf(left), second, LengthOf(right));
         GC.KeepAlive(this);
         return order;
     }
@@ -60,7 +64,7 @@ internal sealed unsafe class IcuCollator : SafeHandle
         byte[] key;
         fixed (char* source = text)
         {
-            int length = _getKey(handle, source, text.Length, small, StackKeyBytes);
+            int length = _getKey(handle, source, LengthOf(text), small, StackKeyBytes);
             key = length > 0 ? new byte[length] : throw new SqlException(SqlState.LimitExceeded, "ICU could not compute a sort key");
             if (length <= StackKeyBytes)
             {
@@ -76,6 +80,9 @@ internal sealed unsafe class IcuCollator : SafeHandle
         GC.KeepAlive(this);
         return key;
     }
+
+    private static int LengthOf(string text) => text.Length <= TextLengthMax ? text.Length : throw new SqlException(
+        SqlState.LimitExceeded, $"text is too long for an ICU collation ({text.Length} characters, max {TextLengthMax})");
 
     protected override bool ReleaseHandle()
     {
