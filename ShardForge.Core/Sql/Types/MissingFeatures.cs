@@ -26,9 +26,9 @@ internal static class MissingFeatures
         "makeaclitem", "has_parameter_privilege", "pg_column_size", "pg_column_compression",
         "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
-        "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage", "pg_partition_root", "pg_partition_tree",
+        "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
-        "pg_sleep_for", "pg_sleep_until", "pg_stat_reset",  "to_regoper", "to_regoperator",
+        "pg_sleep_for", "pg_sleep_until", "pg_stat_reset", "to_regoper", "to_regoperator",
     ];
 
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);

@@ -14,8 +14,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// </summary>
 /// <remarks>
 /// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object. Those of foreign keys and indexes are
-/// in
-/// <see cref="PartDependencies"/>.
+/// in <see cref="PartDependencies"/>.
 /// </remarks>
 internal static class DependencyRelations
 {

@@ -29,7 +29,6 @@ internal static class VectorFunctions
             ("lexeme", SqlTypes.Text), ("positions", SqlTypes.Int2.Array), ("weights", SqlTypes.Text.Array));
     }
 
-    /// <summary>Registers an operator, and the function that implements it in PostgreSQL.</summary>
     private static int WeightOf(SqlValue letter) => letter.Text is [var only] && TsWeights.Of(only) is >= 0 and int weight ? weight
         : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized weight: \"{letter.Text}\"");
 
