@@ -28,6 +28,21 @@ public sealed class ReleasedSqlTests
     [TestCase("create table u (id int primary key deferrable)", "0A000")]
     [TestCase("create index on t (undeclared(a))", "0A000")]
     [TestCase("create index on t (declared(a))", "done")]
+    [TestCase("create index on t (queried(a))", "0A000")]
+    [TestCase("create index on t (a) where wrapped(a) > 0", "0A000")]
+    [TestCase("create index on t (countdown(a))", "0A000")]
+    [TestCase("create index on t (declared(declared(a)))", "done")]
+    [TestCase("create table u (a int, b int generated always as (queried(a)) stored)", "0A000")]
+    [TestCase("create table u (a int default queried(1) check (queried(a) > 0))", "done")]
+    [TestCase("create table u (a text check (words(a) > 0))", "0A000")]
+    [TestCase("create domain d as int check (queried(value) > 0)", "0A000")]
+    [TestCase("create domain d as int default queried(1) check (undeclared(value) > 0)", "done")]
+    [TestCase("create domain d as text default pg_current_xact_id()::text", "0A000")]
+    [TestCase("create domain d as text; alter domain d add check (value::macaddr is not null)", "0A000")]
+    [TestCase("create index on t (declared(a)); create or replace function declared(i int) returns int immutable return (select i)",
+        "0A000")]
+    [TestCase("create index on t (declared(a)); create or replace function declared(i int) returns int immutable return 1 + i", "done")]
+    [TestCase("create index on t (declared(a)); alter function declared stable", "0A000")]
     [TestCase("create table u (money int check (money > 0), tsquery int default undeclared(1))", "done")]
     public async Task What_older_nodes_cannot_evaluate_is_refused_during_an_upgrade(string statement, string expected)
     {
@@ -50,7 +65,12 @@ public sealed class ReleasedSqlTests
         ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await node.RunAsync("""
             create table t (a int);
-            create function undeclared(i int) returns int return i + 1; create function declared(i int) returns int immutable return i + 1
+            create function undeclared(i int) returns int return i + 1; create function declared(i int) returns int immutable return i + 1;
+            create function queried(i int) returns int immutable return (select i);
+            create function wrapped(i int) returns int immutable return queried(i);
+            create function countdown(i int) returns int immutable language sql
+                as 'select case when i > 0 then public.countdown(i - 1) else 0 end';
+            create function words(t text) returns int immutable language sql as 'select length(to_tsvector(''simple'', t))'
             """);
         Func<int> older = static () => FeatureLevels.Namespaces;
         node.Node.Transactions.Features = new ClusterFeatures(older, older, static (_, _) => new(false));

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Syntax;
@@ -39,6 +40,12 @@ internal sealed class ObjectRunner(DdlContext context)
         if (MayBreakIndexes(statement) && context.Catalog.Defined.Routines.Count > 0
             && context.Catalog.Links.With(CatalogMark.ComputedIndex).Any())
             StoredTexts.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog);
+        if (statement is CreateDomain or CreateRoutine { IsReplaced: true }
+            or Alter { Kind: ObjectKind.Domain or ObjectKind.Function or ObjectKind.Routine })
+        {
+            await NewerExpressions.RequireLevelOfUsersAsync(context).ConfigureAwait(false);
+        }
+
         return tag;
     }
 

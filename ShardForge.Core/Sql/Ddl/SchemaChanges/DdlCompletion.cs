@@ -23,8 +23,7 @@ internal static class DdlCompletion
                 .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
         }
 
-        if (change.Tables.Any(table => NewerExpressions.AreIn(table, context.Catalog)))
-            await context.RequireNewestLevelAsync("Such expressions").ConfigureAwait(false);
+        await NewerExpressions.RequireLevelAsync(context, change.Tables).ConfigureAwait(false);
         if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary))))
             await context.RequireNewestLevelAsync("Deferrable primary keys").ConfigureAwait(false);
         if (change.HasCollations)

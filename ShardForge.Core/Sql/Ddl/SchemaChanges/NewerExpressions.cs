@@ -1,5 +1,10 @@
+using ShardForge.Metadata;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Types;
@@ -10,6 +15,8 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <summary>Finds the stored expressions that a node below feature level 4 cannot evaluate, so that it could not write to a table.</summary>
 internal static class NewerExpressions
 {
+    private const string What = "Such expressions";
+
     private static readonly string[] s_functionParts = ["tsvector", "tsquery", "pg_current_xact_id", "pg_current_snapshot"];
 
     /// <summary>The built-in types that such a node does not know.</summary>
@@ -20,9 +27,88 @@ internal static class NewerExpressions
         SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary,
     ];
 
-    public static bool AreIn(Table table, CatalogImage catalog) => TextSearchDefinitions.TextsOf(table).Any(HasNewName)
+    /// <summary>Raises the feature level if the expressions of some tables need that.</summary>
+    public static async ValueTask RequireLevelAsync(DdlContext context, IEnumerable<Table> tables)
+    {
+        if (!IsAgreed(context) && tables.Any(table => AreIn(table, context)))
+            await context.RequireNewestLevelAsync(What).ConfigureAwait(false);
+    }
+
+    /// <summary>Does the same after a finished change of a domain or a function, for it and for all that uses it.</summary>
+    public static async ValueTask RequireLevelOfUsersAsync(DdlContext context)
+    {
+        if (IsAgreed(context))
+            return;
+        DdlContext after = await context.ReloadAsync().ConfigureAwait(false);
+        CatalogImage catalog = after.Catalog;
+        long[] users = [.. context.Change.UsedObjects.Select(catalog.Defined.Find).OfType<SchemaObject>()
+            .SelectMany(IEnumerable<long> (each) => each is Routine ? TextUsers.Reaching(catalog, each.Id, each.Name) : [each.Id])];
+        if (users.Select(id => catalog.Defined.Find(Oids.Of(id))).OfType<UserType>().Any(type => AreIn(type, after)))
+            await context.RequireNewestLevelAsync(What).ConfigureAwait(false);
+        await RequireLevelAsync(after, users.Select(catalog.FindTable).OfType<Table>()).ConfigureAwait(false);
+    }
+
+    private static bool IsAgreed(DdlContext context) => context.Store.Client.Context.Features.IsAgreed(FeatureLevels.Locks);
+
+    private static bool AreIn(Table table, DdlContext context) =>
+        table.Columns.Select(static column => column.Default).Concat(table.Checks.Select(static check => check.Condition)).OfType<string>()
+            .Any(text => IsNewer(text, table.Columns, Calls.Any, context))
         || table.Columns.Select(static column => column.Generated).OfType<string>()
-            .Concat(table.Indexes.SelectMany(static index => index.Expressions)).Any(text => CallsMutableRoutine(text, catalog));
+            .Concat(table.Indexes.SelectMany(static index => index.Expressions))
+            .Any(text => IsNewer(text, table.Columns, Calls.InlinedAndImmutable, context));
+
+    private static bool AreIn(UserType type, DdlContext context)
+    {
+        Column[] value = [new Column { Id = 1, Name = "value", Type = context.Catalog.Types.Get(type.Oid).Base }];
+        return (type.Default is { } text && IsNewer(text, [], Calls.Any, context))
+            || type.Checks.Any(check => IsNewer(check.Condition, value, Calls.Inlined, context));
+    }
+
+    private static bool IsNewer(string text, IReadOnlyList<Column> columns, Calls allowed, DdlContext context)
+    {
+        CatalogImage catalog = context.Catalog;
+        if (HasNewName(text))
+            return true;
+        if (catalog.Defined.Routines.Count == 0 || Bind(text, columns, catalog, context).Plan is not { CalledRoutines: [_, ..] } plan)
+            return false;
+        if (plan.CalledRoutines.Exists(static routine => HasNewName(routine.Body)))
+            return true;
+
+        // Such a node goes by a function's declaration, and not by its body.
+        if (allowed == Calls.InlinedAndImmutable && plan.Objects.Exists(
+            used => used.LiteralType is null && catalog.Defined.Find(used.Oid) is Routine { Volatility: not Volatility.Immutable }))
+        {
+            return true;
+        }
+
+        if (allowed == Calls.Any)
+            return false;
+
+        // It runs every function that it cannot inline in a plan step, which this node does with volatile ones.
+        ObjectImage allVolatile = plan.CalledRoutines.Aggregate(
+            catalog.Defined, static (all, routine) => all.With(routine.Oid, routine with { Volatility = Volatility.Volatile }));
+        return Bind(text, columns, new(catalog.Version, catalog.NextId, catalog.Contents with { Defined = allVolatile }), context).HasSteps;
+    }
+
+    private static (PlanContext Plan, bool HasSteps) Bind(
+        string text, IReadOnlyList<Column> columns, CatalogImage catalog, DdlContext context)
+    {
+        PlanContext plan = new(
+            catalog, context.Evaluation.As(Role.Administrator) with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
+        Scope scope = new(outer: null);
+        scope.Tables.Add(
+            new ScopeTable("", [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        try
+        {
+            plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+        }
+        catch (SqlException)
+        {
+            // The text already has a new name that this statement gives to an object. It was checked under the old one.
+        }
+
+        return (plan, scope.Subqueries.Count > 0);
+    }
 
     private static bool HasNewName(string text)
     {
@@ -37,12 +123,11 @@ internal static class NewerExpressions
         bool Follows(int at, string word) => at > 0 && tokens[at - 1].Is(word);
     }
 
-    // Such a node goes by a function's declaration, and not by its body.
-    private static bool CallsMutableRoutine(string text, CatalogImage catalog)
+    /// <summary>The user-defined functions that such a node can call in one kind of expression.</summary>
+    private enum Calls
     {
-        List<Token> tokens = Lexer.Read(text, null, out _);
-        return Enumerable.Range(0, Math.Max(tokens.Count - 3, 0)).Any(at => tokens[at + 1].Is(".") && tokens[at + 3].Is("(")
-            && catalog.Defined.FindRoutines(tokens[at + 2].Text, [tokens[at].Text]) is [_, ..] overloads
-            && overloads.All(static routine => routine.Volatility != Volatility.Immutable));
+        Any,
+        Inlined,
+        InlinedAndImmutable,
     }
 }
