@@ -75,8 +75,15 @@ internal static class IndexMethods
         }
     }
 
-    /// <summary>Checks a storage parameter, and returns it as it is stored.</summary>
-    public static string ReadOption(string method, OptionItem option)
+    /// <summary>Checks the storage parameters of an index, and returns them as they are stored.</summary>
+    public static List<string> ReadOptions(string method, IEnumerable<OptionItem> options) =>
+        [.. RequireDistinct([.. options]).Select(option => ReadOption(method, option))];
+
+    private static IReadOnlyList<OptionItem> RequireDistinct(IReadOnlyList<OptionItem> options) =>
+        options.CountBy(static option => option.Name, StringComparer.Ordinal).FirstOrDefault(static each => each.Value > 1).Key is { } twice
+            ? throw new SqlException(SqlState.InvalidParameterValue, $"parameter \"{twice}\" specified more than once") : options;
+
+    private static string ReadOption(string method, OptionItem option)
     {
         (int Min, int Max)? limits = (method, option.Name) switch
         {
@@ -103,7 +110,7 @@ internal static class IndexMethods
             throw OperatorClasses.Missing(method, name.ToString());
         }
 
-        string[] options = [.. item.ClassOptions.Select(option => ReadClassOption(named, option))];
+        string[] options = [.. RequireDistinct(item.ClassOptions).Select(option => ReadClassOption(named, option))];
         return column with
         {
             OperatorClass = options.Length == 0 && named == OperatorClasses.FindDefault(method, type) ? null : named.Name,
@@ -127,7 +134,9 @@ internal static class IndexMethods
             "false_positive_rate" when owner.Name.EndsWith("_bloom_ops", StringComparison.Ordinal) => (0.0001, 0.25),
             _ => throw Unknown(option),
         };
-        return IsBetween(option.Value, min, max) ? $"{option.Name}='{option.Value}'" : throw Invalid(option);
+        bool isValid = IsBetween(option.Value, min, max)
+            && (owner.Name != "gist_ltree_ops" || (int)Math.Round(double.Parse(option.Value!, CultureInfo.InvariantCulture)) % 4 == 0);
+        return isValid ? $"{option.Name}='{option.Value}'" : throw Invalid(option);
     }
 
     private static bool IsBetween(string? text, double min, double max) =>

@@ -13,7 +13,7 @@ internal static class StorageOptions
     public const string PlacedBy = "placed_by";
 
     public static List<string> Read(IEnumerable<OptionItem> options, string? method = null) => IndexMethods.IsOther(method)
-        ? [.. options.Select(option => IndexMethods.ReadOption(method!, option))] : [.. options
+        ? IndexMethods.ReadOptions(method!, options) : [.. options
         .Where(static option => option is not { Name: "oids", Value: "false" or "off" }).Select(static option =>
         option.Name is PlacedBy or "fillfactor" or "deduplicate_items" or "toast_tuple_target" or "parallel_workers" or "vacuum_truncate"
             or "vacuum_index_cleanup" or "user_catalog_table" or "log_autovacuum_min_duration"
