@@ -143,6 +143,13 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
 
     public PlanContext CreatePlan() => new(Catalog, Evaluation, new ParameterTable([], names: null));
 
+    /// <summary>Rejects the parameters in the expressions that were bound with a plan, because DDL has no values for them.</summary>
+    public static void RequireNoParameters(PlanContext plan)
+    {
+        if (plan.Parameters.Types.Count > 0)
+            throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1");
+    }
+
     /// <summary>Resolves the schema in which a new object is created, and checks the CREATE privilege on it.</summary>
     public string SchemaOf(ObjectName name)
     {

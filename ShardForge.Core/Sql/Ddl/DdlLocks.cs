@@ -62,14 +62,15 @@ internal sealed class DdlLocks(DdlContext context)
     /// in that order.
     /// </summary>
     private IEnumerable<(long?, TableLockMode)> WithPartitions(Statement statement, (long? Relation, TableLockMode Mode) named) =>
-        named.Relation is not { } id || Catalog.FindTable(id) is not { } table
-            || statement is Grant or Comment or CreateStatistics or CreateIndex { IsOnly: true }
-                or Alter { Kind: ObjectKind.Index }
-                or Alter { Actions: [AttachPartition or DetachPartition or SetParent or RenameTo or SetSchema or SetOwner] }
-            || (statement is CreateTable && named.Mode != TableLockMode.ShareRowExclusive) ? [named]
-        : (statement is Alter or Truncate ? Catalog.FamilyOf(table) : Catalog.TreeOf(table)).Select(static each => each.Id)
-            .Prepend(statement is Drop { Kind: ObjectKind.Table } ? table.Parent : 0)
+        named.Relation is not { } id || (statement is CreateTable && named.Mode != TableLockMode.ShareRowExclusive) ? [named]
+        : ChangedWith(statement, id).Prepend(statement is Drop { Kind: ObjectKind.Table } ? Catalog.FindTable(id)?.Parent ?? 0 : 0)
             .Where(static each => each != 0).Select(each => ((long?)each, named.Mode));
+
+    /// <summary>Returns a relation that a statement names, and the partitions or children that the statement changes with it.</summary>
+    private IEnumerable<long> ChangedWith(Statement statement, long relation) => Catalog.FindTable(relation) is not { } table
+        || statement is Grant or Comment or CreateStatistics or CreateIndex { IsOnly: true } or Alter { Kind: ObjectKind.Index }
+            or Alter { Actions: [AttachPartition or DetachPartition or SetParent or RenameTo or SetSchema or SetOwner] } ? [relation]
+        : (statement is Alter or Truncate ? Catalog.FamilyOf(table) : Catalog.TreeOf(table)).Select(static each => each.Id);
 
     private bool IsOfTemporaryTable(Statement statement) =>
         statement is CreateTable { Persistence: TablePersistence.Temporary } or CreateTableAs { Persistence: TablePersistence.Temporary }
@@ -90,7 +91,8 @@ internal sealed class DdlLocks(DdlContext context)
         };
         foreach (long[] relations in ListRelationsInUse())
         {
-            if (names.FirstOrDefault(name => Find(name) is { } table && relations.Contains(table)) is { } used)
+            if (names.FirstOrDefault(name => Find(name) is { } table && relations.Intersect(ChangedWith(statement, table)).Any())
+                is { } used)
             {
                 throw new SqlException(SqlState.ObjectInUse,
                     $"cannot {command} \"{used.Name}\" because it is being used by active queries in this session");

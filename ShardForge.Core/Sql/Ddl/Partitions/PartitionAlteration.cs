@@ -41,11 +41,37 @@ internal sealed class PartitionAlteration(DdlContext context)
             await _steps.AlterAsync(partition, done[partition.Id]).ConfigureAwait(false);
         }
 
+        if (actions.OfType<SetColumnType>().Select(static set => set.Column).ToArray() is [_, ..] converted)
+            await RevalidateReferencesAsync(table, converted).ConfigureAwait(false);
         HashSet<long> known = PartitionSteps.PartsOf(table);
         if (alter.IsOnly)
             await _steps.ReplaceAsync(table.Id, each => WithIncomplete(each, known)).ConfigureAwait(false);
         else
             await _steps.HandDownAsync(table.Id, partitions, oid => !known.Contains(oid)).ConfigureAwait(false);
+    }
+
+    /// <summary>Checks the foreign keys that reference the tree, once all its partitions have the new values of some columns.</summary>
+    private async ValueTask RevalidateReferencesAsync(Table root, string[] columns)
+    {
+        CatalogImage after = await _steps.ReadCatalogAsync().ConfigureAwait(false);
+        List<Table> tree = after.TreeOf(after.GetTable(root.Id));
+        if (tree.TrueForAll(each => each.StorageId == Catalog.GetTable(each.Id).StorageId))
+            return;
+        foreach (Table target in tree.Where(static each => each.IsPartitioned))
+        {
+            foreach (Reference reference in after.ReferencesTo(target.Id))
+            {
+                (Table owner, ForeignKey key) = reference;
+                if (key.IsValidated && key.ReferencedTable == target.Id && (HasConverted(target, key.ReferencedColumns)
+                    || (tree.Exists(each => each.Id == owner.Id) && HasConverted(owner, key.Columns))))
+                {
+                    await _steps.RevalidateAsync(reference).ConfigureAwait(false);
+                }
+            }
+        }
+
+        bool HasConverted(Table table, IEnumerable<int> ids) =>
+            PartitionSteps.NamesOf(table, ids).Intersect(columns, StringComparer.Ordinal).Any();
     }
 
     /// <summary>Marks the indexes that are not among <paramref name="known"/> as waiting for those of the partitions.</summary>

@@ -174,6 +174,7 @@ internal sealed class PartitionKeyBuilder(DdlContext context)
         BoundExpression value = plan.Types.Convert(
             plan.Expressions.Bind(written, scope), type, column?.Modifier ?? TypeModifier.None, CastContext.Assignment, written.Position)
             ?? throw new SqlException(SqlState.DatatypeMismatch, $"specified value cannot be cast to type {type}", written.Position);
+        DdlContext.RequireNoParameters(plan);
         return scope.Subqueries.Count == 0 ? value.Evaluate(new SqlValue[plan.Layout.Count], context.CreateRun(plan))
             : throw SqlException.NotSupported("A subquery or a function that runs statements in a partition bound", written.Position);
     }

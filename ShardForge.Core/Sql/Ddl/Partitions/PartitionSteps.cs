@@ -53,6 +53,9 @@ internal sealed class PartitionSteps(DdlContext context)
         return new(table);
     });
 
+    public ValueTask RevalidateAsync(Reference reference) =>
+        ChangeAsync(reference.Table.Id, (step, table) => new TableChange(step).RevalidateAsync(table, reference.Key));
+
     /// <summary>Locks a table and all its partitions.</summary>
     public async ValueTask LockTreeAsync(Table table, TableLockMode mode)
     {

@@ -134,8 +134,7 @@ internal sealed class RuleConditions(DdlContext context)
         PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator) with { OnlyDescribes = true });
         plan.Names = new UsedNames();
         RuleBinder.BindText(plan, condition, RuleBinder.CreateScope(plan, relation, condition.Alias));
-        if (plan.Parameters.Types.Count > 0)
-            throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1");
+        DdlContext.RequireNoParameters(plan);
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
             .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
         {

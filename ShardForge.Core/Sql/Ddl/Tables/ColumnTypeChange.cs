@@ -39,6 +39,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             SqlType type = context.Collate(plan.Types.Resolve(set.Type), set.Collation);
             Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
             BoundExpression value = plan.Expressions.Bind(set.Using ?? new ColumnReference(set.Position, [column.Name]), scope);
+            DdlContext.RequireNoParameters(plan);
             if (scope.Subqueries.Exists(static step => step.Arguments is null))
                 throw new SqlException(SqlState.FeatureNotSupported, "cannot use subquery in transform expression", set.Position);
             values[ordinal] = plan.Types.Convert(value, type, changed.Modifier, CastContext.Assignment, set.Position)
@@ -78,12 +79,13 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         bool isRepeatable = calls is null && !values.Values.Any(VolatilityCheck.IsVolatile);
         await change.RebuildAsync(table, after, new RowRewrite(ConvertAsync) { IsRepeatable = isRepeatable }).ConfigureAwait(false);
 
-        // The values may have changed, so the column's foreign keys are validated again.
-        foreach (Reference reference in references.Where(static reference => reference.Key.IsValidated))
+        // The values may have changed, so the column's foreign keys are validated again. One that references this tree of partitions
+        // is left to PartitionAlteration, because other partitions still have their old values.
+        Table[] above = [.. context.Catalog.LineOf(table).Where(static each => each.IsPartitioned)];
+        foreach ((Table owner, ForeignKey key) in references)
         {
-            Table owner = context.Change.GetCurrent(reference.Table.Id);
-            await change.RebuildAsync(owner with { ForeignKeys = [.. owner.ForeignKeys.Where(key => key.Id != reference.Key.Id)] }, owner)
-                .ConfigureAwait(false);
+            if (key.IsValidated && !Array.Exists(above, each => each.Id == key.ReferencedTable))
+                await change.RevalidateAsync(context.Change.GetCurrent(owner.Id), key).ConfigureAwait(false);
         }
 
         return context.Change.GetCurrent(table.Id);

@@ -40,6 +40,10 @@ internal sealed class TableChange(DdlContext context)
         return context.OnlyValidates ? Replace(old, table) : ReplaceWithNewEpoch(old, table);
     }
 
+    /// <summary>Checks all rows against a foreign key that the table already has.</summary>
+    public ValueTask<Table> RevalidateAsync(Table table, ForeignKey key) =>
+        RebuildAsync(table with { ForeignKeys = [.. table.ForeignKeys.Where(each => each.Id != key.Id)] }, table);
+
     private static Table WithCollationVersions(Table table, Func<TableIndex, bool> isFilled)
     {
         return !table.Indexes.Any(IsOther) ? table : table with

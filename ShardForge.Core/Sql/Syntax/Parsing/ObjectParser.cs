@@ -70,7 +70,8 @@ internal sealed class ObjectParser(Grammar grammar)
         string name = _tokens.Name();
         _tokens.Accept("set", "data");
         _tokens.Expect("type");
-        return new SetColumnType(position, name, grammar.Types.Parse(), Collation: null, Using: null);
+        TypeReference type = grammar.Types.Parse();
+        return new SetColumnType(position, name, type, _tokens.Accept("collate") ? _tokens.ObjectName() : null, Using: null);
     }
 
     private AlterAction ParseDomainAction(int position)
