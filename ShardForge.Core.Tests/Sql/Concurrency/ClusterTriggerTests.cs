@@ -158,6 +158,20 @@ public sealed class ClusterTriggerTests
     }
 
     [Test]
+    public async Task A_transaction_with_an_older_snapshot_obeys_a_new_policy()
+    {
+        await using ShardForgeConnection admin = await OpenAsync(0, $"""
+            create role early; create table kept as select generate_series(1, 3) id;
+            grant usage on schema s{_schemaCount} to public; grant all on kept to public
+            """);
+        await using ShardForgeConnection reader = await OpenAsync(1, "set role early");
+        await reader.RunAsync("begin isolation level repeatable read; select count(*) from kept");
+        await admin.RunAsync("alter table kept enable row level security, add n int; create policy first on kept using (id = 1)");
+
+        Assert.That(await reader.RunAsync("select count(*) from kept"), Is.EqualTo("1"));
+    }
+
+    [Test]
     public async Task An_update_skips_a_row_that_has_left_its_policy_during_the_wait()
     {
         await using ShardForgeConnection holder = await OpenAsync(0, $"""

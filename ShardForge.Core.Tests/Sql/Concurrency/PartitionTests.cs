@@ -34,7 +34,7 @@ public sealed class PartitionTests
     {
         await using ShardForgeConnection writer = await _cluster[1].OpenAsync($"begin; {write}");
 
-        Assert.That(await WaitForAsync(writer, Attach).StateAsync(), Is.EqualTo("23514"));
+        Assert.That(await _cluster[2].RunAfterCommitOfAsync(writer, Attach).StateAsync(), Is.EqualTo("23514"));
     }
 
     [TestCase("only t", "done")]
@@ -52,7 +52,7 @@ public sealed class PartitionTests
     public async Task A_writer_that_waits_for_attach_is_routed_by_the_new_bounds()
     {
         await using ShardForgeConnection migration = await _cluster[1].OpenAsync($"begin; {Attach}");
-        await WaitForAsync(migration, "begin; insert into t values (2), (150), (250); commit");
+        await _cluster[2].RunAfterCommitOfAsync(migration, "begin; insert into t values (2), (150), (250); commit");
 
         Assert.That(await _cluster[0].RunAsync(Places), Is.EqualTo("low:1 low:2 loose:150 rest:250"));
     }
@@ -62,7 +62,7 @@ public sealed class PartitionTests
     public async Task A_writer_that_waits_for_the_removal_of_a_partition_does_not_write_to_it(string removal)
     {
         await using ShardForgeConnection migration = await _cluster[1].OpenAsync($"begin; {removal}");
-        await WaitForAsync(migration, "insert into t values (2)");
+        await _cluster[2].RunAfterCommitOfAsync(migration, "insert into t values (2)");
 
         Assert.That(await _cluster[0].RunAsync(Places), Is.EqualTo("rest:2"));
     }
@@ -83,7 +83,7 @@ public sealed class PartitionTests
         await using ShardForgeConnection migration = await _cluster[1].OpenAsync($"begin; select from gate for update; {ddl}");
 
         string state =
-            await WaitForAsync(migration, $"begin isolation level {level}; insert into t values (2), (150), (250); commit").StateAsync();
+            await _cluster[2].RunAfterCommitOfAsync(migration, $"begin isolation level {level}; insert into t values (2), (150), (250); commit").StateAsync();
 
         Assert.That(state == "done" ? await _cluster[0].RunAsync(Places) : state, Is.EqualTo(outcome));
     }
@@ -137,7 +137,7 @@ public sealed class PartitionTests
     {
         await using ShardForgeConnection mover = await _cluster[1].OpenAsync("begin; update t set id = 150");
 
-        Assert.That(await WaitForAsync(mover, $"begin; {statement}").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await _cluster[2].RunAfterCommitOfAsync(mover, $"begin; {statement}").StateAsync(), Is.EqualTo("40001"));
     }
 
     [Test]
@@ -145,7 +145,7 @@ public sealed class PartitionTests
     {
         await using ShardForgeConnection writer = await _cluster[1].OpenAsync("begin; update t set n = 5");
 
-        Assert.That(await WaitForAsync(writer, "update t set id = 150 + n returning id + n"), Is.EqualTo("160"));
+        Assert.That(await _cluster[2].RunAfterCommitOfAsync(writer, "update t set id = 150 + n returning id + n"), Is.EqualTo("160"));
     }
 
     [Test]
@@ -154,7 +154,8 @@ public sealed class PartitionTests
         await _cluster[0].RunAsync("create table child (id int references t)");
         await using ShardForgeConnection writer = await _cluster[1].OpenAsync("begin; insert into child values (1)");
 
-        Assert.That(await WaitForAsync(writer, "alter table t detach partition low").StateAsync(), Is.EqualTo("23503"));
+        Assert.That(await _cluster[2].RunAfterCommitOfAsync(writer, "alter table t detach partition low").StateAsync(),
+            Is.EqualTo("23503"));
     }
 
     [Test]
@@ -224,16 +225,5 @@ public sealed class PartitionTests
         Assert.That(await _cluster[0].RunAsync("explain select * from t where id between 5 and 9"), Does.Not.Contain("rest"));
         Assert.That(await _cluster[0].RunAsync("prepare q as select * from t where id = $1; explain analyze execute q (500)"),
             Does.Match(@"on low [^>]*never executed"));
-    }
-
-    /// <summary>Runs a statement on another node until it waits for a session, which then commits.</summary>
-    private async Task<string> WaitForAsync(ShardForgeConnection holder, string statement)
-    {
-        await using ShardForgeConnection waiter = await _cluster[2].OpenAsync("select 1");
-        (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
-        Task<string> result = waiter.RunAsync(statement);
-        await _cluster[2].UntilBlockedAsync(waiting, holding);
-        await holder.RunAsync("commit");
-        return await result;
     }
 }
