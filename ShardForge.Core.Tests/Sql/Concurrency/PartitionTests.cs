@@ -83,7 +83,8 @@ public sealed class PartitionTests
         await using ShardForgeConnection migration = await _cluster[1].OpenAsync($"begin; select from gate for update; {ddl}");
 
         string state =
-            await _cluster[2].RunAfterCommitOfAsync(migration, $"begin isolation level {level}; insert into t values (2), (150), (250); commit").StateAsync();
+            await _cluster[2].RunAfterCommitOfAsync(
+                migration, $"begin isolation level {level}; insert into t values (2), (150), (250); commit").StateAsync();
 
         Assert.That(state == "done" ? await _cluster[0].RunAsync(Places) : state, Is.EqualTo(outcome));
     }
