@@ -60,24 +60,13 @@ public sealed class ClusterLockTests
     [Test]
     public async Task Skip_locked_passes_a_thousand_locked_rows_with_one_request_for_each_shard()
     {
-        await _cluster[0].RunAsync("create table job (id int primary key); insert into job select generate_series(1, 1100)");
-        await using ShardForgeConnection holder = await _cluster[0].OpenAsync("begin; select from job where id <= 1000 for update");
-
-        // Heartbeats are counted too, and a slow run has some, so the fastest of several counts.
-        List<long> counts = [];
-        for (int run = 0; run < 5; run++)
-        {
-            await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
-            long before = _cluster[1].Node.Client.Context.RowLocks.RequestCount;
-            Assert.That(await worker.RunAsync("select id from job order by id limit 1 for update skip locked"), Is.EqualTo("1001"));
-            counts.Add(_cluster[1].Node.Client.Context.RowLocks.RequestCount - before);
-            await worker.RunAsync("commit");
-        }
-
-        TestContext.Out.WriteLine($"requests: {string.Join(' ', counts)}");
-        Assert.That(counts.Min(), Is.InRange(1, _cluster[1].GetStatus().Shards.Count + 1),
+        Assert.That(await CountRequestsToSkipAsync(1_000), Is.InRange(1, _cluster[1].GetStatus().Shards.Count + 1),
             "one for each shard passes its locked rows, and one locks the free row");
     }
+
+    [Test]
+    public async Task Skip_locked_passes_one_locked_row_without_asking_the_other_shards() =>
+        Assert.That(await CountRequestsToSkipAsync(1), Is.EqualTo(2));
 
     [Test]
     public async Task The_table_lock_of_a_data_change_sends_no_message()
@@ -194,6 +183,28 @@ public sealed class ClusterLockTests
         Assert.That(await _cluster[0].RunAsync("select indexname from pg_indexes where indexname in ('x_n', 'y_n') order by 1"),
             Is.EqualTo("x_n y_n"));
         await _cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    private async Task<long> CountRequestsToSkipAsync(int locked)
+    {
+        string job = $"job{locked}";
+        await _cluster[0].RunAsync($"create table {job} (id int primary key); insert into {job} select generate_series(1, 1100)");
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; select from {job} where id <= {locked} for update");
+
+        // Heartbeats are counted too, and a slow run has some, so the fastest of several counts.
+        List<long> counts = [];
+        for (int run = 0; run < 5; run++)
+        {
+            await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+            long before = _cluster[1].Node.Client.Context.RowLocks.RequestCount;
+            Assert.That(await worker.RunAsync($"select id from {job} order by id limit 1 for update skip locked"),
+                Is.EqualTo($"{locked + 1}"));
+            counts.Add(_cluster[1].Node.Client.Context.RowLocks.RequestCount - before);
+            await worker.RunAsync("commit");
+        }
+
+        TestContext.Out.WriteLine($"requests: {string.Join(' ', counts)}");
+        return counts.Min();
     }
 
     /// <summary>Notes which sessions tell a node of their table locks.</summary>

@@ -11,18 +11,14 @@ internal sealed class LockListing(byte[] prefix)
 
     public byte[] Prefix => prefix;
 
+    /// <summary>The number of lists, which is that of the blocked requests.</summary>
+    public int Count => _shards.Count;
+
     public void Add(SlotRange slots, ReadOnlyMemory<byte>[] keys) =>
         _shards.Push((slots, new HashSet<byte[]>(keys.Select(static key => key.ToArray()), KeyComparer.Instance)));
 
-    /// <returns>Null if the key's shard has sent no list.</returns>
-    public bool? IsLocked(byte[] key)
-    {
-        foreach ((SlotRange slots, HashSet<byte[]> keys) in _shards)
-        {
-            if (slots.Contains(NamespaceKey.SlotOf(key)))
-                return keys.Contains(key);
-        }
-
-        return null;
-    }
+    /// <returns>Null if the key is in no list, unless the newest list is that of its shard.</returns>
+    public bool? IsLocked(byte[] key) => _shards.Any(each => each.Keys.Contains(key)) ? true
+        : _shards.TryPeek(out (SlotRange Slots, HashSet<byte[]> Keys) newest) && newest.Slots.Contains(NamespaceKey.SlotOf(key)) ? false
+        : null;
 }

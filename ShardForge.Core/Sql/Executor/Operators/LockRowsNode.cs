@@ -15,14 +15,17 @@ internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockW
 
 /// <summary>Implements FOR UPDATE and FOR SHARE: locks input rows in order, and no more rows than the consumer takes.</summary>
 /// <remarks>
-/// An unnecessary lock would hide a row from another session's SKIP LOCKED. So once rows turn out to be locked, the next candidates are
-/// only probed, and only the first free rows are locked. The shard that refused a row has listed its locks in that response, and each other
-/// shard is asked once.
+/// An unnecessary lock would hide a row from another session's SKIP LOCKED, so only the first free rows are locked. A shard that refuses a
+/// row lists its locks in that response, and those rows are passed without a request. While there are few locks, the next candidate is
+/// simply tried. Otherwise the next candidates are probed, with one request for each shard.
 /// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode, IRowChange
 {
     private const int CandidatesMax = 4 * BatchRowsMax;
+
+    // A probe of all shards costs about as much as this many attempts to lock one row.
+    private const int AttemptsPerProbe = 4;
 
     /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
@@ -70,25 +73,44 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             if (candidates.Count == 0)
                 break;
             if (lookAhead > 0)
+            {
                 candidates = await DropLockedAsync(candidates, lookAhead, listing, run).ConfigureAwait(false);
+                listing = null;
+            }
+
+            while (listing is not null && PassesAllLocked(clauses[0], run) && candidates.TryPeek(out SqlValue[]? next)
+                && listing.IsLocked(next[clauses[0].Target.KeySlot].Bytes) == true)
+            {
+                candidates.Dequeue();
+            }
+
             List<SqlValue[]> rows = new((int)Math.Min(IsRowByRow || run.IsRowByRow ? 1 : Math.Min(left, BatchRowsMax), candidates.Count));
             while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
                 rows.Add(row);
             int tried = rows.Count;
-            listing = skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
+            listing ??= skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
             rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
-            long locks = Math.Max(run.Transaction.Transaction.Rows.LocksSeen, 1L)
-                * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
-            lookAhead = skips && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
+            int locksSeen = run.Transaction.Transaction.Rows.LocksSeen;
+            long locks = Math.Max(locksSeen, 1L) * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
+            bool areMany = listing is not { Count: < AttemptsPerProbe } || locksSeen > AttemptsPerProbe || (tried == 0 && lookAhead > 0);
+            lookAhead = skips && areMany && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
                 ? (int)Math.Min((2 * Math.Max(locks, lookAhead)) + left, CandidatesMax) : 0;
             left -= rows.Count;
-            if (rows.Count > 0)
-                yield return rows;
+            if (rows.Count == 0)
+                continue;
+            yield return rows;
+
+            // The consumer may have taken any time, in which the listed locks have been released.
+            listing = null;
         }
     }
+
+    // With an older snapshot or for KEY SHARE, the newest version decides whether a locked row is skipped, so the row must be tried.
+    private static bool PassesAllLocked(LockingClause clause, StatementRun run) =>
+        run.Transaction.Snapshot.IsZero && clause.Mode != RowLockMode.KeyShare;
 
     private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(
         Queue<SqlValue[]> candidates, int count, LockListing? listing, StatementRun run)
