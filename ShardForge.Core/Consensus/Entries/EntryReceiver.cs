@@ -135,6 +135,7 @@ internal sealed class EntryReceiver(RaftGroup group)
             return;
         if (commit > group.Log.Committed && commit <= _log.DurableIndex)
             group.Log.Commit(commit);
+        Volatile.Write(ref _timerRefreshedAt, Stopwatch.GetTimestamp());
         _ = HearAsync(header, nodeId, sentAt);                  // ends soon, and never fails
     }
 
@@ -231,10 +232,11 @@ internal sealed class EntryReceiver(RaftGroup group)
     }
 
     /// <summary>Treats entries as a heartbeat, so that late heartbeats under load do not start an election.</summary>
+    /// <remarks>It does nothing while heartbeats are on time, because each call of DotNext wakes a thread of the pool.</remarks>
     private void RefreshElectionTimer(in RaftHeader header)
     {
         long now = Stopwatch.GetTimestamp(), before = Volatile.Read(ref _timerRefreshedAt);
-        if (now - before >= Ticks.Of(group.Node.ElectionTimeoutMin / 8)
+        if (now - before >= Ticks.Of(group.Node.ElectionTimeoutMin * (group.Options.HeartbeatFraction + 0.125))
             && Interlocked.CompareExchange(ref _timerRefreshedAt, now, before) == before)
             _ = HearAsync(header, nodeId: null, 0);             // ends soon, and never fails
     }
