@@ -31,7 +31,7 @@ internal sealed class MvccCursor : IDisposable
     private readonly bool _reverse;
     private byte[] _absentFrom = [];
     private int _absentCount, _absentFromBytes;     // the run of deleted keys since the last value or vacant range
-    private bool _hasUnknownVacancy, _isRunNoted;
+    private bool _hasUnknownVacancy, _isRunNoted, _hasLooked;
     // An engine key: the first _prefixBytes bytes are the current user key's prefix, and there is room for a timestamp suffix.
     private byte[] _key = new byte[64];
     private int _prefixBytes;
@@ -118,7 +118,8 @@ internal sealed class MvccCursor : IDisposable
                 return true;
             }
 
-            if (++_absentCount % AbsentBeforeLook == 0 && !LeaveVacancy())
+            // The head of a queue is in a vacant range from its first key on, so the cursor looks at once the first time.
+            if ((++_absentCount % AbsentBeforeLook == 0 || !_hasLooked) && !LeaveVacancy())
                 break;
         }
 
@@ -147,9 +148,11 @@ internal sealed class MvccCursor : IDisposable
     private bool LeaveVacancy()
     {
         ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _reverse ? SuffixedKey(Timestamp) : _versions.Key;
+        _hasLooked = true;
         if (!VacantRange.TrySkip(Vacant, key, _readAt, _reverse, out byte[]? bound))
         {
-            NoteAbsent(key);
+            if (_absentCount >= AbsentBeforeLook)
+                NoteAbsent(key);
             return true;
         }
 

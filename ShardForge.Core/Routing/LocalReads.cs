@@ -106,6 +106,17 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
         hasMore = false;
         if (maps.Current is not { } map)
             return false;
+
+        // Opening a reader costs a seek, which is wasted if a later shard turns out not to be ready.
+        foreach (ShardRoute route in map.FindAll(range.SlotsBy(map.PartitionRule)))
+        {
+            if (findReplica(route.Shard) is not { } replica
+                || !(replica.ClosedTimestamp >= readAt || (replica.IsServing && replica.FindWritesIn(range.Keys, readAt).IsCompleted)))
+            {
+                return false;
+            }
+        }
+
         List<RangeReader> readers = [];
         using ColdWaits.Scope scope = ColdWaits.Refuse();
         try
