@@ -78,6 +78,11 @@ internal static class SlotFinder
 
 internal static class VolatilityCheck
 {
+    /// <summary>Returns whether an expression calls <c>set_config</c>, or a user's volatile function, which may do that.</summary>
+    public static bool MayChangeSettings(BoundExpression expression) =>
+        expression is FunctionValue { Function: { Volatility: Volatility.Volatile } and ({ Name: "set_config" } or { Schema: not null }) }
+        || expression.Operands.Any(MayChangeSettings);
+
     /// <summary>
     /// Returns whether an expression calls a volatile function, and so must be evaluated exactly as often as the statement specifies.
     /// </summary>

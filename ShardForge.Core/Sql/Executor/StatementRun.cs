@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Monitoring;
@@ -89,6 +90,9 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
 
     /// <summary>The queue of foreign key checks, or null if the statement needs none.</summary>
     public ForeignKeyQueue? References { get; init; }
+
+    /// <summary>While an AFTER trigger fires: the batch that its inserts may stay in when it returns, or null.</summary>
+    public InsertBatch? TriggerInserts { get; set; }
 
     /// <summary>Whether <see cref="References"/> belongs to another run, which outlasts this one.</summary>
     private bool SharesReferences { get; init; }

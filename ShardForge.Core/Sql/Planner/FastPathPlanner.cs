@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
@@ -5,6 +6,7 @@ using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -26,6 +28,8 @@ internal static class FastPathPlanner
             paths |= FastPaths.OptimisticAutocommit;
         if (context.HasLiteralRows)
             paths |= FastPaths.LiteralRows;
+        if (IsBatchedInsert(plan, context))
+            paths |= FastPaths.BatchedInsert;
         if (HasPushdown(plan.Rows.Node))
             paths |= FastPaths.Pushdown;
         return paths & ~context.Evaluation.DisabledFastPaths;
@@ -72,6 +76,22 @@ internal static class FastPathPlanner
     /// </remarks>
     private static bool IsSingleRowWrite(StatementPlan plan) =>
         plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.AffectPlan: false, Rows.Node: IRowChange { IsSingleRow: true } };
+
+    /// <summary><c>batched_insert</c>: the fast path for <c>insert into audit values (...)</c> in a PL/pgSQL loop or trigger.</summary>
+    /// <remarks>
+    /// <para>Applies when: the plan inserts one row without a subquery, RETURNING or ON CONFLICT, into a table without triggers, policies
+    /// or deferrable keys.</para>
+    /// <para>Saves: the snapshot, and the requests for a number and for locks, which up to 1,024 rows share.</para>
+    /// <para>Correct because: the rows are written in their order before anything could notice that they are missing
+    /// (<see cref="InsertBatch"/>). The transaction already holds the table's lock, so its definition cannot have changed.</para>
+    /// <para>Falls back when: that lock is not held yet, or the call is in a block with EXCEPTION. Nothing has been done by then.</para>
+    /// </remarks>
+    private static bool IsBatchedInsert(StatementPlan plan, PlanContext context) => context.Parameters.Variables?.Block is not null
+        && plan is { IsReusable: true, ReadsWhileWriting: false, Rows: { Columns: [], Node: InsertNode { CanBeBatched: true } insert } }
+        && insert.Table.Storage.OutdatedUniqueIndexes.Length == 0
+        && plan.Catalog.GetReferences(insert.Table) is { Deferrable: [] } references
+        && Array.TrueForAll(references.Outgoing, static link => link.IsToPrimaryKey)
+        && !insert.Values.Concat(insert.Source.Reads!).OfType<BoundExpression>().Any(VolatilityCheck.MayChangeSettings);
 
     /// <summary><c>optimistic_autocommit</c>: the fast path for a write outside a transaction block, which locks no rows (R52).</summary>
     /// <remarks>

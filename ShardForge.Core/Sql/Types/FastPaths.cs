@@ -12,6 +12,7 @@ internal enum FastPaths
     OptimisticAutocommit = 8,
     LiteralRows = 16,
     Pushdown = 32,
+    BatchedInsert = 64,
 }
 
 /// <summary>The names by which users know the fast paths: in <c>EXPLAIN</c>, in the counter's tag and in the session settings.</summary>
@@ -27,6 +28,7 @@ internal static class FastPathNames
         FastPaths.OptimisticAutocommit => "optimistic_autocommit",
         FastPaths.LiteralRows => "literal_rows",
         FastPaths.Pushdown => "pushdown",
+        FastPaths.BatchedInsert => "batched_insert",
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 

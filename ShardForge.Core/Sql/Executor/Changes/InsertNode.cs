@@ -66,6 +66,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
     // Nothing but the table's own rules is involved in writing a row.
     private bool IsPlain => Checks is null && OnConflict is null && Triggers is null && Policies is null;
 
+    /// <summary>Whether the statement evaluates one row without a wait, and only writes it, as <see cref="InsertBatch"/> needs.</summary>
+    public bool CanBeBatched => IsPlain && (IsSingleRow || Source is SingleRowNode);
+
     /// <summary>Whether an autocommit execution has to take its locks from the start (R52).</summary>
     /// <remarks>A single row gets the same numbers in a retry. An upsert that always writes its primary key is validated there.</remarks>
     public bool NeedsLocks => OnConflict is null ? NextValues.Length > 0 && !IsSingleRow
@@ -81,7 +84,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     // The sequences from which every row draws a value, and their OIDs.
     private Sequence[] Drawn => field ??= [.. Sequences.Where((_, i) => Values[i] is null).OfType<Sequence>()];
 
-    private uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
+    public uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
 
     public override string Describe() => $"Insert on {Table.Name}";
 
@@ -107,7 +110,61 @@ internal sealed class InsertNode : PlanNode, IRowChange
         Rules.Generate(row, shown, run);
         Rules.CopyToSlots(row, shown);
         Rules.Check(row, shown, run);
-        return TryListOwnLocks(locks, row, run) && ParentRows.TryListLocks(locks, Table, row, run.Context);
+        return TryListLocksOf(locks, row, run);
+    }
+
+    public bool TryListLocksOf(LocksAhead locks, SqlValue[] row, StatementRun run) =>
+        TryListOwnLocks(locks, row, run) && ParentRows.TryListLocks(locks, Table, row, run.Context);
+
+    /// <summary>Evaluates the only row, but draws no numbers yet. Requires <see cref="CanBeBatched"/>.</summary>
+    public SqlValue[] EvaluateOne(StatementRun run, out SqlValue[] source)
+    {
+        source = new SqlValue[run.Width];
+        source = (Source as ValuesNode)?.RowOf(0, run, source) ?? source;
+        SqlValue[] row = new SqlValue[Values.Length];
+        for (int i = 0; i < row.Length; i++)
+        {
+            if (Values[i] is not null || Table.Columns[i].IsHidden)
+                row[i] = Values[i]?.Evaluate(source, run) ?? SqlValue.From(run.Store.NextRowId());
+        }
+
+        return row;
+    }
+
+    /// <summary>Gives a row from <see cref="EvaluateOne"/> its numbers and generated columns, and checks it.</summary>
+    public async ValueTask CompleteAsync(SqlValue[] row, SqlValue[] source, StatementRun run)
+    {
+        for (int i = 0; i < row.Length; i++)
+        {
+            if (Values[i] is null && Sequences[i] is { } sequence)
+            {
+                row[i] = Casts.ToInteger(
+                    await run.Sequences!.NextAsync(sequence, run.Cancellation).ConfigureAwait(false), Table.Columns[i].Type);
+            }
+        }
+
+        Rules.Generate(row, source, run);
+        Rules.CopyToSlots(row, source);
+        Rules.Check(row, source, run);
+    }
+
+    /// <summary>Writes rows that <see cref="CompleteAsync"/> has checked, and then checks their foreign keys.</summary>
+    public async ValueTask WriteCompletedAsync(List<SqlValue[]> rows, StatementRun run)
+    {
+        if (run.Transaction.Schema?.FindLoad(Table) is { } load)
+        {
+            await load.InsertAsync(Table, rows, rows, run).ConfigureAwait(false);
+            run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
+            await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
+        }
+        else
+        {
+            await new TableWriter(Table, run).InsertAsync(rows.ConvertAll(row => new NewRow(Table.Storage.KeyOf(row), row, row)))
+                .ConfigureAwait(false);
+        }
+
+        if (run.References is { } references)
+            await references.CompleteAsync(run).ConfigureAwait(false);
     }
 
     private bool TryListOwnLocks(LocksAhead locks, SqlValue[] row, StatementRun run)

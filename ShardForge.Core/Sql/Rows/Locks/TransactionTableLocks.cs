@@ -64,6 +64,9 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         return true;
     }
 
+    /// <summary>Like <see cref="TryTake"/>, but succeeds only if earlier statements have taken all the locks.</summary>
+    public bool TryReuse(IStatementAccess plan) => Array.TrueForAll(plan.TableLocks, Locks.Holds) && TryTake(plan);
+
     /// <summary>Takes a lock that will be needed soon, if that is possible without waiting or replanning.</summary>
     public bool TryTakeAhead(TableLock wanted)
     {

@@ -35,6 +35,9 @@ internal sealed record BlockBinding(CatalogImage Catalog, CatalogDependencies Lo
     /// <summary>Whether evaluating <see cref="Value"/> neither waits nor changes anything.</summary>
     public bool IsPlain { get; init; }
 
+    /// <summary>Whether <see cref="Value"/> may be evaluated while inserts are batched. Unlike a plain one, it may be volatile.</summary>
+    public bool IgnoresInserts { get; init; }
+
     /// <summary>Whether <see cref="Value"/> calls a routine that reads the caller's snapshot, or looks up an object by name.</summary>
     public bool NeedsSnapshot { get; init; }
 
@@ -112,6 +115,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
             Width = plan.Layout.Count,
             Calls = [.. scope.Subqueries],
             IsPlain = plan.Layout.Count == _types.Length && !needsSnapshot && !VolatilityCheck.IsVolatile(value),
+            IgnoresInserts = calls.Length == 0 && !needsSnapshot && !VolatilityCheck.MayChangeSettings(value),
             NeedsSnapshot = needsSnapshot,
             ExtendedSlot = FindExtended(value),
             IsReusable = !plan.Types.HasReadClock,

@@ -57,6 +57,9 @@ internal sealed class BlockProgram(Routine? routine)
 
     public BlockPlanCache Plans { get; } = new();
 
+    public string Describe(CatalogImage catalog, EvaluationContext context) =>
+        $"PL/pgSQL function {Routine?.Describe(catalog, context) ?? "inline_code_block"}";
+
     private static int[] SlotsOf(Routine? routine, Func<RoutineParameter, bool> isWanted) =>
         [.. (routine?.Parameters ?? []).Index().Where(each => isWanted(each.Item)).Select(static each => each.Index)];
 }
@@ -81,7 +84,16 @@ internal sealed record BlockStep(int Line, string Place)
     public Action<BlockRunner, Datum>? Run { get; init; }
 
     public Func<BlockRunner, ValueTask>? RunAsync { get; init; }
+
+    /// <summary>Whether the action could notice batched inserts, or be noticed before them, so that they have to be written first.</summary>
+    public bool FlushesInserts { get; init; }
+
+    /// <summary>The statement if it is an INSERT without INTO, which may be batched instead of the action.</summary>
+    public BatchedStatement? Insert { get; init; }
 }
+
+/// <summary>An INSERT, with the function that returns its lines in the context of an error that it raises later.</summary>
+internal sealed record BatchedStatement(EmbeddedSql Sql, Func<EvaluationContext, string> Describe);
 
 /// <summary>The index of a step, which is filled in when the compiler reaches it.</summary>
 internal sealed class JumpTarget

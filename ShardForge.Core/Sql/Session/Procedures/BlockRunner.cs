@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -35,6 +36,7 @@ internal sealed class BlockRunner
         Variables = new BlockVariables(program, context, types);
         Variables.SetFound(isFound: false);
         _outermost = Outer?._outermost ?? caller;
+        Inserts = program.IsTrigger ? caller.TriggerInserts : null;
         context.Frame.Routine = this;
     }
 
@@ -74,6 +76,22 @@ internal sealed class BlockRunner
         }
     }
 
+    /// <summary>The inserts that are not written yet. It is empty in a subtransaction, whose handlers must see their errors.</summary>
+    public InsertBatch? Inserts { get; set; }
+
+    public bool IsInSubtransaction
+    {
+        get
+        {
+            OpenRegion? region = Innermost;
+            while (region is not (null or Subtransaction))
+                region = region.Outer;
+            return region is not null;
+        }
+    }
+
+    private bool HasInserts => Inserts is { IsEmpty: false };
+
     /// <summary>The error of the innermost running handler, or null outside all handlers.</summary>
     public SqlException? Handled => Regions.OfType<RunningHandler>().FirstOrDefault()?.Error;
 
@@ -91,7 +109,7 @@ internal sealed class BlockRunner
                             CheckCancellation();
                         else
                             await _outermost.YieldIfDue(StepsPerTurn / 4);
-                        await RunSomeAsync().ConfigureAwait(false);
+                        await (Inserts?.IsOverdue() == true ? FlushAsync() : RunSomeAsync()).ConfigureAwait(false);
                     }
                     while (Next < Program.Steps.Count);
                 }
@@ -99,6 +117,10 @@ internal sealed class BlockRunner
                 {
                     _raised = caught;
                 }
+
+                // An insert came before the error, so its own error counts.
+                if (HasInserts && (_raised is not null || Inserts != _caller.TriggerInserts))
+                    await FlushAsync().ConfigureAwait(false);
             }
             while (_raised is not null && await TryHandleAsync().ConfigureAwait(false));
             return _raised is null ? Finish() : throw _raised;
@@ -127,9 +149,18 @@ internal sealed class BlockRunner
             {
                 BlockBinding binding = Context.Plans.GetValue(sql, this);
                 if (!binding.IsPlain)
-                    return ComputeAsync(step);
+                    return HasInserts && !binding.IgnoresInserts ? FlushAndRepeatAsync() : ComputeAsync(step);
                 if (binding.ExtendedSlot < 0 || binding.ExtendedSlot != step.Slot || !Variables.TryAppend(binding))
                     Apply(step, Variables.Evaluate(binding));
+            }
+            else if (step.Insert is { } insert && Sql.TryBatch(insert))
+            {
+                if (Inserts!.IsFull)
+                    return FlushAsync();
+            }
+            else if (step.FlushesInserts && HasInserts)
+            {
+                return FlushAndRepeatAsync();
             }
             else if (step.RunAsync is null)
             {
@@ -144,6 +175,24 @@ internal sealed class BlockRunner
         }
 
         return default;
+    }
+
+    private ValueTask FlushAndRepeatAsync()
+    {
+        Next--;
+        return FlushAsync();
+    }
+
+    private async ValueTask FlushAsync()
+    {
+        try
+        {
+            await Inserts!.FlushAsync().ConfigureAwait(false);
+        }
+        catch (SqlException error)
+        {
+            (_raised, Next) = (error, Ended);
+        }
     }
 
     private async ValueTask ComputeAsync(BlockStep step) => Apply(step, await Statements.EvaluateAsync(step.Value!).ConfigureAwait(false));
@@ -202,7 +251,7 @@ internal sealed class BlockRunner
     {
         BlockLoop loop = (BlockLoop)Innermost!;
         if (!loop.TryAdvance(Variables))
-            return RefillAsync(loop);
+            return HasInserts && loop is not (CountingLoop or ArrayLoop) ? FlushAndRepeatAsync() : RefillAsync(loop);
         (loop.HasRun, Next) = (true, loop.Region.Start.At);
         return default;
     }
@@ -282,6 +331,6 @@ internal sealed class BlockRunner
 
     /// <summary>Returns this call's lines in the context of an error.</summary>
     public string Describe(bool withStatement) => (withStatement && _sql?.Running is { } statement ? $"{statement}\n" : "")
-        + $"PL/pgSQL function {Program.Routine?.Describe(Context.Catalog, Context.Evaluation) ?? "inline_code_block"}"
+        + Program.Describe(Context.Catalog, Context.Evaluation)
         + (_place ?? $" line {Program.Steps[_at].Line} {Program.Steps[_at].Place}");
 }

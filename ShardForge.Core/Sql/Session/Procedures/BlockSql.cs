@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Routines;
@@ -175,6 +176,33 @@ internal sealed class BlockSql
             MustFinish = plan.IsChange
                 || (parsed.Statement is Query { With: { } with } && with.Tables.Any(static table => table.Body is not Query)),
         }, use);
+    }
+
+    /// <summary>Adds an INSERT to the call's batch, if it can take the <c>batched_insert</c> fast path. Otherwise does nothing.</summary>
+    public bool TryBatch(BatchedStatement statement)
+    {
+        if (_store is not { } store || Session.Transaction.IsReadOnly || !Session.Lease.IsCertain || _runner.IsInSubtransaction
+            || _context.Plans.FindPlan(statement.Sql, _runner) is not { Plan: { Rows.Node: InsertNode insert } plan } binding
+            || (plan.FastPaths & FastPaths.BatchedInsert) == FastPaths.None || plan.Catalog != store.Catalog
+            || (_runner.Inserts?.Last != insert && !store.Tables!.TryReuse(plan)))
+            return false;
+        _running = (statement.Sql.Source, false, false);
+        (_runner.Inserts ??= new InsertBatch()).Add(insert, new StatementRun
+        {
+            Parameters = _runner.Variables.Copy(binding.Slots),
+            Context = _context.Evaluation,
+            Store = store,
+            Sequences = Session.Sequences,
+            Width = plan.Width,
+            TransactionId = store.Id,
+            Cancellation = _context.Cancellation,
+            Memory = Session.Memory,
+            References = insert.Table.ForeignKeys.Count == 0 ? null : new ForeignKeyQueue(plan.Catalog, store.Deferred),
+        }, statement.Describe);
+        _running = null;
+        _runner.RowCount = 1;
+        _runner.Variables.SetFound(isFound: true);
+        return true;
     }
 
     /// <summary>Begins a statement on the <c>single_row_write</c> fast path, if that needs no wait. Otherwise does nothing.</summary>

@@ -62,17 +62,17 @@ internal static class ParentRows
         TableForeignKeys references = locks.Store.Catalog!.GetReferences(table);
         foreach (ForeignKeyLink link in references.Outgoing)
         {
-            if (locks.Store.Deferred.IsDeferred(link.Key, table.Id) || link.ToTarget(row, context) is not { } target)
-                continue;
-            if (!link.IsToPrimaryKey || !locks.TryAdd(new TableLock(link.Target.Id, TableLockMode.RowShare))
-                || !locks.TryAdd(link.Target, new RowLockItem(link.EntryKeyOf(target), s_keyShare, RowLockKeep.IfPresent)))
-            {
+            if (!locks.Store.Deferred.IsDeferred(link.Key, table.Id) && !TryListLock(locks, link, row, context))
                 return false;
-            }
         }
 
         return references.Deferrable.Length == 0;
     }
+
+    public static bool TryListLock(LocksAhead locks, ForeignKeyLink link, SqlValue[] row, EvaluationContext context) =>
+        link.ToTarget(row, context) is not { } target
+        || (link.IsToPrimaryKey && locks.TryAdd(new TableLock(link.Target.Id, TableLockMode.RowShare))
+            && locks.TryAdd(link.Target, new RowLockItem(link.EntryKeyOf(target), s_keyShare, RowLockKeep.IfPresent)));
 
     /// <summary>Checks and locks the parents of the child rows.</summary>
     /// <exception cref="SqlException">23503: a row references a parent that does not exist.</exception>

@@ -82,6 +82,9 @@ internal sealed class BoundTrigger
 
     public bool IsBuiltIn => Definition.Function < Oids.FirstUserOid || Call.Function.Extension is not null;
 
+    /// <summary>Whether the function may begin while earlier inserts are still in an <see cref="InsertBatch"/>, and add to it.</summary>
+    public bool SharesInserts => !IsBuiltIn && Call.Function.Settings.Count == 0 && Definition.Timing == ConstraintTiming.Immediate;
+
     /// <summary>Returns whether the trigger fires in this session for a change.</summary>
     public ValueTask<bool> AppliesAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run) =>
         Definition.Mode != TriggerMode.Always && run.Session.Settings.View.IsReplica != (Definition.Mode == TriggerMode.Replica)

@@ -68,6 +68,7 @@ internal sealed class TriggerQueue : IDisposable
         (_events, _spilled) = ([], null);
         using IEnumerator<ForeignKeyEvent> next = checks.GetEnumerator();
         long position = 0;
+        InsertBatch? inserts = (run.Context.DisabledFastPaths & FastPaths.BatchedInsert) == FastPaths.None ? new() : null;
 
         // The queued rows have the present columns, so no trigger may alter their tables.
         List<Func<long, bool>> firing = run.Transaction.Deferred.Firing;
@@ -81,14 +82,20 @@ internal sealed class TriggerQueue : IDisposable
                 await run.YieldIfDue();
                 if (each.EndCount > 0 && each.EndCount != each.State!.EndCount)
                     continue;
+                run.TriggerInserts = each.Trigger.SharesInserts ? inserts : null;
+                if (inserts is not null && (inserts.IsFull || run.TriggerInserts is null))
+                    await inserts.FlushAsync().ConfigureAwait(false);
                 if (!run.Transaction.Deferred.TryDefer(each))
                     await each.Trigger.FireAsync(each.Old, each.New, run, each.State?.CallOf(each.Trigger)).ConfigureAwait(false);
             }
 
             await ProcessAsync(long.MaxValue).ConfigureAwait(false);
+            if (inserts is not null)
+                await inserts.FlushAsync().ConfigureAwait(false);
         }
         finally
         {
+            run.TriggerInserts = null;
             firing.RemoveAt(firing.Count - 1);
         }
 
@@ -99,6 +106,10 @@ internal sealed class TriggerQueue : IDisposable
                 List<ForeignKeyEvent> some = [next.Current];
                 for (position++; position < end && some.Count < SpilledEvents.ChunkMin && next.MoveNext(); position++)
                     some.Add(next.Current);
+                if (inserts is { IsFull: false } && inserts.TryAdd(some, checking!))
+                    continue;
+                if (inserts is not null)
+                    await inserts.FlushAsync().ConfigureAwait(false);
                 await references.ProcessAsync(some, checking!).ConfigureAwait(false);
             }
         }

@@ -91,7 +91,8 @@ internal sealed class BlockCompiler(ProgramBuilder code)
             while (code.Is("when"));
             code.Scope = scope;
             ExceptionClause clause = new(body, handlers, scope.Exit, state);
-            code.Program.Steps[body.At - 1] = entry with { Run = (runner, _) => runner.Enter(new Subtransaction(clause)) };
+            code.Program.Steps[body.At - 1] =
+                entry with { Run = (runner, _) => runner.Enter(new Subtransaction(clause)), FlushesInserts = true };
         }
 
         code.Expect("end");
@@ -267,7 +268,7 @@ internal sealed class BlockCompiler(ProgramBuilder code)
         if (kind is "for" or "foreach")
         {
             code.Mark(next);
-            code.Emit(static runner => runner.AdvanceAsync());
+            code.EmitControl(static runner => runner.AdvanceAsync());
         }
         else
         {

@@ -137,14 +137,17 @@ internal sealed class ProgramBuilder(string code, Routine? routine)
 
     public void Emit(EmbeddedSql? value, Action<BlockRunner, Datum> run) => Program.Steps.Add(Current with { Value = value, Run = run });
 
-    public void Emit(Func<BlockRunner, ValueTask> run) => Program.Steps.Add(Current with { RunAsync = run });
+    public void Emit(Func<BlockRunner, ValueTask> run) => Program.Steps.Add(Current with { RunAsync = run, FlushesInserts = true });
+
+    /// <summary>Adds a step that only chooses the next one.</summary>
+    public void EmitControl(Func<BlockRunner, ValueTask> run) => Program.Steps.Add(Current with { RunAsync = run });
 
     public void EmitStore(int slot, EmbeddedSql value) => Program.Steps.Add(Current with { Value = value, Slot = slot });
 
     /// <summary>Adds a step that computes one of the operands of the statement's last step.</summary>
     public void EmitOperand(EmbeddedSql value) => Emit(value, static (runner, operand) => runner.Operands.Add(operand));
 
-    public void EmitJump(JumpTarget target) => Emit(runner => runner.JumpAsync(target));
+    public void EmitJump(JumpTarget target) => EmitControl(runner => runner.JumpAsync(target));
 
     public void EmitJumpUnless(EmbeddedSql condition, JumpTarget target) => Emit(condition, (runner, value) =>
     {

@@ -71,7 +71,7 @@ internal sealed class RaiseCompiler(ProgramBuilder code)
         }
 
         RaiseStatement raise = new(level.ToUpperInvariant(), pieces, condition, options);
-        code.Emit(value: null, (runner, _) => raise.Run(runner));
+        code.Program.Steps.Add(code.Current with { Run = (runner, _) => raise.Run(runner), FlushesInserts = true });
     }
 
     /// <summary>Splits a message at each <c>%</c>. Two of them stand for one that is printed.</summary>
@@ -100,9 +100,15 @@ internal sealed class RaiseCompiler(ProgramBuilder code)
         string form = isStacked ? "GET STACKED DIAGNOSTICS" : "GET DIAGNOSTICS";
         code.Current = code.Current with { Place = $"at {form}" };
         code.Expect("diagnostics");
+        List<BlockVariable> variables = code.Program.Variables;
         do
         {
             BlockTarget target = code.ToTarget(code.ReadName());
+            code.Program.TypeChecks.Add(types =>
+            {
+                if (target.Path.Length == 0 && types[target.Slot].Base.IsRow)
+                    throw ProgramBuilder.Syntax($"\"{variables[target.Slot].Name}\" is not a scalar variable");
+            });
             code.Expect("=", ":=");
             string item = code.Tokens.Current.Text;
             Func<BlockRunner, Datum> read = BlockErrors.FindDiagnostic(item, isStacked)

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -44,7 +45,7 @@ internal sealed class SqlStepCompiler(ProgramBuilder code)
             code.Program.MayEndTransaction = true;
         else
             code.Current = code.Current with { Place = "at SQL statement" };
-        (int start, int depth, bool isDefinition) = (code.Tokens.Current.Start, 0, code.Is("create"));
+        (int start, int depth, bool isDefinition, bool isInsert) = (code.Tokens.Current.Start, 0, code.Is("create"), code.Is("insert"));
         (IntoClause? into, Range intoPlace, (int, Range)? currentOf) = (null, default, null);
         if (code.Tokens.Current.Kind is not (TokenKind.Keyword or TokenKind.Identifier or TokenKind.QuotedIdentifier) && !code.Is("("))
             throw code.Tokens.Unexpected();
@@ -76,6 +77,14 @@ internal sealed class SqlStepCompiler(ProgramBuilder code)
         EmbeddedSql statement = code.Embed(new string(text).TrimEnd(), isExpression: false);
         (statement.CurrentOf, statement.RowsWanted) = (currentOf, into is null ? 0 : into.IsStrict ? 2 : 1);
         code.Emit(runner => runner.Statements.RunAsync(statement, into));
+        if (!isInsert || into is not null)
+            return;
+        (BlockProgram program, BlockStep step) = (code.Program, code.Program.Steps[^1]);
+        program.Steps[^1] = step with
+        {
+            Insert = new BatchedStatement(statement, context => $"SQL statement \"{statement.Source}\"\n"
+                + $"{program.Describe(context.Server!.Catalog, context)} line {step.Line} {step.Place}"),
+        };
     }
 
     private IntoClause ParseInto()
