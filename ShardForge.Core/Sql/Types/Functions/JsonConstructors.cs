@@ -21,8 +21,12 @@ internal static class JsonConstructors
     {
         catalog.AddBound("to_json(anyelement) json", static types => (arguments, context) =>
             SqlValue.From(JsonWriter.ToJson(types[0], arguments[0], context)), Volatility.Stable);
-        catalog.AddBound("to_jsonb(anyelement) jsonb", static types => (arguments, context) =>
-            SqlValue.From(JsonParser.Parse(JsonWriter.ToJson(types[0], arguments[0], context))), Volatility.Stable);
+        catalog.AddBound("to_jsonb(anyelement) jsonb", static types =>
+        {
+            FlatRecordWriter? rows = types[0].IsRow ? new() : null;
+            return (arguments, context) => SqlValue.From(rows?.TryConvert(arguments[0].Record, context)
+                ?? JsonParser.Parse(JsonWriter.ToJson(types[0], arguments[0], context)));
+        }, Volatility.Stable);
         foreach (string signature in new[] { "array_to_json(anyarray, bool?) json", "row_to_json(record, bool?) json" })
         {
             catalog.AddBound(signature, static types => (arguments, context) => SqlValue.From(JsonWriter.ToJson(

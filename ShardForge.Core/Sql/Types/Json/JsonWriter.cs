@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Times;
 
@@ -42,8 +43,8 @@ internal static class JsonWriter
             text.Append(type.Format.Format(value, context));
         else if (type.Format is HstoreFormat)
             text.Append(HstoreFunctions.ToJson(value));
-        else if (type.Category == TypeCategory.Numeric && type != SqlTypes.Money && type.Format.Format(value, context) is var number
-            && (char.IsAsciiDigit(number[^1])))
+        else if (type is { Category: TypeCategory.Numeric, Format: not (OidFormat or MoneyFormat) }
+            && type.Format.Format(value, context) is var number && char.IsAsciiDigit(number[^1]))
             text.Append(number);
         else
             JsonString.WriteQuoted(text, FormatText(type, value, context));
