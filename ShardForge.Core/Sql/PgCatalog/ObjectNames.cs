@@ -99,7 +99,7 @@ internal readonly struct ObjectNames(CatalogObjects objects)
             : null,
         NamedKind.Role => context.Server!.Catalog.Security.Find(oid) is { } role ? Identifiers.Quote(role.Name) : null,
         NamedKind.Collation => context.Server!.Catalog.Collations.Find(oid) is { } found ? CollationRelations.NameOf(found, context) : null,
-        NamedKind.Function => BuiltInFunction.Find(oid)?.Name,
+        NamedKind.Function => BuiltInFunction.Find(oid)?.Name is { } name ? char.IsUpper(name[0]) ? Identifiers.Quote(name) : name : null,
         _ => BuiltInFunction.Find(oid)?.Describe(),
     };
 

@@ -87,7 +87,9 @@ internal sealed class RowRuleRunner(DdlContext context)
     }
 
     private static SqlException Missing(ObjectKind kind, string name, RelationEntry relation) =>
-        new(SqlState.UndefinedObject, $"{NamedObject.WordOf(kind)} \"{name}\" for table \"{relation.Name}\" does not exist");
+        kind == ObjectKind.Trigger && name.Contains("_ConstraintTrigger_", StringComparison.Ordinal)
+            ? SqlException.NotSupported("Changing a single internal trigger")
+            : new(SqlState.UndefinedObject, $"{NamedObject.WordOf(kind)} \"{name}\" for table \"{relation.Name}\" does not exist");
 
     private async ValueTask PutAsync(RowRules rules)
     {
@@ -110,8 +112,9 @@ internal sealed class RowRuleRunner(DdlContext context)
             Get(rules, ObjectKind.Trigger, set.Name, context.Catalog.Objects.GetRelation(table.Id));
         long[] constraints = !set.IsAll ? [] :
         [
-            .. table.ForeignKeys.Concat(context.Change.GetReferences(table.Id).Select(static each => each.Key))
-                .Select(static key => key.Oid),
+            .. table.ForeignKeys.Concat(context.Change.GetReferences(table.Id)
+                .Concat(table.Parent == 0 ? [] : context.Catalog.ReferencesTo(table.Id)).Select(static each => each.Key))
+                .Select(static key => key.Oid).Distinct(),
             .. table.Indexes.Where(static index => index.IsDeferrable).Select(static index => index.Oid),
         ];
         if (constraints.Length > 0 && !context.Evaluation.Server!.User.IsSuperuser)

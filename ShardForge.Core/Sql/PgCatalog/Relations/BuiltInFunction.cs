@@ -32,6 +32,9 @@ internal sealed record BuiltInFunction(
 
     public static string TypeNameOf(string name) => SqlTypes.TryGet(name, out SqlType? type) ? type.DisplayName : name;
 
+    private static bool IsOfTriggers(string name) => name == "unique_key_recheck" || name.StartsWith("RI_FKey_", StringComparison.Ordinal)
+        || Trigger.BuiltInFunctions.Values.Contains(name, StringComparer.Ordinal);
+
     private static IEnumerable<BuiltInFunction> ReadAll()
     {
         HashSet<string> ofTypes = [.. BaseType.All.SelectMany(static type => type.Functions), "array_in", "array_out", "array_recv",
@@ -40,7 +43,7 @@ internal sealed record BuiltInFunction(
         foreach (string line in DataFile.ReadLines("Functions.txt"))
         {
             string[] words = line.Split(' ');
-            if (callable.Contains(words[1]) || ofTypes.Contains(words[1]))
+            if (callable.Contains(words[1]) || ofTypes.Contains(words[1]) || IsOfTriggers(words[1]))
             {
                 yield return new BuiltInFunction(DataFile.ToOid(words[0]), words[1], words[2] == "-" ? [] : words[2].Split(','), words[3],
                     words[4][0], words[4][1], words[4][2] == 's', words[4][3] == 'r');

@@ -29,7 +29,7 @@ internal static class RowRuleRelations
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>(StringComparer.Ordinal)
     {
-        ["pg_trigger"] = new SystemRows<Entry<Trigger>>(Read<Trigger>)
+        ["pg_trigger"] = new SystemRows<Entry<Trigger>>(ReadAllTriggers)
         {
             IsCached = true,
             ["oid"] = static each => Oid(each.Rule.Id),
@@ -39,6 +39,7 @@ internal static class RowRuleRelations
             ["tgfoid"] = static each => Number(each.Rule.Function),
             ["tgtype"] = static each => Number((long)each.Rule.Type),
             ["tgenabled"] = static each => Letter((char)each.Rule.Mode),
+            ["tgisinternal"] = static each => Flag(InternalTriggers.IsInternal(each.Rule.Id)),
             ["tgconstrrelid"] = static each => Oid(each.Rule.Referenced),
             ["tgconstraint"] = static each => Oid(each.Rule.Constraint),
             ["tgdeferrable"] = static each => Flag(each.Rule.Timing != ConstraintTiming.Immediate),
@@ -50,7 +51,9 @@ internal static class RowRuleRelations
             ["tgqual"] = static each => Text(each.Rule.When?.Text),
             ["tgoldtable"] = static each => Text(each.Rule.OldTable),
             ["tgnewtable"] = static each => Text(each.Rule.NewTable),
-        },
+        }.With("tgconstrindid", static (each, context) =>
+            Oid(InternalTriggers.IsInternal(each.Rule.Id)
+                ? InternalTriggers.IndexOf(each.Rule, each.Relation.Table!, context.Server!.Catalog) : 0)),
         ["pg_constraint"] = new SystemRows<Entry<Trigger>>(
             static server => Read<Trigger>(server).Where(static each => each.Rule.Constraint > 0))
         {
@@ -116,7 +119,7 @@ internal static class RowRuleRelations
     {
         catalog.Add("pg_trigger_depth() int4", static (_, context) => Number(context.Frame?.TriggerDepth ?? 0), Volatility.Stable);
         Add(catalog, "pg_get_triggerdef(oid, bool?) text", static (arguments, server, context) =>
-            Text(Read<Trigger>(server.LimitTo(server.Catalog.Links.WithPart(OidOf(arguments[0])).Select(Oids.Of)))
+            Text(ReadAllTriggers(LimitToOwners(server, OidOf(arguments[0])))
                 .Where(each => Oids.Of(each.Rule.Id) == OidOf(arguments[0]))
                 .Select(each => TriggerText.Of(each.Rule, each.Relation, FlagOf(arguments, 1), context)).FirstOrDefault()));
         Add(catalog, "row_security_active(oid) bool", static (arguments, server, _) => IsActive(OidOf(arguments[0]), server));
@@ -129,7 +132,8 @@ internal static class RowRuleRelations
         context.Server!.Catalog.FindRules(Oids.IdOf(relation.Oid)) is { } rules && test(rules);
 
     public static SqlValue HasTriggers(RelationEntry relation, EvaluationContext context) =>
-        Flag(relation.HasReferences || Has(relation, context, static rules => rules.Triggers.Count > 0));
+        Flag(relation.HasReferences || (relation.Index is null && relation.Table?.Indexes.Any(static index => index.IsDeferrable) == true)
+            || Has(relation, context, static rules => rules.Triggers.Count > 0));
 
     public static SqlValue HasRowSecurity(RelationEntry relation, EvaluationContext context) =>
         Flag(Has(relation, context, static rules => rules.HasRowSecurity));
@@ -146,6 +150,22 @@ internal static class RowRuleRelations
         where T : RowRule => server.Catalog.Contents.Rules.IsEmpty ? [] : server.Objects.Relations.SelectMany(
             relation => server.Catalog.FindRules(Oids.IdOf(relation.Oid))?.All.OfType<T>().OrderBy(static rule => rule.Id).ToArray() ?? [],
             static (relation, rule) => new Entry<T>(relation, rule));
+
+    private static IEnumerable<Entry<Trigger>> ReadAllTriggers(ServerView server) =>
+        server.Objects.Relations.Where(static relation => relation is { Table: not null, Index: null, View: null })
+            .SelectMany(relation => InternalTriggers.Of(relation.Table!, server.Catalog),
+                static (relation, trigger) => new Entry<Trigger>(relation, trigger))
+            .Concat(Read<Trigger>(server));
+
+    /// <summary>Returns a view of the relations that may have a trigger.</summary>
+    private static ServerView LimitToOwners(ServerView server, uint trigger)
+    {
+        if (!InternalTriggers.IsInternal(Oids.IdOf(trigger)))
+            return server.LimitTo(server.Catalog.Links.WithPart(trigger).Select(Oids.Of));
+        return InternalTriggers.ConstraintOf(Oids.IdOf(trigger)) is not { } constraint ? server
+            : server.LimitTo(server.Catalog.Links.WithPart(Oids.Of(constraint)).Select(server.Catalog.FindTable).OfType<Table>()
+                .SelectMany(static table => table.ForeignKeys.Select(static key => key.ReferencedTable).Append(table.Id)).Select(Oids.Of));
+    }
 
     private static IEnumerable<Edge> ReadEdges(ServerView server)
     {

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Printing;
@@ -39,7 +40,8 @@ internal static class TriggerText
     public static string OfCall(Trigger trigger, EvaluationContext context)
     {
         string function = context.Server!.Catalog.Defined.Routines.TryGetValue(trigger.Function, out Routine? routine)
-            ? SearchPaths.Qualify(routine.Schema, routine.Name, context) : Trigger.BuiltInFunctions[trigger.Function];
+            ? SearchPaths.Qualify(routine.Schema, routine.Name, context)
+            : Identifiers.Quote(BuiltInFunction.Find(trigger.Function)!.Name);
         IEnumerable<string> arguments = trigger.Arguments.Select(static each => $"'{each.Replace("'", "''", StringComparison.Ordinal)}'");
         return $"EXECUTE FUNCTION {function}({string.Join(", ", arguments)})";
     }
