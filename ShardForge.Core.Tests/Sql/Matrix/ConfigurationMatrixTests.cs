@@ -148,7 +148,10 @@ public sealed partial class ConfigurationMatrixTests
         }
 
         FastPaths ofCachedPlans = FastPaths.PointRead | FastPaths.ShortScan | FastPaths.SingleRowWrite;
-        AssertUses(database, configuration, configuration.Sending == Sending.Once ? ~ofCachedPlans : ~FastPaths.None);
+
+        // No PL/pgSQL is generated.
+        AssertUses(database, configuration,
+            (configuration.Sending == Sending.Once ? ~ofCachedPlans : ~FastPaths.None) & ~FastPaths.BatchedInsert);
         return [.. answers];
     }
 

@@ -82,6 +82,16 @@ public sealed class PlpgsqlTests
         Assert.That(await reading, Is.EqualTo(expected));
     }
 
+    [TestCase("plpgsql", "begin perform (0.01::float8).pg_sleep; return 1; end")]
+    [TestCase("sql", "select (0.01::float8).pg_sleep; select 1")]
+    public async Task A_function_that_is_computed_in_place_never_waits(string language, string body)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync($"create function f() returns int immutable language {language} as '{body}'");
+
+        Assert.That(await node.RunAsync("select f()").StateAsync(), Is.EqualTo("0A000"));
+    }
+
     [Test]
     public async Task A_security_definer_function_runs_its_statements_and_its_DDL_as_its_owner()
     {

@@ -114,15 +114,15 @@ internal sealed class DdlLocks(DdlContext context)
         }
     }
 
-    /// <summary>Lists the relations of each open cursor, and of each statement that is calling the routine which runs this DDL.</summary>
+    /// <summary>Lists the relations of each open cursor and FOR loop, and of each statement that calls the routine with this DDL.</summary>
     private IEnumerable<long[]> ListRelationsInUse()
     {
         foreach (IOpenCursor cursor in context.Schema.Session.OpenCursors.Where(static cursor => cursor.Transaction is not null))
             yield return cursor.Relations;
         for (CallFrame? frame = context.Evaluation.Frame; frame is not null; frame = frame.Outer)
         {
-            if (frame.Caller is IStatementAccess caller)
-                yield return Array.ConvertAll(caller.TableLocks, static each => each.Id);
+            foreach (IStatementAccess reader in (frame.Loops ?? []).Append(frame.Caller).OfType<IStatementAccess>())
+                yield return Array.ConvertAll(reader.TableLocks, static each => each.Id);
         }
     }
 

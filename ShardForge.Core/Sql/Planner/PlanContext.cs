@@ -41,6 +41,9 @@ internal sealed class PlanContext : BindContext
     /// <summary>Whether the statement reads <c>pg_catalog</c>, <c>information_schema</c> or the state of transactions.</summary>
     public bool ReadsSystemRelation { get; set; }
 
+    /// <summary>Whether a built-in function runs as a plan step, because it may have to wait.</summary>
+    public bool HasWaitingCall { get; set; }
+
     /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>
     public bool HasLiteralRows { get; set; }
 

@@ -31,6 +31,7 @@ internal static class SequenceCall
             argument, s_types[i], TypeModifier.None, i == 0 ? CastContext.Explicit : CastContext.Implicit, call.Position)
                 ?? throw Unknown())];
         uint oid = cast is [ConstantValue { Value.IsNull: false } named, ..] ? (uint)named.Value.Integer : 0;
+        plan.HasWaitingCall = true;
         if (function is "nextval" or "setval")
             plan.Sequences.NoteDraw(oid);
         else

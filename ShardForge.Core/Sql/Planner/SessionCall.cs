@@ -29,6 +29,7 @@ internal static class SessionCall
         int slot = plan.Layout.Allocate();
         SlotValue value = new(function.Result, TypeModifier.None, slot);
         bool isOfTransactions = TransactionCallNode.Runs(call.Name.Name);
+        plan.HasWaitingCall = true;
         plan.ReadsSystemRelation |= isOfTransactions;
 
         // A stable function has no arguments here, so it runs once like an uncorrelated subquery, and can bound an index scan.

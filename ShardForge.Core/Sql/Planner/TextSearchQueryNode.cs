@@ -32,6 +32,7 @@ internal sealed class TextSearchQueryNode(string function, BoundExpression[] arg
     {
         SqlType type = function == Rewrite ? SqlTypes.TsQuery : SqlTypes.Record.Array;
         (int slot, int result) = (plan.Layout.Allocate(), plan.Layout.Allocate());
+        plan.HasWaitingCall = true;
         QueryPlan query = new(new TextSearchQueryNode(function, arguments, slot),
             [new OutputColumn(function, new SlotValue(type, TypeModifier.None, slot))], IsCorrelated: true);
         scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = arguments });

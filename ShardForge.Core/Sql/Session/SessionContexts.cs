@@ -27,8 +27,9 @@ internal sealed class SessionContexts(SqlSession session)
 
     public EvaluationContext Create(CatalogImage catalog)
     {
+        // Such a statement may be prepared, and its plan is then shared with all sessions.
         if (OfRoutine is { } routine)
-            return Renew(routine, catalog);
+            return Renew(routine, catalog) with { IsReferentialAction = false };
         _viewOfLast = session.Settings.View;
         return Last = Build(catalog);
     }
@@ -39,6 +40,7 @@ internal sealed class SessionContexts(SqlSession session)
         EvaluationContext context = Build(catalog).WithCancellation(routine.GetCancellation()) with
         {
             Frame = routine.Frame,
+            IsReferentialAction = routine.IsReferentialAction,
             RoutinePath = routine.RoutinePath,
             StatementStart = routine.StatementStart,
             TransactionStart = routine.TransactionStart,

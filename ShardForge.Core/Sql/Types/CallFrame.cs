@@ -12,6 +12,9 @@ internal sealed record CallFrame(int Depth, bool MayWrite)
     /// <summary>The state of the PL/pgSQL interpreter, or null for a routine in SQL.</summary>
     public object? Routine { get; set; }
 
+    /// <summary>The plans of the queries that the routine's FOR loops are reading, whose tables DDL must leave alone too.</summary>
+    public List<object>? Loops { get; set; }
+
     /// <summary>Whether the call is computed in the middle of an expression, and so must not yield its thread.</summary>
     public bool IsSynchronous { get; init; }
 

@@ -105,7 +105,7 @@ internal sealed record EvaluationContext
     /// </summary>
     public bool OnlyDescribes { get; init; }
 
-    /// <summary>Whether a referential action is planned, to which FORCE ROW LEVEL SECURITY does not apply.</summary>
+    /// <summary>Whether a referential action or one of its BEFORE triggers runs, free of FORCE ROW LEVEL SECURITY.</summary>
     public bool IsReferentialAction { get; init; }
 
     /// <summary>Whether code is running as its owner instead of the session's user, and so must not change the session's role.</summary>

@@ -163,9 +163,21 @@ internal sealed class RoutineDefinitions(DdlContext context)
         });
     }
 
+    private SqlType Resolve(TypeReference written)
+    {
+        SqlType type = _plan.Types.Resolve(written);
+        if (written.IsOfColumn)
+        {
+            string column = string.Join('.', new[] { written.Name.Catalog, written.Name.Schema, written.Name.Name }.OfType<string>());
+            context.Notice($"type reference {column}%TYPE converted to {type.NameIn(context.Evaluation)}");
+        }
+
+        return type;
+    }
+
     private RoutineParameter BuildParameter(ParameterDefinition written, List<RoutineParameter> before, bool isProcedural)
     {
-        SqlType type = Authorization.CheckType(context.Evaluation, _plan.Types.Resolve(written.Type));
+        SqlType type = Authorization.CheckType(context.Evaluation, Resolve(written.Type));
         RoutineParameter parameter =
             new(written.Name, written.Mode, type.Oid, written.Default is null ? null : context.Write(written.Default, [], type));
         bool isPseudo = (type.IsPseudo && !PolymorphicTypes.Is(type)) || type == SqlTypes.Unknown;
@@ -211,7 +223,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
             [var only] when !create.IsProcedure => only,
             _ => SqlTypes.Record,
         };
-        SqlType result = create.Result is { } written ? _plan.Types.Resolve(written) : implied
+        SqlType result = create.Result is { } written ? Resolve(written) : implied
             ?? throw Invalid("function result type must be specified");
         Authorization.CheckType(context.Evaluation, result);
         if (implied is not null && result != implied)

@@ -21,7 +21,8 @@ internal sealed class RuleConditions(DdlContext context)
     public RuleCondition Store(RuleCondition written, RelationEntry relation)
     {
         if (Lexer.Read(written.Text, null, out _).Exists(
-            static token => token is { Kind: TokenKind.Identifier, Text: "tableoid" or "ctid" or "xmin" or "xmax" or "cmin" or "cmax" }))
+            token => token is { Kind: TokenKind.Identifier, Text: "ctid" or "xmin" or "xmax" or "cmin" or "cmax" }
+                || (token is { Kind: TokenKind.Identifier, Text: "tableoid" } && written.Alias.Length > 0)))
         {
             throw SqlException.NotSupported("A system column in the condition of a trigger or policy");
         }

@@ -109,6 +109,8 @@ internal sealed class TriggerBuilder(DdlContext context, RelationEntry relation)
             string? problem = !trigger.IsForEachRow ? "statement trigger's WHEN condition cannot reference column values"
                 : !isNew && trigger.Has(TriggerType.Insert) ? "INSERT trigger's WHEN condition cannot reference OLD values"
                 : isNew && trigger.Has(TriggerType.Delete) ? "DELETE trigger's WHEN condition cannot reference NEW values"
+                : isNew && trigger.Has(TriggerType.Before) && used.Column is { IsSystem: true }
+                    ? throw SqlException.NotSupported("A system column of NEW in the WHEN condition of a BEFORE trigger")
                 : isNew && trigger.Has(TriggerType.Before)
                     && relation.Columns.Any(each => each.Column?.Generated is not null && each.Name == (used.Column?.Name ?? each.Name))
                     ? "BEFORE trigger's WHEN condition cannot reference NEW generated columns" : null;

@@ -24,7 +24,7 @@ internal sealed class InsertBatch
     private int _turns;
 
     /// <summary>An insert, or the check of a child row if <paramref name="Insert"/> is null.</summary>
-    private readonly record struct Entry(InsertNode? Insert, StatementRun Run, SqlValue[] Source, SqlValue[] Row)
+    private readonly record struct Entry(InsertNode? Insert, StatementRun Run, SqlValue[] Row)
     {
         public Func<EvaluationContext, string>? Describe { get; init; }
 
@@ -48,8 +48,12 @@ internal sealed class InsertBatch
     /// <summary>Evaluates the row of an insert. <paramref name="describe"/> returns the statement's lines in an error's context.</summary>
     public void Add(InsertNode insert, StatementRun run, Func<EvaluationContext, string> describe)
     {
-        SqlValue[] row = insert.EvaluateOne(run, out SqlValue[] source);
-        _entries.Add(new Entry(Last = insert, run, source, row) { Describe = describe });
+        // The rest needs no parameters, so the rows of one statement share a run, and the others' runs die young.
+        SqlValue[] row = insert.EvaluateOne(run);
+        _entries.Add(new Entry(Last = insert, _entries is [.., var last] && last.Insert == insert ? last.Run : run, row)
+        {
+            Describe = describe,
+        });
         _bytes += StatementMemory.SizeOf(row);
     }
 
@@ -65,7 +69,7 @@ internal sealed class InsertBatch
 
         foreach (ForeignKeyEvent each in events)
         {
-            _entries.Add(new Entry(Insert: null, run, [], each.Row) { Link = each.Link });
+            _entries.Add(new Entry(Insert: null, run, each.Row) { Link = each.Link });
             _bytes += StatementMemory.SizeOf(each.Row);
         }
 
@@ -107,13 +111,15 @@ internal sealed class InsertBatch
     {
         uint[] calls = _entries.Count == 1 ? [] : [.. _entries.SelectMany(static each => each.Insert?.NextValues ?? [])];
         using SequenceBatch numbers = new(run, calls, rows: 1);
+        SqlValue[] shown = [];
         for (int at = 0; at < _entries.Count; at++)
         {
             if (_entries[at] is not { Insert: { } insert } entry)
                 continue;
+            shown = shown.Length < entry.Run.Width ? new SqlValue[entry.Run.Width] : shown;
             try
             {
-                await insert.CompleteAsync(entry.Row, entry.Source, entry.Run).ConfigureAwait(false);
+                await insert.CompleteAsync(entry.Row, shown, entry.Run).ConfigureAwait(false);
             }
             catch (SqlException error)
             {

@@ -117,9 +117,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
         TryListOwnLocks(locks, row, run) && ParentRows.TryListLocks(locks, Table, row, run.Context);
 
     /// <summary>Evaluates the only row, but draws no numbers yet. Requires <see cref="CanBeBatched"/>.</summary>
-    public SqlValue[] EvaluateOne(StatementRun run, out SqlValue[] source)
+    public SqlValue[] EvaluateOne(StatementRun run)
     {
-        source = new SqlValue[run.Width];
+        SqlValue[] source = new SqlValue[run.Width];
         source = (Source as ValuesNode)?.RowOf(0, run, source) ?? source;
         SqlValue[] row = new SqlValue[Values.Length];
         for (int i = 0; i < row.Length; i++)
@@ -272,7 +272,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 SqlValue[] row = await BuildAsync(source, run).ConfigureAwait(false);
                 if (Triggers?.HasBeforeRow == true)
                 {
-                    if (await Triggers.BeforeRowAsync(old: null, row, run).ConfigureAwait(false) is null)
+                    if (await Triggers.BeforeRowAsync(old: null, row, run, Rules.Partition).ConfigureAwait(false) is null)
                         continue;
                     Rules.Generate(row, source, run);
                 }

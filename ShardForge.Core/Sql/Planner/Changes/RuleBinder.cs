@@ -18,6 +18,7 @@ internal static class RuleBinder
         {
             ScopeColumn[] columns = [.. relation.Columns.Select((column, i) =>
                 new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { Original = row?.Columns[i] })];
+            columns = alias.Length > 0 ? columns : [.. columns, ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid)];
             scope.Tables.Add(new ScopeTable(name, columns) { RelationOid = relation.Oid, IsOfCondition = true });
         }
 

@@ -73,7 +73,7 @@ internal static class RoutineCall
             };
     }
 
-    public static async ValueTask<SqlValue> RunAsync(RoutineInvocation call, StatementRun caller)
+    public static ValueTask<SqlValue> RunAsync(RoutineInvocation call, StatementRun caller)
     {
         Routine routine = call.Instance.Routine;
         CallFrame frame = CreateFrame(caller, routine.Volatility == Volatility.Volatile, call);
@@ -83,10 +83,22 @@ internal static class RoutineCall
             throw SqlException.NotSupported($"Calling {routine.Name}, which uses tables or has to wait, from a function computed in place");
         bool changesStack = !frame.IsSynchronous
             && frame.Depth % (routine.IsProcedural ? ProceduralLevelsPerStack : SqlLevelsPerStack) == 0;
+        return changesStack || !routine.IsProcedural || routine.Settings.Count > 0 ? RunAsync(call, frame, changesStack, caller)
+            : Language.RunAsync(call, Enter(routine, frame, caller), caller);
+    }
+
+    private static EvaluationContext Enter(Routine routine, CallFrame frame, StatementRun caller)
+    {
+        StackGuard.Check();
+        return RoutinePlan.Enter(routine, caller.Context) with { Frame = frame, SkipsPrivilegeChecks = false };
+    }
+
+    private static async ValueTask<SqlValue> RunAsync(RoutineInvocation call, CallFrame frame, bool changesStack, StatementRun caller)
+    {
+        Routine routine = call.Instance.Routine;
         if (changesStack)
             await OnEmptyStack();
-        StackGuard.Check();
-        EvaluationContext context = RoutinePlan.Enter(routine, caller.Context) with { Frame = frame, SkipsPrivilegeChecks = false };
+        EvaluationContext context = Enter(routine, frame, caller);
         Action? restore = routine.Settings.Count > 0
             ? context.Server!.SessionAs<IPlannerSession>().ApplySettings(routine, ref context) : null;
         try
@@ -120,8 +132,9 @@ internal static class RoutineCall
 
     public static void CheckWrites(StatementPlan statement, EvaluationContext context)
     {
-        if (context.Frame!.IsSynchronous && statement.TableLocks.Length > 0)
-            throw SqlException.NotSupported("Reading a table in a function that is computed in place");
+        // The routine's text does not show every call that waits: (n).pg_sleep can stand for pg_sleep(n).
+        if (context.Frame!.IsSynchronous && (statement.TableLocks.Length > 0 || statement.MayWait))
+            throw SqlException.NotSupported("Reading a table or waiting in a function that is computed in place");
         if (!statement.Writes)
             return;
         if (!context.Frame.MayWrite)

@@ -39,7 +39,7 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
     public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
             context.DisabledFastPaths, context.TemporarySchema, context.Server?.Session.Settings.View.RefusesRowSecurity,
-            .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
+            context.IsReferentialAction, .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
             Collation.Store(instance.Inputs.FirstOrDefault(static type => type.Collation is not null)?.Collation).Reference,
             .. context.SearchPath]);
 

@@ -14,6 +14,9 @@ namespace ShardForge.Sql.Planner.Routines;
 /// </summary>
 internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> Inputs, SqlType Result)
 {
+    /// <summary>The compiled body, which the interpreter of PL/pgSQL keeps here after the first call.</summary>
+    public object? Program { get; set; }
+
     /// <summary>
     /// Resolves polymorphic types such as <c>anyelement</c> from the <paramref name="actual"/> types of the input arguments.
     /// </summary>

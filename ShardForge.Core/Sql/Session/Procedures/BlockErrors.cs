@@ -20,6 +20,8 @@ internal static class BlockErrors
 
     public static SqlException MissingField(string variable, SqlType type, string field) =>
         !type.IsRow ? new(SqlState.SyntaxError, $"\"{variable}.{field}\" is not a known variable")
+        : type.Base.Fields is not null && field is "tableoid" or "ctid" or "xmin" or "xmax" or "cmin" or "cmax"
+            ? SqlException.NotSupported($"The system column {field} of a record")
         : type.Base.Fields is not null ? new(SqlState.UndefinedColumn, $"record \"{variable}\" has no field \"{field}\"")
         : new(SqlState.NotInRequiredState, $"record \"{variable}\" is not assigned yet")
         {

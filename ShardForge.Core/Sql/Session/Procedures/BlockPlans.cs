@@ -21,10 +21,16 @@ internal sealed class BlockPlanCache
     {
         SettingsView? settings = evaluation.Server?.Settings;
         Key key = new(trigger?.TriggerId ?? 0, trigger?.RelationOid ?? 0, evaluation.Server?.User.Oid ?? 0, settings?.Key,
-            settings?.VariableConflict, evaluation.SearchPath, inputs);
+            settings?.VariableConflict, evaluation.SearchPath, inputs, evaluation.IsReferentialAction);
         Tuple<Key, BlockPlans>? last = _last;
         if (last is not null && last.Item1.Equals(key))
+        {
+            // Each session has its own copy of the settings' long text, and the next call is likely to come from the same session.
+            if (!ReferenceEquals(last.Item1.Settings, key.Settings))
+                _last = new(key, last.Item2);
             return last.Item2;
+        }
+
         if (last is not null)
         {
             if ((_variants ??= new(concurrencyLevel: 1, capacity: 4)).Count >= VariantsMax)
@@ -39,15 +45,24 @@ internal sealed class BlockPlanCache
     }
 
     private readonly record struct Key(long Trigger, uint Relation, uint User, string? Settings, string? Conflict,
-        IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs)
+        IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs, bool IsReferentialAction)
     {
-        private static readonly EqualityComparer<SqlType> s_sameTypes =
-            EqualityComparer<SqlType>.Create(static (left, right) => left == right && left?.Collation == right?.Collation);
-
         public bool Equals(Key other) =>
-            (Trigger, Relation, User, Settings, Conflict) == (other.Trigger, other.Relation, other.User, other.Settings, other.Conflict)
-            && (ReferenceEquals(Path, other.Path) || Path.SequenceEqual(other.Path, StringComparer.Ordinal))
-            && (ReferenceEquals(Inputs, other.Inputs) || Inputs.SequenceEqual(other.Inputs, s_sameTypes));
+            Trigger == other.Trigger && Relation == other.Relation && User == other.User && Settings == other.Settings
+            && Conflict == other.Conflict && IsReferentialAction == other.IsReferentialAction
+            && AreSame(Path, other.Path, static (left, right) => left == right)
+            && AreSame(Inputs, other.Inputs, static (left, right) => left == right && left.Collation == right.Collation);
+
+        // Every call compares its key, so this allocates no enumerators.
+        private static bool AreSame<T>(IReadOnlyList<T> left, IReadOnlyList<T> right, Func<T, T, bool> isSame)
+        {
+            if (ReferenceEquals(left, right))
+                return true;
+            int at = left.Count == right.Count ? left.Count : -1;
+            while (at > 0 && isSame(left[at - 1], right[at - 1]))
+                at--;
+            return at == 0;
+        }
 
         public override int GetHashCode() => HashCode.Combine(Trigger, Relation, User, Settings);
     }

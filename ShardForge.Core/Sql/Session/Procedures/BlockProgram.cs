@@ -85,7 +85,7 @@ internal sealed record BlockStep(int Line, string Place)
 
     public Func<BlockRunner, ValueTask>? RunAsync { get; init; }
 
-    /// <summary>Whether the action could notice batched inserts, or be noticed before them, so that they have to be written first.</summary>
+    /// <summary>Whether batched inserts have to be written first, because the action could notice them or be noticed itself.</summary>
     public bool FlushesInserts { get; init; }
 
     /// <summary>The statement if it is an INSERT without INTO, which may be batched instead of the action.</summary>

@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
@@ -92,10 +93,30 @@ internal sealed class BlockRunner
 
     private bool HasInserts => Inserts is { IsEmpty: false };
 
+    // An insert came before the call's error, so the insert's own error counts.
+    private bool MustFlush => HasInserts && (_raised is not null || Inserts != _caller.TriggerInserts);
+
     /// <summary>The error of the innermost running handler, or null outside all handlers.</summary>
     public SqlException? Handled => Regions.OfType<RunningHandler>().FirstOrDefault()?.Error;
 
-    public async ValueTask<SqlValue> RunAsync()
+    /// <summary>Runs the call. A short one that never waits ends in its first turn, without the cost of a state machine.</summary>
+    public ValueTask<SqlValue> RunAsync()
+    {
+        ValueTask turn;
+        try
+        {
+            turn = RunTurnAsync();
+        }
+        catch (Exception error)
+        {
+            turn = ValueTask.FromException(error);
+        }
+
+        return turn.IsCompletedSuccessfully && Next >= Program.Steps.Count && _raised is null && Innermost is null && _result is null
+            && !MustFlush ? new(Finish()) : RunRestAsync(turn);
+    }
+
+    private async ValueTask<SqlValue> RunRestAsync(ValueTask turn)
     {
         try
         {
@@ -103,23 +124,17 @@ internal sealed class BlockRunner
             {
                 try
                 {
-                    do
-                    {
-                        if (Context.Frame.IsSynchronous)
-                            CheckCancellation();
-                        else
-                            await _outermost.YieldIfDue(StepsPerTurn / 4);
-                        await (Inserts?.IsOverdue() == true ? FlushAsync() : RunSomeAsync()).ConfigureAwait(false);
-                    }
-                    while (Next < Program.Steps.Count);
+                    (ValueTask begun, turn) = (turn, default);
+                    await begun.ConfigureAwait(false);
+                    while (Next < Program.Steps.Count)
+                        await RunTurnAsync().ConfigureAwait(false);
                 }
                 catch (Exception error) when (ToRaised(error) is { } caught)
                 {
                     _raised = caught;
                 }
 
-                // An insert came before the error, so its own error counts.
-                if (HasInserts && (_raised is not null || Inserts != _caller.TriggerInserts))
+                if (MustFlush)
                     await FlushAsync().ConfigureAwait(false);
             }
             while (_raised is not null && await TryHandleAsync().ConfigureAwait(false));
@@ -133,11 +148,22 @@ internal sealed class BlockRunner
         }
     }
 
-    private void CheckCancellation()
+    private ValueTask RunTurnAsync()
     {
-        Context.Cancellation.ThrowIfCancellationRequested();
-        StackGuard.Check();
+        if (Context.Frame.IsSynchronous)
+        {
+            Context.Cancellation.ThrowIfCancellationRequested();
+            StackGuard.Check();
+        }
+        else if (_outermost.YieldIfDue(StepsPerTurn / 4) is { IsCompleted: false } pause)
+        {
+            return YieldAsync(pause);
+        }
+
+        return Inserts?.IsOverdue() == true ? FlushAsync() : RunSomeAsync();
     }
+
+    private static async ValueTask YieldAsync(ThreadPoolYield pause) => await pause;
 
     private ValueTask RunSomeAsync()
     {
@@ -149,7 +175,7 @@ internal sealed class BlockRunner
             {
                 BlockBinding binding = Context.Plans.GetValue(sql, this);
                 if (!binding.IsPlain)
-                    return HasInserts && !binding.IgnoresInserts ? FlushAndRepeatAsync() : ComputeAsync(step);
+                    return HasInserts && !binding.IgnoresInserts ? FlushAndRepeatAsync() : ComputeAsync(step, binding);
                 if (binding.ExtendedSlot < 0 || binding.ExtendedSlot != step.Slot || !Variables.TryAppend(binding))
                     Apply(step, Variables.Evaluate(binding));
             }
@@ -195,7 +221,17 @@ internal sealed class BlockRunner
         }
     }
 
-    private async ValueTask ComputeAsync(BlockStep step) => Apply(step, await Statements.EvaluateAsync(step.Value!).ConfigureAwait(false));
+    private ValueTask ComputeAsync(BlockStep step, BlockBinding binding)
+    {
+        ValueTask<Datum> value = binding.Value is not null && Sql.CanComputeNow(binding)
+            ? Sql.ComputeAsync(step.Value!, binding) : Statements.EvaluateAsync(step.Value!);
+        if (!value.IsCompletedSuccessfully)
+            return ApplyAsync(step, value);
+        Apply(step, value.Result);
+        return default;
+    }
+
+    private async ValueTask ApplyAsync(BlockStep step, ValueTask<Datum> value) => Apply(step, await value.ConfigureAwait(false));
 
     private void Apply(BlockStep step, Datum value)
     {

@@ -82,30 +82,54 @@ internal sealed class BlockSql
     public async ValueTask<Datum?> TryComputeAsync(EmbeddedSql sql)
     {
         BlockBinding binding = _context.Plans.GetValue(sql, _runner);
-        if (binding.Value is not null && (binding.NeedsSnapshot || (binding.Calls.Length > 0 && _store is null)))
+        if (binding.Value is not null && !CanComputeNow(binding))
         {
             await BeginAsync().ConfigureAwait(false);
             binding = _context.Plans.GetValue(sql, _runner);
         }
 
-        if (binding.Value is not { } value)
+        if (binding.Value is null)
             return null;
         ComputedShape = binding.Shape;
-        if (binding.IsPlain)
-            return _runner.Variables.Evaluate(binding);
+        return binding.IsPlain ? _runner.Variables.Evaluate(binding) : await ComputeAsync(sql, binding).ConfigureAwait(false);
+    }
+
+    /// <summary>Whether a simple expression needs neither a new snapshot nor, after a COMMIT, a new transaction.</summary>
+    public bool CanComputeNow(BlockBinding binding) => !binding.NeedsSnapshot && (binding.Calls.Length == 0 || _store is not null);
+
+    /// <summary>Evaluates a simple expression that is not plain.</summary>
+    public ValueTask<Datum> ComputeAsync(EmbeddedSql sql, BlockBinding binding)
+    {
         SetSavepoints();
         SqlValue[] row = _runner.Variables.Copy(binding.Slots, binding.Width);
         _running = sql.IsExpression ? null : (sql.Source, false, false);
-        foreach (Subquery call in binding.Calls)
+        return CallAsync(binding, row, first: 0);
+    }
+
+    // Not async, because most calls never wait, and so avoid the cost of a state machine.
+    private ValueTask<Datum> CallAsync(BlockBinding binding, SqlValue[] row, int first)
+    {
+        for (int i = first; i < binding.Calls.Length; i++)
         {
-            if (FilterNode.Holds(call.Guards, row, Run))
-                row[call.Slot] = await ((RoutineCallNode)((IRunnableQuery)call.Query).Node).CallAsync(row, Run).ConfigureAwait(false);
+            (Subquery call, StatementRun run) = (binding.Calls[i], Run);
+            if (!FilterNode.Holds(call.Guards, row, run))
+                continue;
+            ValueTask<SqlValue> running = ((RoutineCallNode)((IRunnableQuery)call.Query).Node).CallAsync(row, run);
+            if (!running.IsCompletedSuccessfully)
+                return CallRestAsync(running, binding, row, i);
+            row[call.Slot] = running.Result;
         }
 
-        Datum result = new(value.Type, value.Evaluate(row, _context.Run));
+        Datum result = new(binding.Value!.Type, binding.Value.Evaluate(row, _context.Run));
         _running = null;
         Synchronize();
-        return result;
+        return new(result);
+    }
+
+    private async ValueTask<Datum> CallRestAsync(ValueTask<SqlValue> running, BlockBinding binding, SqlValue[] row, int at)
+    {
+        row[binding.Calls[at].Slot] = await running.ConfigureAwait(false);
+        return await CallAsync(binding, row, at + 1).ConfigureAwait(false);
     }
 
     /// <summary>Starts a statement, or those of an EXECUTE if <paramref name="sql"/> is null. <see cref="EndAsync"/> must follow.</summary>
@@ -189,7 +213,7 @@ internal sealed class BlockSql
         _running = (statement.Sql.Source, false, false);
         (_runner.Inserts ??= new InsertBatch()).Add(insert, new StatementRun
         {
-            Parameters = _runner.Variables.Copy(binding.Slots),
+            Parameters = _runner.Variables.Lend(binding.Slots),
             Context = _context.Evaluation,
             Store = store,
             Sequences = Session.Sequences,

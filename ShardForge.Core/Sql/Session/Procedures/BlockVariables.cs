@@ -164,6 +164,13 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         return row;
     }
 
+    /// <summary>Like <see cref="Copy"/>, for a statement that has evaluated all its expressions before the next step.</summary>
+    public SqlValue[] Lend(ReadOnlySpan<int> slots)
+    {
+        Share(slots);
+        return _values;
+    }
+
     private void Share(ReadOnlySpan<int> slots)
     {
         if (_texts is not null)

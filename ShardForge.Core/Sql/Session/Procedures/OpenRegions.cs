@@ -146,6 +146,7 @@ internal sealed class QueryLoop(BlockRunner runner, BlockRegion region, BlockTar
     private readonly IAsyncEnumerator<List<SqlValue[]>> _batches = source.Rows.GetAsyncEnumerator(CancellationToken.None);
     private List<SqlValue[]> _batch = [];
     private RowBuffer? _held;
+    private object? _reading;
     private long _heldPosition;
     private int _next;
 
@@ -154,6 +155,8 @@ internal sealed class QueryLoop(BlockRunner runner, BlockRegion region, BlockTar
         BlockRows rows = await runner.Sql.StartAsync(query, RowsUse.Loop).ConfigureAwait(false);
         QueryLoop loop = new(runner, region, targets, rows);
         runner.Enter(loop);
+        if (rows.Binding?.Plan is { } plan)
+            (runner.Context.Frame.Loops ??= []).Add(loop._reading = plan);
         runner.Context.Session?.Cursors.SkipName();
         if (rows.MustFinish)
             await loop.ReadAllAsync().ConfigureAwait(false);
@@ -190,10 +193,19 @@ internal sealed class QueryLoop(BlockRunner runner, BlockRegion region, BlockTar
         _held = new RowBuffer(runner.Sql.Run);
         while (await _batches.MoveNextAsync().ConfigureAwait(false))
             _held.Add(_batches.Current);
+        EndReading();
+    }
+
+    private void EndReading()
+    {
+        if (_reading is not null)
+            runner.Context.Frame.Loops!.RemoveAt(runner.Context.Frame.Loops.FindLastIndex(each => ReferenceEquals(each, _reading)));
+        _reading = null;
     }
 
     public override ValueTask CloseAsync()
     {
+        EndReading();
         _held?.Dispose();
         return _batches.DisposeAsync();
     }

@@ -71,7 +71,7 @@ internal sealed class Plpgsql : IProceduralLanguage
     public ValueTask<SqlValue> RunAsync(RoutineInvocation call, EvaluationContext context, StatementRun caller)
     {
         (RoutineInstance instance, TriggerCall? trigger) = (call.Instance, call.Trigger);
-        BlockProgram program = ProgramOf(instance.Routine);
+        BlockProgram program = (BlockProgram)(instance.Program ??= ProgramOf(instance.Routine));
         if (program.IsTrigger && trigger is null)
             throw new SqlException(SqlState.FeatureNotSupported, "trigger functions can only be called as triggers");
         if (instance is { Routine.ReturnsSet: true, Result: { IsRow: true, Base.Fields: null } })

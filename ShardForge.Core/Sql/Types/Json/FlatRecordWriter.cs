@@ -4,7 +4,7 @@ using ShardForge.Sql.Types.Hstores;
 
 namespace ShardForge.Sql.Types.Json;
 
-/// <summary>Converts rows of scalars straight to the canonical text of <c>jsonb</c>, as an audit trigger stores them. Thread-safe.</summary>
+/// <summary>Converts rows of scalars straight to the canonical text of <c>jsonb</c>, without parsing. Thread-safe.</summary>
 internal sealed class FlatRecordWriter
 {
     private Layout? _last;

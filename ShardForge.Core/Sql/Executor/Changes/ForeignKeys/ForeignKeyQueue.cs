@@ -281,7 +281,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     {
         TableLock wanted = new(planned.Table.Id, changesRows ? TableLockMode.RowExclusive : TableLockMode.RowShare);
         return await ParentRows.LockOtherTableAsync(planned, wanted, run).ConfigureAwait(false) is not { } link ? null
-            : (link, run.With(await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false)).With(link.AsOwner(run.Context)));
+            : (link, run.With(await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false))
+                .With(link.AsOwner(run.Context) with { IsReferentialAction = true }));
     }
 
     private static void KeepNewChildrenOut(ForeignKeyLink link, SqlValue[] parent, StatementRun latest)

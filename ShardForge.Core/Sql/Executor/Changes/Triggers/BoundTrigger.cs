@@ -23,6 +23,8 @@ internal sealed record TriggerCondition(BoundExpression Value, IReadOnlyList<Sub
 
     private static void Fill(ScopeTable names, SqlValue[]? values, SqlValue[] slots)
     {
+        if (names.Columns[^1].UsedSlot is >= 0 and int tableOid)
+            slots[tableOid] = SqlValue.From((long)names.RelationOid);
         for (int i = 0; i < values?.Length; i++)
         {
             if (names.Columns[i].UsedSlot is >= 0 and int slot)

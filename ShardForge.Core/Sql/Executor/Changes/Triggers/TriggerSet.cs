@@ -1,4 +1,6 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Partitions;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -83,7 +85,9 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
 
     /// <summary>Fires the BEFORE ROW or INSTEAD OF triggers. Each gets the row that the one before it has returned.</summary>
     /// <returns>The new row, the old one for a delete, or null if a trigger has skipped the change.</returns>
-    public async ValueTask<SqlValue[]?> BeforeRowAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run)
+    /// <remarks><paramref name="partition"/> has the bounds within which a parent's trigger must keep an inserted row.</remarks>
+    public async ValueTask<SqlValue[]?> BeforeRowAsync(
+        SqlValue[]? old, SqlValue[]? row, StatementRun run, PartitionConstraint? partition = null)
     {
         (SqlValue[]? shownOld, SqlValue[]? shown) = (Show(old), Show(row));
         foreach (BoundTrigger trigger in _beforeRow)
@@ -92,6 +96,16 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
                 continue;
             if (await trigger.FireAsync(shownOld, shown, run).ConfigureAwait(false) is not { } result)
                 return null;
+            if (trigger.Definition.Parent != 0 && result != shown && partition?.Holds(result) == false)
+            {
+                throw new SqlException(SqlState.FeatureNotSupported,
+                    "moving row to another partition during a BEFORE FOR EACH ROW trigger is not supported")
+                {
+                    Detail = $"Before executing trigger \"{trigger.Definition.Name}\", the row was to be in partition "
+                        + $"\"{trigger.Call.TableSchema}.{trigger.Call.TableName}\".",
+                };
+            }
+
             shown = shown is null ? null : result;
         }
 
