@@ -367,9 +367,8 @@ internal sealed class ExpressionBinder
         }
         else
         {
-            within = SharedOperand.Bind(Bind(list.Operand, scope), operand =>
-                new LogicValue(isAnd: false,
-                    [.. BindList(list, operand.Type, scope).Select(value => Equal(operand, value, list.Position))]));
+            within = SharedOperand.Bind(Bind(list.Operand, scope),
+                operand => InLists.Compare(this, Types, operand, BindList(list, operand.Type, scope), list.Position));
         }
 
         return list.IsNegated ? new NotValue(within) : within;

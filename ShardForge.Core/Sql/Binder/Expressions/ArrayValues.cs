@@ -82,10 +82,11 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
     : BoundExpression(SqlTypes.Boolean)
 {
     // Building a hash set pays off only for a large array that is searched repeatedly.
-    private const int HashedValuesMin = 32, SearchesBeforeHashing = 8;
+    private const int HashedValuesMin = 32, SearchesBeforeHashing = 3;
 
     private readonly FunctionBody _compare = comparison.Bind();
     private readonly bool _isAll = isAll;
+    private InListSet? _constants;
 
     // The constant, parameter or list of parameters that supplies the array, possibly through a cast. Null if the array may differ from
     // row to row, or if the comparison cannot use a hash set.
@@ -134,7 +135,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
             return SqlValue.From(_isAll);
         }
 
-        if (FindSet(row, run)?.Contains(value) is { } isIn)
+        if ((_constants ?? FindSet(row, run))?.Contains(value) is { } isIn)
             return isIn.IsNull ? isIn : SqlValue.From(isIn.Boolean != _isAll);
         SqlValue elements = Operands[1].Evaluate(row, run);
         return elements.IsNull ? SqlValue.Null : Compare(value, elements.Array.Elements, run);
@@ -149,7 +150,7 @@ internal sealed class ArrayComparisonValue(BoundExpression left, BoundExpression
         Searched searched = SearchedArrays.GetValue(source, static _ => new Searched());
         if (searched.Set is null && ++searched.Times > SearchesBeforeHashing)
             searched.Set = new InListSet(Operands[0].Type.Format, Operands[1].Evaluate(row, run).Array.Elements);
-        return searched.Set;
+        return _fixed is ConstantValue ? _constants = searched.Set : searched.Set;
     }
 
     /// <summary>Compares with each element. The result is NULL if no element decides it and at least one comparison is NULL.</summary>

@@ -76,7 +76,8 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
         NotValue => 1 - Of(condition.Operands[0]),
         NullTestValue test => Math.Abs((test.IsNegated ? 1 : 0) - (Describe(test.Operands[0])?.Statistics?.NullFraction ?? Pattern)),
         ArrayComparisonValue { IsMembership: true, Operands: [var column, var array] } => OfEquality(column, array)
-            * (array is ConstantValue { Value.IsNull: false } list ? list.Value.Array.Elements.Length : ArrayLengthDefault),
+            * (array is ConstantValue { Value.IsNull: false } list ? list.Value.Array.Elements.Length
+                : array is ArrayValue ? array.Operands.Count : ArrayLengthDefault),
         SlotValue when Describe(condition)?.Statistics is not null =>
             OfEquality(condition, new ConstantValue(SqlTypes.Boolean, SqlValue.From(true))),
         _ => AsComparison(condition) switch
