@@ -5,7 +5,9 @@ namespace ShardForge.Replication.RowLocks;
 /// delete, or a delete and an insert in one transaction from an update. The transaction that does either writes a trace:
 /// <code>
 /// | table 50 | index 1 | the row's key, with its slot |  ─►  the new key of the row, or nothing if it was deleted
-/// </code></remarks>
+/// | table 50 | index 2 | the row's new key            |  ─►  its key before the transaction
+/// </code>
+/// The second kind, an origin, is written only by a transaction that stages its writes, and is read only by that transaction.</remarks>
 internal static class RowTrace
 {
     /// <summary>A trace's time to live. A statement that has run for longer sees a moved row as deleted.</summary>
@@ -13,6 +15,11 @@ internal static class RowTrace
 
     private static ReadOnlySpan<byte> Prefix => [0x81, 50, 0x81, 1];
 
+    private static ReadOnlySpan<byte> OriginPrefix => [0x81, 50, 0x81, 2];
+
     public static byte[] KeyOf(ReadOnlySpan<byte> rowKey) =>
         [.. rowKey[..NamespaceKey.HeadBytes], .. Prefix, .. rowKey[NamespaceKey.HeadBytes..]];
+
+    public static byte[] OriginKeyOf(ReadOnlySpan<byte> rowKey) =>
+        [.. rowKey[..NamespaceKey.HeadBytes], .. OriginPrefix, .. rowKey[NamespaceKey.HeadBytes..]];
 }

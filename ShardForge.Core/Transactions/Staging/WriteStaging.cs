@@ -101,11 +101,14 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     }
 
     /// <summary>Reads back the staged writes of some keys, so that the buffer and the row locks know them until the next round.</summary>
-    /// <remarks>A write comes with its key's row trace, which tells whether the row was at that key before the transaction (R61).</remarks>
+    /// <remarks>A write comes with its key's row trace and origin, which tell where the row was before the transaction (R61).</remarks>
     public async ValueTask RecallAsync(IEnumerable<byte[]> keys, CancellationToken cancellationToken)
     {
         if (await FetchAsync(keys, cancellationToken).ConfigureAwait(false) is { Count: > 0 } found)
-            await FetchAsync(found.Select(static key => RowTrace.KeyOf(key)), cancellationToken).ConfigureAwait(false);
+        {
+            await FetchAsync(found.SelectMany(static key => new[] { RowTrace.KeyOf(key), RowTrace.OriginKeyOf(key) }), cancellationToken)
+                .ConfigureAwait(false);
+        }
     }
 
     /// <summary>Rolls back the staged writes that were made after a savepoint. The shards are told in the background.</summary>

@@ -1,4 +1,3 @@
-using System.Collections.Immutable;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
@@ -129,7 +128,9 @@ internal sealed class RowMover(
         }
 
         int[] slots = [.. leaf.Columns.Select(column => column.IsHidden ? -1 : routing.Slots[column.OrdinalIn(found.Target.Table)])];
-        IReadOnlyDictionary<byte[], byte[]> origins = store.Rows.Traces.Origins ?? ImmutableDictionary<byte[], byte[]>.Empty;
+        await store.Transaction.Staging.RecallAsync(rows.Select(found.KeyOf), run.Cancellation).ConfigureAwait(false);
+        Dictionary<byte[], byte[]> origins = rows.Select(found.KeyOf)
+            .ToDictionary(static key => key, key => store.Rows.Traces.FindOrigin(store.Transaction, key) ?? key, ByteOrder.Instance);
         run.References!.MovedRows = rows.ToDictionary(
             found.KeyOf, row => Array.ConvertAll(slots, slot => slot < 0 ? SqlValue.Null : row[slot]), ByteOrder.Instance);
         try
@@ -137,7 +138,7 @@ internal sealed class RowMover(
             // A BEFORE DELETE trigger may keep a row, which then does not move.
             rows = await delete.WriteAsync(rows, run, seed).ConfigureAwait(false);
             foreach (SqlValue[] row in store.Tables!.IsOwn(leaf) ? [] : rows)
-                RowTraces.NoteMoveToOtherPartition(store.Transaction, origins.GetValueOrDefault(found.KeyOf(row)) ?? found.KeyOf(row));
+                RowTraces.NoteMoveToOtherPartition(store.Transaction, origins[found.KeyOf(row)]);
             return rows;
         }
         finally

@@ -9,19 +9,33 @@ namespace ShardForge.Sql.Rows.Locks;
 /// </summary>
 /// <remarks>
 /// A trace leads from the primary key that a row had before the transaction to its final key, however often the row moves in between.
-/// <paramref name="Origins"/> maps the current key of each moved row to its original key.
+/// <paramref name="Origins"/> maps the current key of each moved row to its original key, until the row is staged.
 /// </remarks>
 internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? Origins)
 {
     /// <summary>The trace of a row that an update has moved to another partition. It is too short to be a key.</summary>
     public static byte[] OtherPartition { get; } = [0];
 
+    /// <summary>Returns the key that a locked row had before the transaction, or null if the row has not moved.</summary>
+    public byte[]? FindOrigin(ClientTransaction transaction, byte[] key) => Origins?.GetValueOrDefault(key)
+        ?? (transaction.Writes.Contains(key) && transaction.Writes.TryGet(RowTrace.OriginKeyOf(key), out byte[]? origin) ? origin : null);
+
+    /// <summary>Moves the origins into the write buffer, so that they are staged and recalled with their rows.</summary>
+    public RowTraces Spill(ClientTransaction transaction)
+    {
+        foreach ((byte[] key, byte[] origin) in Origins ?? ImmutableDictionary<byte[], byte[]>.Empty)
+            transaction.PutOwned(RowTrace.OriginKeyOf(key), origin, RowTrace.LifeMilliseconds);
+        return default;
+    }
+
     /// <summary>Call before a row gives up its key. <paramref name="to"/> is the new key, or null if the row is deleted.</summary>
     public RowTraces Leave(ClientTransaction transaction, byte[] from, byte[]? to)
     {
-        byte[]? origin = Origins?.GetValueOrDefault(from);
+        byte[]? origin = FindOrigin(transaction, from);
         if (origin is null && (to is null || transaction.Writes.Contains(RowTrace.KeyOf(from))))
             return this;
+        if (origin is not null && Origins?.ContainsKey(from) != true)
+            transaction.PutOwned(RowTrace.OriginKeyOf(from), value: null);
         Put(transaction, origin ??= from, to);
         ImmutableDictionary<byte[], byte[]> origins =
             (Origins ?? ImmutableDictionary.Create<byte[], byte[]>(ByteOrder.Instance)).Remove(from);

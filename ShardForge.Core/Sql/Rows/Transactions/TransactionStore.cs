@@ -333,6 +333,7 @@ internal sealed class TransactionStore : StoreView
             return false;
 
         Transaction.Rows.NoteRead(PrivateAt);
+        Rows.Traces = Rows.Traces.Spill(Transaction);
         await Transaction.Staging.StageAsync(mayOverlap, cancellationToken).ConfigureAwait(false);
         return true;
     }
