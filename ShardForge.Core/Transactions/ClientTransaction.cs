@@ -490,7 +490,7 @@ internal sealed class ClientTransaction
             Cleanup = commit?.Cleanup ?? Task.CompletedTask;
             _locks.Release(committed);
             _staging?.End();
-            _rows?.End(_staging is { HasSent: true } ? null : commit?.ReleasedIn);
+            EndRowLocks(_staging is { HasSent: true } ? null : commit, committed);
             _memory.Release();
 
             // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through
@@ -498,6 +498,17 @@ internal sealed class ClientTransaction
             if (commit is { HasLetGoOfWrites: true })
                 Array.Clear(committed);
         }
+    }
+
+    private void EndRowLocks(ShardCommit? commit, KeyWrite[] committed)
+    {
+        // A commit without locks on its rows may well fail. The next holder of a parent must not meet its child marks (R51).
+        if (Committed is null && SkipsRowLocks && Guards.Count > 0)
+            Rows.ReleaseAfter(Task.WhenAny(Cleanup));
+        if (Committed is not null && commit is { HasPrewritten: true })
+            _rows?.EndAfterPrewrites(commit.ReleasedIn, committed);
+        else
+            _rows?.End(commit?.ReleasedIn);
     }
 
     /// <returns>The commit's description, or null if the transaction writes nothing.</returns>

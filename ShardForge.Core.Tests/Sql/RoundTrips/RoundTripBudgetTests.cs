@@ -1,5 +1,6 @@
 using System.Globalization;
 using Npgsql;
+using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
@@ -15,11 +16,15 @@ namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>Counts the sequential round trips of typical statements, as the mean over the three nodes that a client may use.</summary>
 /// <remarks>
-/// The counts are those of the client's node. They leave out replication, and the timestamp that a remote leader requests for a commit.
+/// A bound is for the trips that the client's node counts. A commit also waits for trips that its leaders make, and the budget is for both.
 /// A stalled machine adds trips, because a lease lapses or a follower lags, so each measurement is repeated until it is within its bound.
 /// </remarks>
 public sealed class RoundTripBudgetTests
 {
+    // A leader replicates, and before that it asks the oracle. The client's node counts that request if it is the leader itself, which is
+    // so for one node in three. Among several leaders, one is always remote.
+    private const double OneShardCommit = 1 + (2 / 3.0), CommitAcrossShards = 2;
+
     private ShardForgeTestCluster _cluster = null!;
 
     [OneTimeSetUp]
@@ -56,41 +61,52 @@ public sealed class RoundTripBudgetTests
     [TestCase("select name, (select count(*) from sale where customer = c.id) from customer c order by id limit 10", 1.7)]
     [TestCase("select name, price from sale s join customer c on c.id = s.customer join product p on p.id = s.product", 1.7)]
     [TestCase("select (select count(*) from large), (select sum(n) from large where id > 5)", 1.7)]
-    [TestCase("update item set n = n + 1 where id = 7", 1)]
-    [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1", 1)]
-    [TestCase("insert into note (body) values ('a')", 1.7)]
-    public Task A_statement(string text, double bound) => RequireAsync(bound, connection => connection.RunAsync(text));
+    public Task A_query(string text, double bound) => RequireAsync(bound, commits: 0, budget: 2, connection => connection.RunAsync(text));
+
+    [TestCase("update item set n = n + 1 where id = 7")]
+    [TestCase("insert into item values (7, 0) on conflict (id) do update set n = 1")]
+    [TestCase("update customer set name = 'a' where id = 7")]
+    public Task An_autocommit_change(string text) => RequireAsync(1, OneShardCommit, budget: 3, connection => connection.RunAsync(text));
 
     [Test]
-    public Task An_autocommit_insert() =>
-        RequireAsync(1, connection => connection.RunAsync("insert into item values (100, 0)"), "delete from item where id >= 100");
+    public Task An_insert_with_an_identity_column() =>
+        RequireAsync(1.7, OneShardCommit, budget: 4, connection => connection.RunAsync("insert into note (body) values ('a')"));
+
+    [Test]
+    public Task An_autocommit_insert() => RequireAsync(1, OneShardCommit, budget: 3,
+        connection => connection.RunAsync("insert into item values (100, 0)"), "delete from item where id >= 100");
 
     [Test]
     public async Task R97_An_insert_with_an_identity_column_and_two_parents_in_different_shards()
     {
         Table products = (await _cluster[0].UntilLeasedAsync()).Tables.Single(static table => table.Name == "product");
         int other = Enumerable.Range(1, 19).First(id => ShardOf(id) != ShardOf(20));
-        await RequireAsync(3.7, connection => connection.RunAsync($"insert into sale (customer, product) values (20, {other})"));
+        await RequireAsync(2, CommitAcrossShards, budget: 4,
+            connection => connection.RunAsync($"insert into sale (customer, product) values (20, {other})"));
 
         // The slot depends only on the value of the key, so customer 20 is where product 20 is.
         ShardRoute ShardOf(long id) => _cluster[0].Node.Router.Maps.Current!.Find(products.Storage.KeyOf([SqlValue.From(id), default]));
     }
 
     [Test]
-    public Task An_autocommit_delete() => RequireAsync(1, connection => connection.RunAsync("delete from item where id = 50"),
-        "insert into item values (50, 0) on conflict do nothing");
+    public Task An_autocommit_delete() => RequireAsync(1, OneShardCommit, budget: 3,
+        connection => connection.RunAsync("delete from item where id = 50"), "insert into item values (50, 0) on conflict do nothing");
 
     [Test]
-    public Task Ten_inserts_in_one_batch_with_the_commit() => RequireAsync(2.7,
+    public Task An_autocommit_delete_of_a_child() => RequireAsync(1, OneShardCommit, budget: 3,
+        connection => connection.RunAsync("delete from sale where id = -1"), "insert into sale overriding system value values (-1, 1, 1)");
+
+    [Test]
+    public Task Ten_inserts_in_one_batch_with_the_commit() => RequireAsync(2.7, CommitAcrossShards, budget: 5,
         connection => connection.RunBatchAsync("insert into item values (@id, 0)", Enumerable.Range(100, 10)),
         "delete from item where id >= 100");
 
     [Test]
-    public Task Ten_inserts_with_an_identity_column_in_one_batch_with_the_commit() => RequireAsync(3.4,
+    public Task Ten_inserts_with_an_identity_column_in_one_batch_with_the_commit() => RequireAsync(3, CommitAcrossShards, budget: 5,
         connection => connection.RunBatchAsync("insert into note (body) values (@id::text)", Enumerable.Range(100, 10)));
 
     [Test]
-    public Task Ten_selects_for_update_with_the_commit() => RequireAsync(7.7, async connection =>
+    public Task Ten_selects_for_update_with_the_commit() => RequireAsync(7.7, commits: 0, budget: 10, async connection =>
     {
         await connection.RunAsync("begin");
         for (int id = 1; id <= 10; id++)
@@ -99,7 +115,7 @@ public sealed class RoundTripBudgetTests
     });
 
     [Test]
-    public Task A_job_is_added_taken_updated_and_committed() => RequireAsync(4.4, async connection =>
+    public Task A_job_is_added_taken_updated_and_committed() => RequireAsync(4.4, 2 * OneShardCommit, budget: 8, async connection =>
     {
         await connection.RunAsync("insert into job values (1, 'new')");
         await connection.RunAsync("begin");
@@ -144,6 +160,31 @@ public sealed class RoundTripBudgetTests
     }, "a scan without a request");
 
     [Test]
+    public Task A_local_scan_waits_for_a_commit_in_its_range_and_then_needs_no_request() => SqlCalls.UntilAsync(async () =>
+    {
+        Table items = (await _cluster[0].UntilLeasedAsync()).Tables.Single(static table => table.Name == "item");
+        byte[] key = items.Storage.KeyOf([SqlValue.From(3L), default]);
+        if (Enumerable.Range(0, 3).Select(i => _cluster[i]).FirstOrDefault(node => node.FindLeading(key) is not null) is not { } leader)
+            return false;
+        TransactionContext context = leader.Node.Client.Context;
+        PlacedRange range = new(KeyRange.Prefix(key), context.Router.Maps.Current!.Find(key).Slots);
+        bool hasWaited = false;
+        Task<string> put = leader.RunAsync("update item set n = n + 1 where id = 3 returning n");
+        Values page = [];
+        while (!hasWaited && !put.IsCompleted)
+        {
+            Timestamp now = await context.Timestamps.NextAsync(default);
+            hasWaited = await context.Local!.TryAwaitWritesAsync(range, now, default)
+                && context.Reads.TryScan(range, now, reverse: false, page, out _);
+        }
+
+        long n = long.Parse(await put, CultureInfo.InvariantCulture);
+        Assert.That(page.Select(row => items.Storage.Read(key, row)[1].Integer), hasWaited ? Is.EqualTo([n]) : Is.Empty);
+        Assert.That(await context.Local!.TryAwaitWritesAsync(range, await context.Timestamps.NextAsync(default), default), Is.False);
+        return hasWaited;
+    }, "a scan that meets the commit");
+
+    [Test]
     public async Task A_pipeline_on_the_wire_locks_its_rows_together()
     {
         await using NpgsqlConnection client = await _cluster[1].ConnectAsync();
@@ -174,8 +215,8 @@ public sealed class RoundTripBudgetTests
         RequireMeanAsync(bound, async connection => int.Parse(
             (await connection.RunAsync($"explain analyze {text}")).Split("Round Trips: ")[1].Split(' ')[0], CultureInfo.InvariantCulture));
 
-    private Task RequireAsync(double bound, Func<ShardForgeConnection, Task> work, string? prepare = null) =>
-        RequireMeanAsync(bound, connection => TripCalls.CountAsync(() => work(connection)), prepare);
+    private Task RequireAsync(double bound, double commits, double budget, Func<ShardForgeConnection, Task> work, string? prepare = null) =>
+        RequireMeanAsync(Math.Min(bound, budget - commits), connection => TripCalls.CountAsync(() => work(connection)), prepare);
 
     private Task RequireMeanAsync(double bound, Func<ShardForgeConnection, Task<int>> count, string? prepare = null) =>
         SqlCalls.UntilAsync(async () =>
@@ -195,4 +236,9 @@ public sealed class RoundTripBudgetTests
             TestContext.Out.WriteLine(string.Create(CultureInfo.InvariantCulture, $"{string.Join(' ', trips)}: {trips.Average():0.00}"));
             return trips.Average() <= bound;
         }, $"at most {bound} round trips");
+
+    private sealed class Values : List<byte[]>, IScanResult
+    {
+        public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(value.ToArray());
+    }
 }

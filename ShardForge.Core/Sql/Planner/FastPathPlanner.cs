@@ -95,22 +95,32 @@ internal static class FastPathPlanner
 
     /// <summary><c>optimistic_autocommit</c>: the fast path for a write outside a transaction block, which locks no rows (R52).</summary>
     /// <remarks>
-    /// <para>Applies when: the statement has no side effects, and its tables have no foreign keys or deferrable constraints.</para>
+    /// <para>Applies when: the statement has no side effects, and its tables have no foreign keys or deferrable constraints. A change of
+    /// one row may have foreign keys that it does not affect. A plain insert of one row may have parents, and locks only those.</para>
     /// <para>Saves: the round trips that lock the rows before the commit.</para>
     /// <para>Correct because: the commit validates every key that it writes, and fails if it meets a lock or a newer version.</para>
-    /// <para>Falls back when: the commit fails in that way, or the statement finds a duplicate key or fails after a write. Nothing was
-    /// written, and the second attempt takes locks, so it waits as it would in PostgreSQL.</para>
+    /// <para>Falls back when: the commit fails in that way, a parent is locked, or the statement finds a duplicate key or fails after a
+    /// write. Nothing was written, and the second attempt takes locks, so it waits as it would in PostgreSQL.</para>
     /// </remarks>
     private static bool IsOptimisticAutocommit(StatementPlan plan, PlanContext context) =>
         plan is { IsChange: true, Tag: not "CALL" }
         && context is { NeedsLocks: false, SideEffects: 0, CallsVolatileRoutine: false, ModifyingCtes: [] }
-        && context.Targets.TrueForAll(id => HasNoRulesAcrossRows(plan.Catalog, plan.Catalog.GetTable(id)));
+        && context.Targets.TrueForAll(id => HasNoRulesAcrossRows(plan, plan.Catalog.GetTable(id)));
 
     // An index entry in another shard than its row could be prewritten while the row's prewrite meets a lock. It would then block the
     // holder of that lock.
-    private static bool HasNoRulesAcrossRows(CatalogImage catalog, Table table) =>
-        table.ForeignKeys.Count == 0 && !catalog.IsReferenced(table.Id)
+    private static bool HasNoRulesAcrossRows(StatementPlan plan, Table table) =>
+        AllowsForeignKeys(plan, table)
         && table.Indexes.All(static index => !index.IsCheckedAfterwards && (index.IsUnique || index.PlacedBy.Count == 0));
+
+    private static bool AllowsForeignKeys(StatementPlan plan, Table table) => plan.Rows.Node switch
+    {
+        InsertNode { IsSingleRow: true, IsPlain: true } => Array.TrueForAll(plan.Catalog.GetReferences(table).Outgoing,
+            static link => link is { IsToPrimaryKey: true, Target.IsPartitioned: false, Key.Timing: ConstraintTiming.Immediate }),
+        UpdateNode { IsSingleRow: true, KeepsReferences: true } => true,
+        DeleteNode { IsSingleRow: true } => !plan.Catalog.IsReferenced(table.Id),
+        _ => table.ForeignKeys.Count == 0 && !plan.Catalog.IsReferenced(table.Id),
+    };
 
     /// <summary><c>literal_rows</c>: the fast path for <c>insert into t values (1, 'a'), (2, 'b'), ...</c>.</summary>
     /// <remarks>

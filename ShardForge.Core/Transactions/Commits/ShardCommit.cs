@@ -58,6 +58,9 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     /// <summary>The shards that have released the transaction's row locks together with its write (R95), or null if none has.</summary>
     public IReadOnlyList<ShardId>? ReleasedIn => Volatile.Read(ref _releasedIn);
 
+    /// <summary>Whether the writes were sent as prewrites, and not as one entry in each shard.</summary>
+    public bool HasPrewritten => _plan is not null;
+
     /// <summary>Called when only the decision is missing, so that the transaction needs no row lock any more (R95).</summary>
     public Action<IReadOnlyList<ShardId>?>? OnValidated { get; init; }
 

@@ -130,7 +130,7 @@ internal sealed class RowLockCalls(
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => SendAllAsync(request, results, deadline)));
     }
 
-    public void End(IReadOnlyList<ShardId>? releasedIn)
+    public void End(IReadOnlyList<ShardId>? releasedIn, bool leadersWait)
     {
         if (_hasEnded)
             return;
@@ -141,9 +141,19 @@ internal sealed class RowLockCalls(
 
         // The commit has released the locks in some shards. Tell those anyway if a leader has rebuilt its lock table meanwhile, because it
         // may have restored the locks after the commit.
-        IReadOnlyList<ShardId>? done = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken ? releasedIn : null;
+        bool isCertain = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken;
+        IReadOnlyList<ShardId>? done = isCertain ? releasedIn : null;
         RowLockRequest request = NewRelease(RowLockStep.End, _mayBeOvertaken);
-        context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
+        if (leadersWait && isCertain)
+            context.Background.Track(TellUnawaitedAsync(request, done));
+        else
+            context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
+    }
+
+    private async Task TellUnawaitedAsync(RowLockRequest request, IReadOnlyList<ShardId>? except)
+    {
+        RoundTripCounter.Leave();
+        await RunQuietlyAsync(Released, deadline => TellAllAsync(request, except, deadline)).ConfigureAwait(false);
     }
 
     public void SendHeartbeats(TimeSpan young)

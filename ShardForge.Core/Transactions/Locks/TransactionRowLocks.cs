@@ -1,6 +1,8 @@
 using System.Runtime.InteropServices;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
+using ShardForge.Routing;
 
 namespace ShardForge.Transactions.Locks;
 
@@ -271,7 +273,33 @@ internal sealed class TransactionRowLocks
     }
 
     /// <summary>Releases all locks. <paramref name="releasedIn"/> has the shards in which the commit has already done that.</summary>
-    public void End(IReadOnlyList<ShardId>? releasedIn = null) => _calls.End(releasedIn);
+    public void End(IReadOnlyList<ShardId>? releasedIn = null) => _calls.End(releasedIn, leadersWait: false);
+
+    /// <summary>
+    /// Releases all locks after a commit by prewrites. <see cref="Released"/> does not wait for that if only weak locks are left, in shards
+    /// that have had a prewrite (R98).
+    /// </summary>
+    public void EndAfterPrewrites(IReadOnlyList<ShardId>? releasedIn, KeyWrite[] writes)
+    {
+        ShardMap map = _context.Router.Maps.Current!;
+        HashSet<ShardId>? unwritten = null;
+        foreach ((byte[] key, KeyClaim claim) in _claims)
+        {
+            if (claim.Level.IsNone || (map.Find(key).Shard is var shard && releasedIn?.Contains(shard) == true))
+                continue;
+            if (!claim.Level.IsWeak)
+            {
+                End(releasedIn);
+                return;
+            }
+
+            (unwritten ??= []).Add(shard);
+        }
+
+        for (int i = 0; i < writes.Length && unwritten is { Count: > 0 }; i++)
+            unwritten.Remove(map.Find(writes[i].Key.Span).Shard);
+        _calls.End(releasedIn, leadersWait: unwritten is { Count: 0 });
+    }
 
     // ---- staged writes, which stand for their keys' locks (R85)
 

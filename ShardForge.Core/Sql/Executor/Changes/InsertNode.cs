@@ -63,8 +63,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public bool NeedsNoSnapshot => Checks is null && Triggers?.NeedsSnapshot != true && Policies?.ReadsTables != true
         && OnConflict?.Update is null or { Steps: null, NeedsSnapshot: false };
 
-    // Nothing but the table's own rules is involved in writing a row.
-    private bool IsPlain => Checks is null && OnConflict is null && Triggers is null && Policies is null;
+    /// <summary>Whether nothing but the table's own rules is involved in writing a row.</summary>
+    public bool IsPlain => Checks is null && OnConflict is null && Triggers is null && Policies is null;
 
     /// <summary>Whether the statement evaluates one row without a wait, and only writes it, as <see cref="InsertBatch"/> needs.</summary>
     public bool CanBeBatched => IsPlain && (IsSingleRow || Source is SingleRowNode);
@@ -85,6 +85,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
     private Sequence[] Drawn => field ??= [.. Sequences.Where((_, i) => Values[i] is null).OfType<Sequence>()];
 
     public uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
+
+    // The referencing columns whose values are known before the row has its numbers. A foreign key that has another one finds NULL there.
+    private int[] EarlyReferences => field ??= [.. Table.ForeignKeys.SelectMany(static key => key.Columns).Select(Table.IndexOfColumn)
+        .Where(i => Table.Columns[i].Generated is null && Values[i] is { } value && PureExpressions.AreStable([value]))];
 
     public override string Describe() => $"Insert on {Table.Name}";
 
@@ -184,6 +188,25 @@ internal sealed class InsertNode : PlanNode, IRowChange
         return locks.TakeAsync(Math.Max(ownCount, 1), run.Cancellation);
     }
 
+    /// <summary>Starts to lock the parents of a row that takes no other locks, while the row gets its numbers (R83).</summary>
+    private Task StartLockingParents(SqlValue[] source, StatementRun run)
+    {
+        LocksAhead locks = new(run.Transaction);
+        SqlValue[] row = new SqlValue[Values.Length];
+        try
+        {
+            foreach (int i in EarlyReferences)
+                row[i] = Values[i]!.Evaluate(source, run);
+            ParentRows.TryListLocks(locks, Table, row, run.Context);
+        }
+        catch (SqlException)
+        {
+            // The error is raised when the row is built.
+        }
+
+        return locks.StartAsync(run.Cancellation);
+    }
+
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
         IsPlain && run.Transaction.Schema?.FindLoad(Table) is { } load
             ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
@@ -264,6 +287,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
+        Task parents = run.Transaction.SkipsLocks && Table.ForeignKeys.Count > 0 ? StartLockingParents(shown[0], run) : Task.CompletedTask;
         try
         {
             using SequenceBatch numbers = new(run, NextValues, shown.Count);
@@ -290,6 +314,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
         {
             // Defer the error: as in PostgreSQL, the earlier rows must be written first, and they may wait or fail.
             failure = ExceptionDispatchInfo.Capture(error);
+        }
+        finally
+        {
+            await parents.ConfigureAwait(false);
         }
 
         if (rows.Count < shown.Count)

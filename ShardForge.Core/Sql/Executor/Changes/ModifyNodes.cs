@@ -29,6 +29,9 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys && !update.NeedsSnapshot;
 
+    /// <inheritdoc cref="RowUpdate.KeepsReferences"/>
+    public bool KeepsReferences => update.KeepsReferences;
+
     /// <summary>The new value of each column, or null where the column keeps its value.</summary>
     public IReadOnlyList<BoundExpression?> Values => update.Values;
 

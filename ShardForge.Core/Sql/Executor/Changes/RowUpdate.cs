@@ -31,6 +31,9 @@ internal sealed record RowUpdate(
     /// <summary>Whether the update can change neither the primary key nor any unique index entry.</summary>
     public bool KeepsUniqueKeys => _keepsUniqueKeys ??= Table.Indexes.Where(static index => index.IsUnique).All(Keeps);
 
+    /// <summary>Whether the update changes no column at either end of a foreign key.</summary>
+    public bool KeepsReferences => KeepsUniqueKeys && Table.ForeignKeys.All(key => key.Columns.All(KeepsColumn));
+
     /// <summary>Returns whether the update leaves an index's entries unchanged for every row.</summary>
     private bool Keeps(TableIndex index) =>
         index is { Condition: null, Included.Count: 0 }

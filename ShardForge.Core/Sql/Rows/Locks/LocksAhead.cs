@@ -41,7 +41,7 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
         level = isListed ? level : store.Transaction.Rows.Find(item.Key).Level;
 
         // No other transaction sees a row that this one inserts, so its lock needs no upgrade.
-        if (!store.Rows.LocksRowsOf(table) || level.Covers(item.Level) || level == RowLockLevel.Writer)
+        if (!store.Rows.IsLocked(table, item.Level) || level.Covers(item.Level) || level == RowLockLevel.Writer)
             return true;
         if (isListed)
             return false;
@@ -49,6 +49,10 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
         _items.Add(item);
         return true;
     }
+
+    /// <summary>Takes the listed locks beside other work of the statement, which must lock no row. The table locks stay.</summary>
+    public Task StartAsync(CancellationToken cancellationToken) =>
+        Count == 0 ? Task.CompletedTask : store.Rows.TryLockAheadAsync([.. _items], cancellationToken).AsTask();
 
     /// <summary>Takes the listed locks if there are more than the caller's next request would take anyway.</summary>
     public async ValueTask TakeAsync(int nextCount, CancellationToken cancellationToken)

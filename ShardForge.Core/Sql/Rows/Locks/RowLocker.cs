@@ -43,6 +43,10 @@ internal sealed class RowLocker(TransactionStore store)
     /// <summary>Whether the keys of a table are locked, and not only validated at the commit.</summary>
     public bool LocksRowsOf(Table table) => !store.SkipsLocks && !store.Tables!.IsOwn(table);
 
+    /// <summary>Whether a lock is really taken. A statement that skips locks (R52) still locks the parents of its row.</summary>
+    public bool IsLocked(Table table, RowLockLevel level) =>
+        (!store.SkipsLocks || level.Mode == RowLockMode.KeyShare) && !store.Tables!.IsOwn(table);
+
     /// <summary>Whether <see cref="LocksAhead"/> is worth a try. After one failure, the transaction takes its locks one by one.</summary>
     public bool MayLockAhead => store is { HasNoSnapshot: true, SkipsLocks: false } && !_hasFailedAhead;
 
@@ -106,9 +110,13 @@ internal sealed class RowLocker(TransactionStore store)
         bool refusesNewer = hasSnapshot && keys.All(static key => key.Item.Level.Mode > RowLockMode.KeyShare);
         while (open.Count > 0)
         {
-            int blocked = !hasSnapshot && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
+            int blocked = !hasSnapshot && !store.SkipsLocks && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
                 : await TryLockAsync(keys, open, results, refusesNewer ? Timestamp.Max : snapshot, knowsValues, cancellationToken)
                     .ConfigureAwait(false);
+
+            // In PostgreSQL, a statement that waits for a parent holds the keys of its own row.
+            if (blocked >= 0 && store.SkipsLocks)
+                throw new TransactionConflictException("The statement has to wait for a parent row with locks. Nothing was written.");
             if (refusesNewer && HasVersionAfter(results, snapshot))
                 throw RowVersions.Conflict();
             if (blocked < 0 || (stopsAtDuplicate && Array.Exists(results[..open[blocked]], static result => result.IsPresent)))
@@ -236,7 +244,7 @@ internal sealed class RowLocker(TransactionStore store)
         for (int i = 0; i < keys.Count; i++)
         {
             if (!ReferenceEquals(table, keys[i].Table))
-                (table, locks) = (keys[i].Table, LocksRowsOf(keys[i].Table));
+                (table, locks) = (keys[i].Table, IsLocked(keys[i].Table, keys[i].Item.Level));
             RowLockItem item = keys[i].Item;
 
             // No other transaction sees a row that this transaction has inserted, so its lock needs no upgrade.
