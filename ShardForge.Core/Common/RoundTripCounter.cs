@@ -8,7 +8,7 @@ internal sealed class RoundTripCounter
     // A counter that is created under another one extends that one's chain of requests.
     private readonly RoundTripCounter _outermost;
     private readonly int _chainBefore;
-    private int _count, _chain;
+    private int _count, _innerCount, _chain;
 
     public RoundTripCounter()
     {
@@ -21,6 +21,9 @@ internal sealed class RoundTripCounter
     /// <summary>The number of requests, whether they ran in parallel or not.</summary>
     public int Count => Volatile.Read(ref _count);
 
+    /// <summary>For an outermost counter, the number of requests of the counters under it.</summary>
+    public int InnerCount => Volatile.Read(ref _innerCount);
+
     /// <summary>The length of the longest chain of requests in which each was sent after the previous one was answered.</summary>
     public int Sequential => Volatile.Read(ref _outermost._chain) - _chainBefore;
 
@@ -30,6 +33,8 @@ internal sealed class RoundTripCounter
         if (s_current.Value is not { } counter)
             return default;
         Interlocked.Increment(ref counter._count);
+        if (counter._outermost != counter)
+            Interlocked.Increment(ref counter._outermost._innerCount);
         return new Trip(counter._outermost, Volatile.Read(ref counter._outermost._chain) + 1);
     }
 

@@ -16,6 +16,7 @@ using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
+using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
@@ -234,6 +235,7 @@ internal sealed class NodeRuntime
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)
             {
                 DecodeProgram = SearchProgram.TryDecode,
+                DecodeRowLookup = RowLookup.TryDecode,
             });
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();

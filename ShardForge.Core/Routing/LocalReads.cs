@@ -24,6 +24,10 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
     /// <summary>Returns this node's replica of a shard if it is the serving leader, and null otherwise.</summary>
     public ShardReplica? FindLeader(ShardId shard) => findReplica(shard) is { IsServing: true } replica ? replica : null;
 
+    /// <summary>Returns whether a range is partly in a shard of which this node has no replica.</summary>
+    public bool LacksReplicaOf(PlacedRange range) =>
+        maps.Current is { } map && map.FindAll(range.SlotsBy(map.PartitionRule)).Any(route => findReplica(route.Shard) is null);
+
     /// <summary>
     /// Reads a key at a timestamp, or its newest value for <see cref="Timestamp.Max"/>. Returns false if the router is needed.
     /// </summary>

@@ -123,7 +123,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
     /// <summary>
     /// Returns the page size per shard. A short scan asks each shard for about twice its share, and asks again if that runs out.
     /// </summary>
-    private static int PageOf(int wanted, int shardCount) =>
+    public static int PageOf(int wanted, int shardCount) =>
         wanted < ShortScanMax ? Math.Min(wanted, (2 * wanted / Math.Max(1, shardCount)) + 8) : wanted;
 
     /// <summary>The parameters that all cursors of a scan share.</summary>

@@ -46,6 +46,9 @@ internal sealed class ReadBarriers(
         List<(ShardReplica Replica, string Leader)>? behind = null;
         foreach (ShardRoute route in shards)
         {
+            // The read has to ask that shard anyway, and asks the leaders of the others in the same round trip.
+            if (findReplica(route.Shard) is null)
+                return new(result: false);
             if (FindFollower(route.Shard, readAt) is { } follower)
                 (behind ??= []).Add(follower);
         }

@@ -6,6 +6,8 @@ namespace ShardForge.Routing;
 /// <summary><content>Broadcasts to all replicas of a shard.</content></summary>
 internal sealed partial class Router
 {
+    public bool IsLedHere(ShardId shard) => _options.Replicas.Find(shard) is { IsServing: true };
+
     /// <summary>Sends a request once to each replica of a shard, leader or follower. An unreachable replica misses it.</summary>
     public Task TellReplicasAsync(ShardRequest request, ShardRoute route, Deadline deadline)
     {

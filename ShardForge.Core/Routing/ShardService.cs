@@ -18,6 +18,9 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     /// <summary>Decodes a scan's pushdown program. Returns null if this build cannot run it.</summary>
     public Func<byte[], CancellationToken, IScanPushdown?> DecodeProgram { get; init; } = static (_, _) => null;
 
+    /// <summary>Decodes <see cref="LookupProgram.RowLookup"/>. Returns null if this build cannot run it.</summary>
+    public Func<byte[], CancellationToken, IRowLookup?> DecodeRowLookup { get; init; } = static (_, _) => null;
+
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
         ShardCall call;
@@ -67,6 +70,12 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     {
         // A pushdown page takes milliseconds, so leave the link's thread free for other requests.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (LookupProgram.TryDecode(scan.EncodedProgram!) is { } lookups)
+        {
+            return await lookups.RunAsync(scan, lookups.RowLookup is { } rows ? DecodeRowLookup(rows, cancellationToken) : null,
+                read => replica.ExecuteAsync(call with { Request = read }, cancellationToken)).ConfigureAwait(false);
+        }
+
         ShardCall computing = call with { Request = scan with { Program = DecodeProgram(scan.EncodedProgram!, cancellationToken) } };
         ShardResponse response = await replica.ExecuteAsync(computing, cancellationToken).ConfigureAwait(false);
         return response.Computed is null ? response

@@ -15,6 +15,9 @@ internal static class CostModel
     /// <summary>The cost of a request to a shard that has no replica on this node, besides the rows that it returns.</summary>
     public const double RemoteRequest = 100;
 
+    /// <summary>The assumed number of outer rows whose lookups share one request to such a shard.</summary>
+    public const double LookupsPerRequest = 8;
+
     /// <summary>The cost of sending a row from such a shard, as a multiple of the cost of reading it.</summary>
     public const double RemoteRow = 1;
 

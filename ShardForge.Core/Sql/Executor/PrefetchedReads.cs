@@ -2,17 +2,19 @@ using System.Runtime.InteropServices;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor;
 
 /// <summary>The index entries and rows that one scan has read ahead for several lookups, so that these share their round trips.</summary>
 /// <remarks>
 /// The first entries of all ranges are requested at once. The rows that they point to are fetched together when the first of them is
-/// needed. Only stored bytes are read ahead, at the statement's snapshot. No filter is evaluated, so a row that the statement never needs
-/// raises no error, and whatever is missing here is read from the store as usual.
+/// needed, unless their shards have sent them along (<see cref="RangeLookups"/>). Only stored bytes are read ahead, at the statement's
+/// snapshot. So a row that the statement never needs raises no error, and whatever is missing here is read from the store as usual.
 /// </remarks>
 /// <param name="secondary">The index whose entries point to the rows to fetch, or null if the entries hold everything needed.</param>
 /// <param name="run">The statement's execution state.</param>
@@ -44,17 +46,61 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
         && (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current is { IsSingleNode: false } shards
             ? Math.Clamp(RequestsMax / shards.All, WindowMin, WindowMax) : 0;
 
-    /// <summary>Returns how many rows an index scan fetches first. If some shards have no replica here, each batch is a trip.</summary>
-    public static int FirstBatchOf(StatementRun run) =>
-        (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current.Remote > 0 ? EntriesMax : 1;
+    /// <summary>Returns whether some shards have no replica here, so that each batch of rows to fetch or to join is a trip.</summary>
+    public static bool HasRemoteShards(StatementRun run) =>
+        (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current.Remote > 0;
+
+    /// <summary>Reads the start of the ranges with one request to each shard, if one of those has no replica on this node.</summary>
+    /// <param name="ranges">The ranges to read.</param>
+    /// <param name="isReverse">Whether to read each range from its end.</param>
+    /// <param name="wanted">The number of rows that the scan expects to need from each range.</param>
+    /// <param name="filter">An encoded program that rejects rows which the scan would reject too, or null.</param>
+    /// <returns>False if the ranges have to be scanned.</returns>
+    public async ValueTask<bool> TryLookUpAsync(List<PlacedRange> ranges, bool isReverse, int wanted, byte[]? filter)
+    {
+        if (run.Store is not StoreView view || (run.Context.DisabledFastPaths & FastPaths.Pushdown) != FastPaths.None)
+            return false;
+        ranges = [.. ranges.Where(static range => !range.Keys.IsEmpty)
+            .DistinctBy(static range => range.Keys.Start.ToArray(), ByteOrder.Instance)];
+        if (!ranges.Exists(view.Reads.IsForLookup) || !ranges.TrueForAll(range => view.CanBeReadDirectly(range.Keys)))
+            return false;
+        IndexLayout? beside = secondary is { IsBesideRows: true } && view.CanBeReadDirectly(KeyRange.Prefix(secondary.RowHead.ToArray()))
+            ? secondary : null;
+        filter = beside == secondary ? filter : null;
+        RangeLookups lookups = new(ranges, isReverse, wanted)
+        {
+            RowLookup = beside is null && filter is null ? null : RowLookup.Encode(beside, filter, run),
+            HasFilter = filter is not null,
+        };
+        if (await view.Reads.LookUpAsync(lookups, view.ReadAt, run.Cancellation).ConfigureAwait(false) is not { } pages)
+            return false;
+        foreach ((PlacedRange range, LookupPage found) in ranges.Zip(pages))
+        {
+            Page page = _pages[range.Keys.Start.ToArray()] = new(range) { Last = found.Last };
+            foreach ((byte[] key, byte[] value, byte[]? row) in found.Entries)
+            {
+                page.Entries.Add(KeyValuePair.Create(key, value));
+                if (secondary?.RowKeyOf(key, value) is not { } rowKey)
+                    continue;
+                Expect(rowKey);
+                if (row is not null)
+                    _values[rowKey] = row;
+            }
+        }
+
+        return true;
+    }
 
     public async ValueTask ReadRangesAsync(List<PlacedRange> ranges, bool isReverse, int entriesMax)
     {
-        WasLocal = !isReverse && TryReadLocally(ranges, entriesMax);
+        bool hasRemote = HasRemoteShards(run);
+        if (hasRemote && await TryLookUpAsync(ranges, isReverse, entriesMax, filter: null).ConfigureAwait(false))
+            return;
+        bool isLocal = !isReverse && TryReadLocally(ranges, entriesMax);
         ScanOptions options = new() { Reverse = isReverse, Limit = entriesMax };
         List<Page> pages = [];
         List<Task> waiting = [];
-        for (int i = 0; i < ranges.Count && !WasLocal; i++)
+        for (int i = 0; i < ranges.Count && !isLocal; i++)
         {
             Page page = new(ranges[i]);
             if (!_pages.TryAdd(ranges[i].Keys.Start.ToArray(), page))
@@ -63,9 +109,10 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
             Task read = page.ReadAsync(run.Store, options, run.Cancellation);
             if (!read.IsCompletedSuccessfully)
                 waiting.Add(read);
-            WasLocal = waiting.Count == 0 && pages.Count == LocalReadsMax;
+            isLocal = !hasRemote && waiting.Count == 0 && pages.Count == LocalReadsMax;
         }
 
+        WasLocal = isLocal && !hasRemote;
         await Task.WhenAll(waiting).ConfigureAwait(false);
         if (secondary is null || waiting.Count == 0)
             return;
@@ -89,8 +136,15 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
 
     /// <summary>Returns a scan that begins with the entries read ahead, or null if there are none for the range.</summary>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryScan(IRowStore store, PlacedRange range, ScanOptions options) =>
+        Find(range) is { } page ? ContinueAsync(page, store, options) : null;
+
+    /// <summary>Returns the key of the entry after which the scan of a range needs another request, or null if there is none.</summary>
+    public byte[]? FindLastBeforeRequest(PlacedRange range) =>
+        Find(range) is { Last: not null, Entries: [.., var entry] } ? entry.Key : null;
+
+    private Page? Find(PlacedRange range) =>
         _pages.TryGetValue(range.Keys.Start.ToArray(), out Page? page) && page.Range.Keys.End.Span.SequenceEqual(range.Keys.End.Span)
-            ? ContinueAsync(page, store, options) : null;
+            ? page : null;
 
     public async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
@@ -158,9 +212,9 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
     {
         foreach (KeyValuePair<byte[], byte[]> entry in page.Entries.Take(options.Limit ?? int.MaxValue))
             yield return entry;
-        if (!page.MayHaveMore || options.Limit <= page.Entries.Count)
+        if (page.Last is not { } last || options.Limit <= page.Entries.Count)
             yield break;
-        PlacedRange rest = page.Range with { Keys = MergedScan.RangeAfter(page.Range.Keys, page.Entries[^1].Key, options.Reverse) };
+        PlacedRange rest = page.Range with { Keys = MergedScan.RangeAfter(page.Range.Keys, last, options.Reverse) };
         await foreach (KeyValuePair<byte[], byte[]> entry in store
             .ScanAsync(rest, options with { Limit = options.Limit - page.Entries.Count }, run.Cancellation).ConfigureAwait(false))
             yield return entry;
@@ -189,7 +243,8 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
 
         public List<KeyValuePair<byte[], byte[]>> Entries { get; } = [];
 
-        public bool MayHaveMore { get; private set; }
+        /// <summary>The key beyond which the range may have more entries, or null if it has none.</summary>
+        public byte[]? Last { get; set; }
 
         public async Task ReadAsync(IRowStore store, ScanOptions options, CancellationToken cancellationToken)
         {
@@ -198,8 +253,8 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
             {
                 Entries.Add(entry);
                 bytes += entry.Key.Length + entry.Value.Length;
-                MayHaveMore = Entries.Count == options.Limit || bytes >= RangeBytesMax;
-                if (MayHaveMore)
+                Last = Entries.Count == options.Limit || bytes >= RangeBytesMax ? entry.Key : null;
+                if (Last is not null)
                     break;
             }
         }

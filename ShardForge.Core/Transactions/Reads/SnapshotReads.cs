@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
@@ -153,6 +154,18 @@ internal sealed class SnapshotReads(TransactionContext context)
         own.Staged?.Overlaps(range.Keys) == true
             ? own.MergeAsync(ScanAsync(range, readAt, options, limit: null, cancellationToken), range, options, cancellationToken)
             : ScanAsync(range, readAt, own.Buffered, options, cancellationToken);
+
+    /// <summary>Returns whether a range needs a request to another node in any case, and all nodes know lookups.</summary>
+    public bool IsForLookup(PlacedRange range) =>
+        context.Local?.LacksReplicaOf(range) == true && context.Features.AreKnown(FeatureLevels.Locks);
+
+    /// <inheritdoc cref="RangeLookups.RunAsync"/>
+    public async ValueTask<LookupPage[]?> LookUpAsync(RangeLookups lookups, Timestamp readAt, CancellationToken cancellationToken)
+    {
+        context.ThrowIfDisposed();
+        using Deadline deadline = context.StartDeadline(cancellationToken);
+        return await lookups.RunAsync(context.Router, readAt, _settings.PageBytesMax, deadline).ConfigureAwait(false);
+    }
 
     /// <summary>Scans a range with pushdown. The results are not in key order.</summary>
     public IAsyncEnumerable<IScanResult> ComputeAsync(

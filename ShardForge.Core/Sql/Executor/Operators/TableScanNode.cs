@@ -38,6 +38,7 @@ internal sealed class TableScanNode : PlanNode
     private readonly BoundExpression[] _filter;
     private int[]? _places;
     private BoundExpression[] _shown = [];
+    private (BoundExpression? Limit, BoundExpression? Offset) _limitAbove;
     private bool _showsAsDecoded;
     private bool? _isCovered, _isFilterPure, _isFilterSteady, _isPureLookup, _canBeBatched;
 
@@ -60,14 +61,25 @@ internal sealed class TableScanNode : PlanNode
 
     public bool IsReverse { get; init; }
 
+    /// <summary>Whether the planner expects so many entries in the range that a pushdown is going to start.</summary>
+    public bool IsLarge { get; init; }
+
     /// <summary>The pushed-down LIMIT and OFFSET, each null if absent. A shard need not send more rows than their sum.</summary>
     public (BoundExpression? Limit, BoundExpression? Offset) PushedLimit { get; init; }
 
     /// <summary>
-    /// Returns a copy with a pushed-down LIMIT, or null if the scan has a filter, because the limit then does not bound the rows read.
+    /// Returns a copy with a pushed-down LIMIT. With a filter, the limit does not bound the rows read, and only sizes the first requests.
     /// </summary>
-    public TableScanNode? WithLimit(BoundExpression? limit, BoundExpression? offset) => _filter.Length > 0 ? null
-        : new TableScanNode(_table, _names, _range, _filter)
+    public TableScanNode WithLimit(BoundExpression? limit, BoundExpression? offset)
+    {
+        if (HasFilter)
+        {
+            BoundExpression[] counts = [.. new[] { limit, offset }.OfType<BoundExpression>()];
+            _limitAbove = PureExpressions.AreAll(counts) && !SlotFinder.All(counts).Any() ? (limit, offset) : default;
+            return this;
+        }
+
+        return new TableScanNode(_table, _names, _range, _filter)
         {
             IsReverse = IsReverse,
             PromisedOrder = PromisedOrder,
@@ -75,6 +87,7 @@ internal sealed class TableScanNode : PlanNode
             ValueSlot = ValueSlot,
             PushedLimit = (limit, offset),
         };
+    }
 
     /// <summary>Returns a copy that projects these pure expressions, and decodes only the columns that they and the filter need.</summary>
     public TableScanNode WithProjection(BoundExpression[] shown)
@@ -103,13 +116,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>
     /// Returns the limit plus the offset. Returns null if there is no limit, or if the sum is out of range and left to the Limit operator.
     /// </summary>
-    public int? CountWanted(StatementRun run, SqlValue[] seed)
-    {
-        if (PushedLimit.Limit?.Evaluate(seed, run) is not { IsNull: false } limit)
-            return null;
-        Int128 count = (Int128)limit.Integer + (PushedLimit.Offset?.Evaluate(seed, run).Integer ?? 0);
-        return count >= 0 && count < int.MaxValue ? (int)count : null;
-    }
+    public int? CountWanted(StatementRun run, SqlValue[] seed) => ScanSizes.CountOf(PushedLimit, run, seed);
 
     /// <summary>The order of the index that the plan relies on, or an empty list if the rows may come in any order.</summary>
     public IReadOnlyList<SortKey> PromisedOrder { get; init; } = [];
@@ -210,7 +217,8 @@ internal sealed class TableScanNode : PlanNode
                 ahead = await ReadAheadAsync(prefixes.Skip(at).Take(window), run, seed).ConfigureAwait(false);
             if (RangeOf(prefixes[at], run, seed) is not { } range)
                 continue;
-            await foreach (List<SqlValue[]> rows in PushdownScans.RunAsync(program, range, Scanned, ahead).ConfigureAwait(false))
+            await foreach (List<SqlValue[]> rows in PushdownScans.RunAsync(program, range, Scanned, ahead, IsLarge)
+                .ConfigureAwait(false))
                 yield return rows;
         }
     }
@@ -258,8 +266,20 @@ internal sealed class TableScanNode : PlanNode
     private async ValueTask<PrefetchedReads> ReadAheadAsync(IEnumerable<byte[]> prefixes, StatementRun run, SqlValue[] seed)
     {
         PrefetchedReads ahead = new(SecondaryIndex, run);
-        await ahead.ReadRangesAsync([.. PlacesOf(prefixes, run, seed)], IsReverse,
-            Math.Clamp(CountWanted(run, seed) ?? int.MaxValue, 1, PrefetchedReads.EntriesMax)).ConfigureAwait(false);
+        List<PlacedRange> ranges = [.. PlacesOf(prefixes, run, seed)];
+        if (PrefetchedReads.HasRemoteShards(run))
+        {
+            byte[]? filter = HasFilter && IsFilterStable && !IsIndexOnly
+                ? new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants().Encoded : null;
+            int wanted = ScanSizes.CountOf(filter is null ? PushedLimit : _limitAbove, run, seed)
+                ?? (ranges.Count == 1 ? BatchRowsMax / 2 : PrefetchedReads.EntriesMax);
+            if (await ahead.TryLookUpAsync(ranges, IsReverse, Math.Clamp(wanted, 1, BatchRowsMax - 1), filter).ConfigureAwait(false))
+                return ahead;
+        }
+
+        int entriesMax = Math.Clamp(CountWanted(run, seed) ?? int.MaxValue, 1, PrefetchedReads.EntriesMax);
+        if (ranges.Count > 1)
+            await ahead.ReadRangesAsync(ranges, IsReverse, entriesMax).ConfigureAwait(false);
         return ahead;
     }
 
@@ -349,9 +369,9 @@ internal sealed class TableScanNode : PlanNode
                     AddEntry(rows, ref rowKeys, keys[i].Span, entry, run, seed);
             }
 
-            long rowBytes = rowKeys is null ? MeanBytesOf(entries)
+            long rowBytes = rowKeys is null ? ScanSizes.MeanBytesOf(entries)
                 : await AddRowsAsync(rows, rowKeys, ahead, run, seed).ConfigureAwait(false);
-            (first, batchRows) = (first + keys.Length, NextBatchRows(BatchRowsMax, rows, rowBytes));
+            (first, batchRows) = (first + keys.Length, ScanSizes.NextBatchRows(BatchRowsMax, rows, rowBytes));
             if (rows.Count > 0)
                 yield return rows;
         }
@@ -462,15 +482,7 @@ internal sealed class TableScanNode : PlanNode
                 AddRow(rows, keys[i].Span, value, run, seed);
         }
 
-        return MeanBytesOf(values);
-    }
-
-    private static long MeanBytesOf(byte[]?[] values)
-    {
-        long bytes = 0;
-        foreach (byte[]? value in values)
-            bytes += value?.Length ?? 0;
-        return bytes / values.Length;
+        return ScanSizes.MeanBytesOf(values);
     }
 
     /// <summary>Adds the row if the entry holds everything needed, and otherwise adds the key of the row to fetch.</summary>
@@ -508,10 +520,13 @@ internal sealed class TableScanNode : PlanNode
         ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed), IsForChange = KeySlot >= 0 };
         List<SqlValue[]> rows = [];
         List<ReadOnlyMemory<byte>>? keys = null;
-        int batchRows = Math.Clamp(options.Limit ?? (SecondaryIndex is null ? 1 : PrefetchedReads.FirstBatchOf(run)), 1, BatchRowsMax);
+        bool hasRemote = PrefetchedReads.HasRemoteShards(run);
+        int batchRows = Math.Clamp(
+            options.Limit ?? (hasRemote ? ScanSizes.CountOf(_limitAbove, run, seed) ?? PrefetchedReads.EntriesMax : 1), 1, BatchRowsMax);
         long batchBytes = 0;
         PrefetchedReads? ahead = PrefetchedIn(run);
-        int window = ahead is null && prefixes.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+        int window = ahead is null && (prefixes.Count > 1 || (hasRemote && (SecondaryIndex is not null || HasFilter)))
+            ? PrefetchedReads.WindowOf(run) : 0;
         for (int at = 0; at < prefixes.Count; at++)
         {
             if (window > 0 && at % window == 0 && ahead?.WasLocal != true)
@@ -520,6 +535,7 @@ internal sealed class TableScanNode : PlanNode
                 continue;
             IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? entries =
                 ahead?.TryScan(run.Store, range, options) ?? run.Store.ScanAsync(range, options, run.Cancellation);
+            byte[]? lastAhead = hasRemote ? ahead?.FindLastBeforeRequest(range) : null;
             bool isFiltered = false;
             for (long readCount = 0, passedCount = 0; entries is { } reading; isFiltered = true)
             {
@@ -530,10 +546,10 @@ internal sealed class TableScanNode : PlanNode
                     AddEntry(rows, ref keys, key, value, run, seed);
                     passedCount += rows.Count - before;
                     batchBytes += value.Length;
-                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax)
+                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax || key == lastAhead)
                     {
                         long rowBytes = keys is null ? 0 : await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
-                        batchRows = NextBatchRows(batchRows, rows, rowBytes);
+                        batchRows = ScanSizes.NextBatchRows(batchRows, rows, rowBytes);
                         if (rows.Count > 0)
                             yield return rows;
                         (rows, keys, batchBytes) = ([], null, 0);
@@ -553,12 +569,6 @@ internal sealed class TableScanNode : PlanNode
         if (rows.Count > 0)
             yield return rows;
     }
-
-    // Sizes the next batch from the previous batch, because index entries do not tell how large their rows are. The stored size
-    // counts too: a batch fetches whole rows, even if it decodes few columns or the filter rejects them all.
-    private static int NextBatchRows(int batchRows, List<SqlValue[]> rows, long storedBytes) => (int)Math.Clamp(
-        BatchBytesMax / Math.Max(storedBytes + 1, rows.Count == 0 ? 0 : StatementMemory.SizeOf(rows[^1])),
-        1, Math.Min(4 * batchRows, BatchRowsMax));
 
     /// <summary>
     /// Pushes the filter down for the rest of the range, after <paramref name="key"/>. Returns null if the entries must be filtered on this

@@ -20,8 +20,9 @@ internal static class PushdownScans
     private static readonly ScanOptions s_first = new() { Limit = FirstRows }, s_all = new();
 
     /// <summary>Scans a range, and returns the output of the program's stage.</summary>
+    /// <remarks>A range that <paramref name="isLarge"/> is pushed down at once if its first rows would cost a round trip.</remarks>
     public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(
-        PushdownProgram program, PlacedRange range, UsageKey scanned, PrefetchedReads? ahead)
+        PushdownProgram program, PlacedRange range, UsageKey scanned, PrefetchedReads? ahead, bool isLarge)
     {
         StatementRun run = program.Run;
         IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
@@ -31,7 +32,11 @@ internal static class PushdownScans
         IAsyncEnumerable<IScanResult>? rest = null;
         long count = 0;
         ScanOptions options = mayCompute ? s_first : s_all;
-        if (ahead is null && FirstPage.TryRead(program, store, range) is { } first)
+        if (isLarge && mayCompute && ahead is null && store is StoreView view && view.Reads.IsForLookup(range))
+        {
+            rest = store.TryPushDown(range.Keys, program.WithConstants(), run.Cancellation);
+        }
+        else if (ahead is null && FirstPage.TryRead(program, store, range) is { } first)
         {
             await run.YieldIfDue(first.Page.Count);
             run.Work += count = first.Page.Count;
@@ -43,8 +48,8 @@ internal static class PushdownScans
             (range, options) = (range with { Keys = unread }, mayCompute ? new ScanOptions { Limit = FirstRows - (int)count } : s_all);
         }
 
-        await foreach ((byte[] key, byte[] value) in
-            (ahead?.TryScan(store, range, options) ?? store.ScanAsync(range, options, run.Cancellation)).ConfigureAwait(false))
+        await foreach ((byte[] key, byte[] value) in (rest is not null ? AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>()
+            : ahead?.TryScan(store, range, options) ?? store.ScanAsync(range, options, run.Cancellation)).ConfigureAwait(false))
         {
             await run.YieldIfDue(1);
             run.Work++;

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
@@ -92,6 +93,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
         {
             IsReverse = best.IsReverse,
+            IsLarge = plan.Estimates.Shards.Remote > 0 && _rows * _selectivity.Of(best.Used) > PushdownScans.FirstRows,
             PromisedOrder = best.IsOrdered ? order : [],
             KeySlot = item.KeySlot,
             ValueSlot = item.ValueSlot,
@@ -153,9 +155,15 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             && path.Used.TrueForAll(static condition => condition is NullTestValue);
         if (!isCertain && !isOfNulls && (path.Used.Count > 0 || index.Condition is not null))
             fraction = Math.Min(fraction, DoubtfulFractionMax);
-        double start = path.IsInOneShard ? CostModel.ScanOfOneShard + (shards.RemoteShare * CostModel.RemoteRequest)
-            : CostModel.ScanOfAllShards + (shards.Remote * CostModel.RemoteRequest);
-        return (path.PrefixCount * start) + (rows * fraction * perRow * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));
+
+        // One request serves all ranges in a shard, also those of several outer rows. Rows that are not beside their entries need another.
+        double requests = path.IsInOneShard ? Math.Min(path.PrefixCount * shards.RemoteShare, shards.Remote) : shards.Remote;
+        if (!index.IsPrimary && !path.IsBesideRows)
+            requests += Math.Min(rows * fraction * shards.RemoteShare, shards.Remote);
+        if (requests > 0 && path.Used.Exists(condition => !item.IsOwn(condition)))
+            requests /= CostModel.LookupsPerRequest;
+        return (path.PrefixCount * (path.IsInOneShard ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards))
+            + (requests * CostModel.RemoteRequest) + (rows * fraction * perRow * (index.IsPrimary ? 1 : 1 + CostModel.KeyRead));
     }
 
     /// <summary>

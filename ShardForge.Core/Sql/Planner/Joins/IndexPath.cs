@@ -75,6 +75,8 @@ internal sealed class IndexPath
 
     public bool IsInOneShard => _match.Layout.IsPlacedWithin(_equal.Count);
 
+    public bool IsBesideRows => _match.Layout.IsBesideRows;
+
     public double PrefixCount => _equal.Aggregate(1.0, static (count, each) => each.IsPaired ? count : count * CountOf(each));
 
     public bool IsUseful => Range.Index.IsHash ? Range.IsExact
@@ -85,8 +87,8 @@ internal sealed class IndexPath
 
     private static bool IsSingle(KeyCondition condition) => condition is { IsNull: true } or { Values.Count: 1, ArrayOfValues: null };
 
-    private static double CountOf(KeyCondition condition) =>
-        condition.IsNull ? 1 : condition.ArrayOfValues is null ? condition.Values.Count : ArrayLengthDefault;
+    private static double CountOf(KeyCondition condition) => condition.IsNull ? 1 : condition.ArrayOfValues is null ? condition.Values.Count
+        : condition.ArrayOfValues is ArrayValue list ? list.Operands.Count : ArrayLengthDefault;
 
     /// <summary>
     /// Finds the scan direction that gives an order. Entries that are not unique end with the primary key, so they are ordered by that too.

@@ -48,7 +48,7 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
     /// <summary>Pushes the limit down into operators that can do less work when they know how many rows are needed.</summary>
     public PlanNode PushDown(PlanNode node) => StackGuard.Descend(node) switch
     {
-        TableScanNode scan => scan.WithLimit(Limit, Offset) ?? node,
+        TableScanNode scan => scan.WithLimit(Limit, Offset),
         LockRowsNode locking => locking.WithLimit(Limit, Offset),
         SortNode sort => sort.WithLimit(Limit, Offset),
         AdaptiveLookupNode lookup => lookup.WithDirect(PushDown(lookup.Inputs[0]), IgnoresOrder),

@@ -113,6 +113,18 @@ internal static class KeyEncoding
         _ => IsContainer(type) && type.Format.HasOrder && type.Element?.IsPseudo != true ? KeyKind.Bytes : throw NotSupported(type),
     };
 
+    /// <summary>Returns a built-in type with the same key encoding, with which a node that lacks the type can skip its values.</summary>
+    public static SqlType StandInFor(SqlType type) => KindOf(type) switch
+    {
+        KeyKind.Integer => SqlTypes.Int8,
+        KeyKind.Text => SqlTypes.Text,
+        KeyKind.Bytes => SqlTypes.Bytea,
+        KeyKind.Uuid => SqlTypes.Uuid,
+        KeyKind.Float => SqlTypes.Float8,
+        KeyKind.Numeric => SqlTypes.Numeric,
+        _ => SqlTypes.Interval,
+    };
+
     /// <exception cref="SqlException">0A000: the type cannot be used in a key.</exception>
     public static void RequireKeyType(SqlType type) => KindOf(type);
 

@@ -125,6 +125,14 @@ internal sealed class IndexLayout
     /// <summary>The table and index ids with which all keys of the index begin.</summary>
     public byte[] Prefix { get; }
 
+    /// <summary>Whether each entry is in the slot of its row, and ends with that row's key.</summary>
+    public bool IsBesideRows => Index is { IsUnique: false, IsDeferrable: false, PlacedBy.Count: 0 } && Inverted is null;
+
+    /// <summary>The bytes that precede the columns in the keys of the table's rows.</summary>
+    public ReadOnlySpan<byte> RowHead => _primary._head;
+
+    public int HeadBytes => _head.Length;
+
     public static byte[] PrefixOf(Table table, TableIndex index)
     {
         ArrayBufferWriter<byte> prefix = new(18);
