@@ -35,6 +35,18 @@ public sealed class BoundedMemoryTests
         Assert.That(await waiting, Is.EqualTo(id));
     }
 
+    [Test]
+    public async Task The_result_of_a_statement_with_a_data_modifying_CTE_spills()
+    {
+        const string Text = "with u as (update t set v = v + 1) update other set n = n + 1";
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection session = await cluster[0].OpenAsync(
+            "create table other as select i, 0 as n from generate_series(1, 3000) i; set work_mem = '64kB'");
+        Assert.That(await session.RunAsync($"explain analyze {Text}"), Does.Contain("Temporary Files"));
+        Assert.That((await session.RunAsync($"{Text} returning n")).Split(' '), Has.Length.EqualTo(3000).And.All.EqualTo("2"));
+        Assert.That(await session.RunAsync("select sum(v) from t"), Is.EqualTo("80"));
+    }
+
     [TestCase("with d as (delete from t returning *) insert into other select id from d", false, "0 40")]
     [TestCase("with u as (update t set v = 1 returning id) insert into other select id from u", false, "40 40")]
     [TestCase("with u as (update t set v = 1 returning id) delete from t using u where t.id = u.id", true, "40 0")]

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Ctes;
@@ -14,8 +15,10 @@ internal sealed class ModifyingCtesNode(PlanNode main, IReadOnlyList<PlanNode> c
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        using StatementMemory.Share memory = run.Memory.Open();
-        List<SqlValue[]> rows = await main.ReadAllAsync(run, seed, memory).ConfigureAwait(false);
+        using RowBuffer result = new(run);
+        await foreach (List<SqlValue[]> rows in main.ReadAsync(run, seed).ConfigureAwait(false))
+            result.Add(rows);
+
         // As in PostgreSQL, the CTEs that were not read run in reverse order.
         foreach (PlanNode change in changes.Reverse())
         {
@@ -23,7 +26,7 @@ internal sealed class ModifyingCtesNode(PlanNode main, IReadOnlyList<PlanNode> c
                 run.Cancellation.ThrowIfCancellationRequested();
         }
 
-        if (rows.Count > 0)
+        for (long position = 0; result.ReadBatch(ref position) is { Count: > 0 } rows;)
             yield return rows;
     }
 }
