@@ -261,6 +261,48 @@ public sealed class LocalReadFaultTests
         }
     }
 
+    [Category("Slow")]
+    [Test]
+    public async Task Lookups_at_remote_shards_read_one_snapshot_while_shards_split_and_leaders_move()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(replicationFactor: 2);
+        await RetryAsync(cluster[0], """
+            create table if not exists t (id int primary key, kind int, n int, copy int);
+            create index if not exists by_kind on t (kind, n);
+            insert into t select i, (i - 1) / 30, 0, 0 from generate_series(1, 900) i on conflict do nothing
+            """);
+        int[] counts = new int[4];
+        using CancellationTokenSource done = new();
+        Task[] clients = [.. Enumerable.Range(0, 4).Select(client => Task.Run(async () =>
+        {
+            string text = client == 3 ? "with u as (update t set n = n + 1, copy = n + 1 where kind < 2 returning n) select count(*) from u"
+                : "select sum(1) / count(distinct copy) from t where kind in (0, 1) and copy = n";
+            while (!done.IsCancellationRequested)
+            {
+                if (await TryRunAsync(cluster[client % 3], text) is not { } answer)
+                    continue;
+                Assert.That(answer, Is.EqualTo("60"));
+                Interlocked.Increment(ref counts[client]);
+            }
+        }))];
+        try
+        {
+            for (int node = 0; node < 3; node++)
+            {
+                await cluster[node].Node.TransferLeadershipAsync();
+                await SplitAsync(cluster[node], [(byte)node]);
+                int[] before = [.. counts];
+                await SqlCalls.UntilAsync(() => Task.FromResult(Array.Exists(clients, static client => client.IsCompleted)
+                    || counts.Zip(before).All(static each => each.First > each.Second + 2)), "more writes and reads");
+            }
+        }
+        finally
+        {
+            await done.CancelAsync();
+            await Task.WhenAll(clients);
+        }
+    }
+
     private static async Task<ShardForgeTestCluster> StartAsync(int replicationFactor = 3)
     {
         ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
