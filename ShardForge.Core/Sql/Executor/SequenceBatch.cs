@@ -43,6 +43,9 @@ internal sealed class NumberedValuesNode(PlanNode values, uint[] calls) : PlanNo
 {
     public override IReadOnlyList<PlanNode> Inputs => [values];
 
+    /// <summary>The calls that each row makes, or none if the rows differ in that.</summary>
+    public uint[] CallsOfEachRow { get; init; } = [];
+
     public override string Describe() => "Values Scan";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -219,8 +219,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
         StatementRun reading = frozen is null || frozen == run.Store ? run : run.With(frozen);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending =
             (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
+        InsertDraws? draws = InsertDraws.For(this, run);
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
+        source = draws?.CountAsync(source) ?? source;
         await foreach (List<SqlValue[]> some in source.ConfigureAwait(false))
         {
             for (int first = 0; first < some.Count; first += BatchRowsMax)
@@ -228,19 +230,17 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 List<SqlValue[]> shown = some.GetRange(first, Math.Min(BatchRowsMax, some.Count - first));
                 if (run.Transaction.Transaction.IsStagingDue)
                     await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
-                List<SqlValue[]> rows = new(shown.Count);
-                using (new SequenceBatch(run, NextValues, shown.Count))
+                draws?.BeginBatch(shown.Count);
+                try
                 {
-                    foreach (SqlValue[] row in shown)
-                    {
-                        rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
-                        Rules.CopyToSlots(rows[^1], row);
-                        Rules.Check(rows[^1], row, run);
-                    }
+                    await LoadBatchAsync(load, shown, run).ConfigureAwait(false);
+                }
+                catch (SqlException) when (draws is not null)
+                {
+                    await draws.GiveBackAsync(shown, run.InsertedRow, wereSeen: false).ConfigureAwait(false);
+                    throw;
                 }
 
-                await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
-                run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
                 if (run.References is { HasTriggers: false } references)
                     await references.CompleteAsync(run).ConfigureAwait(false);
                 yield return shown;
@@ -251,12 +251,31 @@ internal sealed class InsertNode : PlanNode, IRowChange
             await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
     }
 
+    private async ValueTask LoadBatchAsync(ITableLoad load, List<SqlValue[]> shown, StatementRun run)
+    {
+        List<SqlValue[]> rows = new(shown.Count);
+        using (new SequenceBatch(run, NextValues, shown.Count))
+        {
+            foreach (SqlValue[] row in shown)
+            {
+                rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
+                Rules.CopyToSlots(rows[^1], row);
+                Rules.Check(rows[^1], row, run);
+            }
+        }
+
+        await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
+        run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
+    }
+
     private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
     {
         // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
         // instead.
-        IAsyncEnumerable<List<SqlValue[]>> source =
-            run.IsRowByRow || IsSingleRow ? Source.ReadAsync(run, seed) : RowBuffer.ReadAllFirstAsync(Source.ReadAsync(run, seed), run);
+        InsertDraws? draws = InsertDraws.For(this, run);
+        IAsyncEnumerable<List<SqlValue[]>> source = Source.ReadAsync(run, seed);
+        source = draws?.CountAsync(source) ?? source;
+        source = run.IsRowByRow || IsSingleRow ? source : RowBuffer.ReadAllFirstAsync(source, run);
         Upsert? upsert = CreateUpsert(run);
         bool firesEarly = OnConflict is null ? Triggers?.IsRowByRow == true
             : Triggers?.HasBeforeRow == true || OnConflict.Update?.Triggers is { HasBeforeRow: true };
@@ -266,7 +285,19 @@ internal sealed class InsertNode : PlanNode, IRowChange
             for (int first = 0; first < rows.Count; first += batchRows)
             {
                 List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
-                if (await WriteAsync(shown, upsert, run).ConfigureAwait(false) is { Count: > 0 } written)
+                List<SqlValue[]> written;
+                draws?.BeginBatch(shown.Count);
+                try
+                {
+                    written = await WriteAsync(shown, upsert, run).ConfigureAwait(false);
+                }
+                catch (SqlException) when (draws is not null)
+                {
+                    await draws.GiveBackAsync(shown, run.InsertedRow, wereSeen: Triggers?.HasBeforeRow == true).ConfigureAwait(false);
+                    throw;
+                }
+
+                if (written.Count > 0)
                     yield return written;
             }
         }

@@ -19,7 +19,9 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
 
     // A consumer that stops early must not cause calls for rows that it never sees, such as an advisory lock in WHERE under a LIMIT.
     private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node.RunsRowByRow);
-    private readonly uint[] _nextValues = SequenceBatch.FindCalls(queries);
+
+    /// <summary>The sequences that each row calls, if those calls are all that the operator does.</summary>
+    public uint[] NextValues { get; } = SequenceBatch.FindCalls(queries);
 
     public override IReadOnlyList<PlanNode> Inputs => [input, .. queries.Select(static query => query.Query.Node)];
 
@@ -62,7 +64,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         bool isRowByRow = _isRowByRow || (run.IsRowByRow && queries.Any(static query => query.Query.Node is SequenceNode or NextValueNode));
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
-            using (new SequenceBatch(run, _nextValues, isRowByRow ? 0 : rows.Count))
+            using (new SequenceBatch(run, NextValues, isRowByRow ? 0 : rows.Count))
             {
                 int window = rows.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
                 for (int at = 0; at < rows.Count; at++)

@@ -1,6 +1,6 @@
-using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -11,9 +11,6 @@ namespace ShardForge.Sql.Executor.Partitions;
 /// </summary>
 internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) : PlanNode
 {
-    private readonly uint[] _drawn = [.. whole.Sequences.Where((_, i) => whole.Values[i] is null).OfType<Sequence>()
-        .Select(static sequence => Oids.Of(sequence.Id))];
-
     public override IReadOnlyList<PlanNode> Inputs => whole.Inputs;
 
     public override IEnumerable<PlanNode> Subplans => whole.Subplans;
@@ -23,14 +20,28 @@ internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         IAsyncEnumerable<List<SqlValue[]>> source = whole.Source.ReadAsync(run, seed);
+        InsertDraws? draws = InsertDraws.For(whole, run);
+        source = draws?.CountAsync(source) ?? source;
         int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
         await foreach (List<SqlValue[]> rows in (run.IsRowByRow ? source : RowBuffer.ReadAllFirstAsync(source, run)).ConfigureAwait(false))
         {
             for (int first = 0; first < rows.Count; first += batchRows)
             {
                 List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
-                await RouteAsync(shown, run).ConfigureAwait(false);
-                if (await routing.InsertAsync(shown, run, seed).ConfigureAwait(false) is { Count: > 0 } written)
+                List<SqlValue[]> written;
+                draws?.BeginBatch(shown.Count);
+                try
+                {
+                    await RouteAsync(shown, run).ConfigureAwait(false);
+                    written = await routing.InsertAsync(shown, run, seed).ConfigureAwait(false);
+                }
+                catch (SqlException) when (draws is not null)
+                {
+                    await draws.GiveBackAsync(shown, run.InsertedRow, wereSeen: routing.KeepsOrder).ConfigureAwait(false);
+                    throw;
+                }
+
+                if (written.Count > 0)
                     yield return written;
             }
         }
@@ -38,7 +49,7 @@ internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) 
 
     private async ValueTask RouteAsync(List<SqlValue[]> rows, StatementRun run)
     {
-        using SequenceBatch numbers = new(run, _drawn, rows.Count);
+        using SequenceBatch numbers = new(run, whole.NextValues, rows.Count);
         SqlValue[] values = new SqlValue[whole.Values.Length];
         foreach (SqlValue[] shown in rows)
         {

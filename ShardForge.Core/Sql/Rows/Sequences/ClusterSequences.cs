@@ -80,6 +80,11 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         return new(answer.Task.WaitAsync(cancellationToken));
     }
 
+    /// <summary>Offers unused numbers to the node that gave them out. They leave a gap if it cannot take them back.</summary>
+    public Task GiveBackAsync(long stateId, NumberRun numbers) =>
+        Server.TryTakeBack(stateId, numbers) || FindOtherLeader() is not { } leader ? Task.CompletedTask
+            : _peers.AskAsync(leader, PeerService.SequenceNumbers, SequenceMessages.WriteTakeBack(stateId, numbers));
+
     /// <summary>Sets a sequence's state (<c>setval</c>). An unreachable node keeps using the numbers that it has cached.</summary>
     public async Task SetAsync(SequenceRule rule, bool isCached, SequenceState state, CancellationToken cancellationToken)
     {
@@ -166,9 +171,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     /// </summary>
     private async ValueTask<NumberRun> AskAsync(SequenceRule rule, SequenceScope scope, long count)
     {
-        TransactionContext context = _client.Context;
-        if (scope != SequenceScope.Private && context.Features.AreKnown(FeatureLevels.Locks) && context.Router.Maps.Current is { } map
-            && context.Router.GetLeader(map.Find(CatalogRows.VersionKey).Shard) is { } leader && leader != _peers.NodeId)
+        if (scope != SequenceScope.Private && FindOtherLeader() is { } leader)
         {
             Interlocked.Increment(ref _requestCount);
             byte[] request = SequenceMessages.WriteTake(rule, scope, count);
@@ -178,4 +181,9 @@ internal sealed class ClusterSequences : IPeerRequestHandler
 
         return await Server.TakeAsync(rule, scope, count, CancellationToken.None).ConfigureAwait(false);
     }
+
+    /// <summary>Returns the node that serves the sequences, or null if it is this one or cannot be asked.</summary>
+    private string? FindOtherLeader() =>
+        _client.Context is var context && context.Features.AreKnown(FeatureLevels.Locks) && context.Router.Maps.Current is { } map
+            && context.Router.GetLeader(map.Find(CatalogRows.VersionKey).Shard) is { } leader && leader != _peers.NodeId ? leader : null;
 }

@@ -2,7 +2,7 @@ using ShardForge.Sql.Catalog;
 
 namespace ShardForge.Sql.Rows.Sequences;
 
-/// <summary>A session's access to sequences. Values that were drawn are never rolled back.</summary>
+/// <summary>A session's access to sequences. Values that were used are never rolled back.</summary>
 internal interface ISequences
 {
     bool IsInBatch { get; }
@@ -11,6 +11,12 @@ internal interface ISequences
     void Expect(uint sequence, long calls);
 
     void EndBatch();
+
+    /// <summary>Returns how often the session has called the sequence with that OID.</summary>
+    long CountCalls(uint sequence);
+
+    /// <summary>Undoes a number of last calls for each sequence, whose results nothing has seen, and gives unused numbers back.</summary>
+    Task GiveBackAsync(IEnumerable<KeyValuePair<uint, long>> calls);
 
     ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken);
 

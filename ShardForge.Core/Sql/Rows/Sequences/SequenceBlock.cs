@@ -10,7 +10,8 @@ internal sealed class SequenceBlock(long stateId)
 {
     private readonly Lock _gate = new();
     private byte[]? _stored;
-    private Guid _reservation;
+    private Guid _reservation, _series;
+    private bool _isSurrendered;
     private SequenceRule _rule;
     private NumberRun _left;
     private long _given;
@@ -47,12 +48,29 @@ internal sealed class SequenceBlock(long stateId)
     }
 
     /// <summary>Starts the block whose reservation was just committed, and takes its first numbers.</summary>
-    public NumberRun Fill(SequenceRule rule, SequenceState reserved, NumberRun numbers, long count)
+    /// <remarks><paramref name="replaced"/> is the reservation that the sequence's row had before, if any.</remarks>
+    public NumberRun Fill(SequenceRule rule, Guid replaced, SequenceState reserved, NumberRun numbers, long count)
     {
         lock (_gate)
         {
-            (_rule, _stored, _reservation, _left) = (rule, reserved.Write(), reserved.Reservation, numbers);
+            if (replaced != _reservation || rule != _rule || numbers.First != (Int128)_given + rule.Increment)
+                _series = reserved.Reservation;
+            (_rule, _stored, _reservation, _isSurrendered) = (rule, reserved.Write(), reserved.Reservation, false);
+            _left = numbers with { Series = _series };
             return Take(count);
+        }
+    }
+
+    /// <summary>Takes unused numbers back, if they are the last that were given out and nobody has continued after them (R111).</summary>
+    public bool TryTakeBack(NumberRun numbers)
+    {
+        lock (_gate)
+        {
+            Int128 before = (Int128)numbers.First - numbers.Increment;
+            if (_isSurrendered || numbers.Series != _series || numbers.Last != _given || before < _rule.Min || before > _rule.Max)
+                return false;
+            (_left, _given) = (numbers with { Count = numbers.Count + _left.Count }, (long)before);
+            return true;
         }
     }
 
@@ -67,7 +85,7 @@ internal sealed class SequenceBlock(long stateId)
             if (reservation != _reservation)
                 return null;
             if (surrenders)
-                _left = default;
+                (_left, _isSurrendered) = (default, true);
             return _given;
         }
     }
@@ -75,7 +93,7 @@ internal sealed class SequenceBlock(long stateId)
     public void Discard()
     {
         lock (_gate)
-            _left = default;
+            (_left, _isSurrendered) = (default, true);
     }
 
     private NumberRun Take(long count)

@@ -71,6 +71,9 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         }
     }
 
+    /// <inheritdoc cref="SequenceBlock.TryTakeBack"/>
+    public bool TryTakeBack(long stateId, NumberRun numbers) => _blocks.GetValueOrDefault(stateId)?.TryTakeBack(numbers) == true;
+
     /// <summary>Returns the definition that applies now (R77).</summary>
     /// <exception cref="SqlException">42P01: the sequence was dropped after the caller's snapshot.</exception>
     public async ValueTask<SequenceRule> ResolveAsync(SequenceRule rule, SequenceScope scope, CancellationToken cancellationToken)
@@ -149,7 +152,13 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         {
             (long stateId, Guid reservation, bool surrenders) = SequenceMessages.ReadLastGiven(message);
             return _blocks.GetValueOrDefault(stateId)?.FindLastGiven(reservation, surrenders) is { } given
-                ? PeerReply.Copy(SequenceMessages.WriteNumbers(given)) : PeerReply.Empty;
+                ? PeerReply.Copy(SequenceMessages.WriteNumber(given)) : PeerReply.Empty;
+        }
+
+        if (message[0] == SequenceMessages.TakeBack)
+        {
+            (long stateId, NumberRun unused) = SequenceMessages.ReadTakeBack(message);
+            TryTakeBack(stateId, unused);
         }
 
         if (message[0] != SequenceMessages.Take || !IsLeader)
@@ -158,7 +167,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         try
         {
             NumberRun numbers = await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
-            return PeerReply.Copy(SequenceMessages.WriteNumbers(numbers.First, numbers.Increment, numbers.Count));
+            return PeerReply.Copy(SequenceMessages.WriteRun(numbers));
         }
         catch (Exception error) when (error is SqlException || SystemTransactions.IsOutage(error))
         {
@@ -188,9 +197,9 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         {
             try
             {
-                (SequenceState reserved, NumberRun numbers) =
+                (Guid replaced, SequenceState reserved, NumberRun numbers) =
                     await client.RunSystemTransactionAsync(WriteAsync, SystemTransactions.Options, cancellationToken).ConfigureAwait(false);
-                return numbers.Count == 0 ? numbers : block.Fill(rule, reserved, numbers, count);
+                return numbers.Count == 0 ? numbers : block.Fill(rule, replaced, reserved, numbers, count);
             }
             catch (OutcomeUnknownException error)
             {
@@ -200,10 +209,11 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             }
         }
 
-        async Task<(SequenceState, NumberRun)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
+        async Task<(Guid, SequenceState, NumberRun)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
         {
             byte[]? value = (await transaction.GetForUpdateAsync([block.Row.Key], cancellation).ConfigureAwait(false))[0];
             SequenceState state = SequenceState.Read(rule.StateId, rule.Start, value);
+            Guid before = state.Reservation;
             if (state.Node is not null && await AskLastGivenAsync(rule.StateId, state, surrenders: true).ConfigureAwait(false) is { } given)
                 state = new SequenceState(given, IsCalled: true);
             NumberRun numbers = rule.After(state);
@@ -215,7 +225,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             numbers = numbers.Split(Math.Max(count, size)).Taken;
             state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };
             transaction.Put(block.Row.Key, state.Write());
-            return (state, numbers);
+            return (before, state, numbers);
         }
     }
 

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
@@ -27,6 +28,11 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     // For each sequence oid: the calls that the current batch of rows will still make, and the numbers already taken for them.
     private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
 
+    private readonly Dictionary<uint, TakenNumbers> _taken = [];
+
+    // The requests that give back the numbers of a failed batch. The session's next draw must not overtake them.
+    private Task _givingBack = Task.CompletedTask;
+
     private ClusterSequences Cluster => session.Engine.Sequences;
 
     /// <summary>The id of the sequence that <c>lastval</c> reads, or null if the session has taken no number.</summary>
@@ -53,8 +59,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         foreach (IGrouping<long, Sequence> same in calls.GroupBy(static sequence => sequence.StateId))
         {
             int missing = same.Count() - _ahead.Count(each => each.StateId == same.Key);
-            NumberRun numbers = missing <= 0 ? default
-                : await Cluster.TakeAsync(same.First(), ScopeOf(same.First()), missing, cancellationToken).ConfigureAwait(false);
+            NumberRun numbers = missing <= 0 ? default : await TakeAsync(same.First(), missing, cancellationToken).ConfigureAwait(false);
             for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
                 _ahead.Add((same.Key, numbers.First));
         }
@@ -72,8 +77,50 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         return null;
     }
 
-    /// <summary>Drops the numbers of statements that will not run, because their batch has failed.</summary>
-    public void DropAhead() => _ahead.Clear();
+    /// <summary>Gives back the numbers of statements that will not run, because their batch has failed.</summary>
+    public void DropAhead()
+    {
+        if (_ahead.Count == 0)
+            return;
+        KeyValuePair<uint, long>[] drawn = [.. _taken.Where(each => _ahead.Exists(ahead => ahead.StateId == each.Value.Sequence?.StateId))
+            .Select(static each => KeyValuePair.Create(each.Key, 0L))];
+        _ahead.Clear();
+        _givingBack = GiveBackAsync(drawn);
+    }
+
+    public long CountCalls(uint sequence) => _taken.GetValueOrDefault(sequence)?.CallCount ?? 0;
+
+    public Task GiveBackAsync(IEnumerable<KeyValuePair<uint, long>> calls)
+    {
+        // A statement that has called the failed one, or follows it, may still use the numbers.
+        if (IsInBatch || _ahead.Count > 0)
+            return Task.CompletedTask;
+        List<Task> requests = [];
+        foreach ((uint oid, long count) in calls)
+        {
+            if (_taken.GetValueOrDefault(oid) is not { Sequence: { } sequence } taken)
+                continue;
+            if (count > 0 && taken.Undo(count) is { } current)
+                _last[sequence.Id] = current;
+            if (taken.TakeUnused() is not { Count: > 0 } unused)
+                continue;
+            _drawn.Clear();
+            requests.Add(Cluster.GiveBackAsync(sequence.StateId, unused));
+        }
+
+        return Task.WhenAll(requests);
+    }
+
+    private TakenNumbers TakenOf(Sequence sequence) =>
+        CollectionsMarshal.GetValueRefOrAddDefault(_taken, Oids.Of(sequence.Id), out _) ??= new TakenNumbers();
+
+    private async ValueTask<NumberRun> TakeAsync(Sequence sequence, long count, CancellationToken cancellationToken)
+    {
+        await _givingBack.ConfigureAwait(false);
+        NumberRun numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), count, cancellationToken).ConfigureAwait(false);
+        TakenOf(sequence).NoteTaken(sequence, numbers);
+        return numbers;
+    }
 
     public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
     {
@@ -82,8 +129,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (numbers.Count == 0)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            numbers = TakeAhead(sequence)
-                ?? await Cluster.TakeAsync(sequence, ScopeOf(sequence), Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+            numbers = TakeAhead(sequence) ?? await TakeAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
         }
 
         if (numbers.Count == 0)
@@ -96,6 +142,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (calls > 0)
             _expected[oid] = (calls - 1, numbers.Split(1).Left);
         (LastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
+        TakenOf(sequence).NoteCall(numbers.First);
         if (_drawn.Count < RememberedDrawsMax)
             _drawn.Add((sequence.StateId, numbers.First));
         return numbers.First;
@@ -131,6 +178,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         }
 
         await Cluster.SetAsync(rule, isCached: sequence.Cache > 1, state, cancellationToken).ConfigureAwait(false);
+        TakenOf(sequence).Forget();
         if (state.IsCalled)
             _last[sequence.Id] = state.Last;
     }
@@ -157,11 +205,14 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     public void Forget()
     {
         _last.Clear();
+        _taken.Clear();
         LastSequence = null;
     }
 
     public long GetCurrent(Sequence? sequence)
     {
+        if ((sequence?.Id ?? LastSequence) is { } shown)
+            _taken.GetValueOrDefault(Oids.Of(shown))?.Keep();
         if (sequence is null)
         {
             return LastSequence is { } id
