@@ -59,6 +59,7 @@ internal sealed class SessionContexts(SqlSession session)
             DateOrder = view.DateOrder,
             DateStyle = view.DateStyle,
             IntervalStyle = view.IntervalStyle,
+            ExtraFloatDigits = view.ExtraFloatDigits,
             TextSearchConfiguration = view.TextSearchConfiguration,
             DisabledFastPaths = view.DisabledFastPaths,
             SearchPath = view.GetPath(catalog),

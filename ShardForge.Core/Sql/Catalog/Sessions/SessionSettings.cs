@@ -317,6 +317,8 @@ internal sealed record SettingsView(
 
     public DateStyle DateStyle { get; private init; }
 
+    public int ExtraFloatDigits { get; private init; }
+
     /// <summary>The encoding of the client, or null for UTF-8.</summary>
     public ClientEncoding? ClientEncoding { get; private init; }
 
@@ -362,12 +364,14 @@ internal sealed record SettingsView(
         string[] path = SettingParser.SplitNames(values["search_path"]);
         FastPaths disabled = FastPathNames.All.Where(each => values[FastPathNames.SettingOf(each)] == "off")
             .Aggregate(FastPaths.None, static (all, each) => all | each);
+        int digits = (int)Math.Min(SettingParser.ParseFloatDigits(values["extra_float_digits"]), 1);
         return new SettingsView(
-            $"{values["timezone"]}|{order}|{style}|{(int)disabled}|{values["row_security"]}|{values["search_path"]}",
+            $"{values["timezone"]}|{order}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["search_path"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
+            ExtraFloatDigits = digits,
             VariableConflict = values.GetValueOrDefault("plpgsql.variable_conflict"),
             DisabledFastPaths = disabled,
             TextSearchConfiguration = values["default_text_search_config"],

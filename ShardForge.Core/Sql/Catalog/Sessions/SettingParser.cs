@@ -69,7 +69,7 @@ internal static partial class SettingParser
         "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
         "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,
         "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),
-        "extra_float_digits" => Parse(key, value, [], min: -15, max: 3) > 0 ? value : RequireDefault(key, value),
+        "extra_float_digits" => ParseFloatDigits(value).ToString(CultureInfo.InvariantCulture),
         "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout"
             or "transaction_timeout" or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" =>
             Show(ToMilliseconds(key, value), s_times),
@@ -140,4 +140,6 @@ internal static partial class SettingParser
 
     private static SqlException Invalid(string key, string value) =>
         new(SqlState.InvalidParameterValue, $"invalid value for parameter \"{key}\": \"{value}\"");
+
+    public static long ParseFloatDigits(string value) => Parse("extra_float_digits", value, [], min: -15, max: 3);
 }

@@ -41,8 +41,15 @@ internal sealed class FloatFormat(bool isSingle) : TypeFormat
         return isInfinity || word.Equals("nan", StringComparison.OrdinalIgnoreCase);
     }
 
-    public override string Format(SqlValue value, EvaluationContext context) =>
-        _isSingle ? ToText((float)value.Float) : ToText(value.Float);
+    public override string Format(SqlValue value, EvaluationContext context) => context.ExtraFloatDigits <= 0
+        ? ToRoundedText(value.Float, Math.Max((_isSingle ? 6 : 15) + context.ExtraFloatDigits, 1))
+        : _isSingle ? ToText((float)value.Float) : ToText(value.Float);
+
+    private static string ToRoundedText(double value, int digits)
+    {
+        string text = value.ToString(string.Create(CultureInfo.InvariantCulture, $"E{digits - 1}"), CultureInfo.InvariantCulture);
+        return ToText(text, text, digits);
+    }
 
     public static string ToText(double value) =>
         ToText(value.ToString("E16", CultureInfo.InvariantCulture), value.ToString("R", CultureInfo.InvariantCulture), 15);

@@ -32,7 +32,7 @@ internal static class TrigramFunctions
         table.Add("show_limit() float4", static (_, context) => ShowLimit(context), Volatility.Stable);
         table.Add("set_limit(float4) float4", static (arguments, context) =>
         {
-            context.Host?.ChangeSetting(Threshold, SqlTypes.Float4.Format.Format(arguments[0], context));
+            context.Host?.ChangeSetting(Threshold, SqlTypes.Float4.Format.Format(arguments[0], EvaluationContext.Default));
             return ShowLimit(context);
         }, Volatility.Volatile);
 
