@@ -18,6 +18,8 @@ internal sealed class WrittenSubquery(Scope scope, (SubqueryKind Kind, string? O
     private readonly (SubqueryKind, string?) _form = form;
     private readonly BoundExpression[] _operands = operands;
 
+    public Query Query => query;
+
     public required bool HasSideEffects { get; init; }
 
     private (TokenKind Kind, string Text)[] Tokens => field ??=

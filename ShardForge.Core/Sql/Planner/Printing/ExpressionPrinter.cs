@@ -26,6 +26,9 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     /// <summary>Names the columns and whole rows of a condition with several rows, and returns null for anything else.</summary>
     public Func<BoundExpression, string?>? NameOfRowPart { get; init; }
 
+    /// <summary>Prints the query of a subquery. If this is null, an expression with one has no text.</summary>
+    public Func<Query, string>? TextOfQuery { get; init; }
+
     /// <summary>Prints an expression. If it has an unsupported part, the equivalent stored text is returned instead.</summary>
     public string Print(BoundExpression expression, string stored)
     {
@@ -42,13 +45,16 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         }
     }
 
-    private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
+    /// <exception cref="SqlException">0A000: the expression has an unsupported part.</exception>
+    public string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         _ when NameOfRowPart?.Invoke(expression) is { } name => name,
         ConstantValue { Type.IsCollationExplicit: true } constant => PrintCollate(PrintConstant(constant), constant.Type.Collation!),
         ConstantValue constant => PrintConstant(constant),
         CastValue { Cast.IsCollation: true } cast =>
             cast.Type.IsCollationExplicit ? PrintCollate(PrintOperand(cast.Operand), cast.Type.Collation!) : Print(cast.Operand),
+        SlotValue { Subquery: { } written } slot when TextOfQuery is not null
+            && Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step => PrintSubquery(step, TextOfQuery(written.Query)),
         SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step =>
             step.Query.Node is SequenceNode or TransactionCallNode
             ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
@@ -82,7 +88,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         ArrayElementValue { Operands: [var array, ..] } element => (array is SlotValue ? Print(array) : $"({Print(array)})")
             + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
         ArrayComparisonValue any => Bracket(
-            $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} ({Print(any.Operands[1])})"),
+            $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} "
+            + $"({PrintOperand(any.Operands[1], isClear: any.Operands[1] is not SlotValue)})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
         GreatestLeastValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
         ArrayValue array when array.Operands.Any(static each => each.DeclaredType.IsDomain) =>
@@ -91,6 +98,24 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         CaseValue @case => PrintCase(@case.Operands),
         _ => throw SqlException.NotSupported($"The text of {expression.GetType().Name}"),
     };
+
+    private string PrintSubquery(Subquery step, string query)
+    {
+        if (step.Kind == SubqueryKind.Exists)
+            return $"(EXISTS ({query}))";
+        if (step.Kind is SubqueryKind.Scalar or SubqueryKind.Array)
+            return $"{(step.Kind == SubqueryKind.Array ? "ARRAY" : "")}({query})";
+        if (step is not { Outer: [var (value, _)], Comparison: FunctionValue { Operands: [var left, _] } test } || SymbolOf(test) is null
+            || left is not (SlotValue or CastValue { Operand: SlotValue }))
+        {
+            throw SqlException.NotSupported("The text of this comparison");
+        }
+
+        string symbol = NameOf(test.Function);
+        string operand = left is CastValue { Cast.IsCollation: false } ? PrintCast(value, NameOf(left.Type, left.Modifier))
+            : PrintOperand(value);
+        return $"({operand} {(step.Kind == SubqueryKind.All ? $"{symbol} ALL" : symbol == "=" ? "IN" : $"{symbol} ANY")} ({query}))";
+    }
 
     private string PrintCollate(string operand, Collation collation) => $"({operand} COLLATE "
         + (collation.Schema is null ? Identifiers.Quote(collation.Name!) : SearchPaths.Qualify(collation.Schema, collation.Name!, context))
@@ -132,6 +157,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         DomainValue { DeclaredType.Parent: null } or CastValue { Cast.IsCollation: true, Type.IsCollationExplicit: false } =>
             IsClosed(expression.Operands[0]),
         LogicValue or NotValue or NullTestValue or BooleanTestValue or DistinctTestValue or ArrayComparisonValue => false,
+        SlotValue { Subquery: not null } => false,
         _ => SymbolOf(expression) is null,
     };
 

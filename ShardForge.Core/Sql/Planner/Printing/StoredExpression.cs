@@ -29,7 +29,11 @@ internal static class StoredExpression
         Scope scope = new(outer: null);
         scope.Tables.Add(names);
         BoundExpression value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
-        return new ExpressionPrinter(names, isPretty, context) { Steps = scope.Subqueries }.Print(value, text);
+        return new ExpressionPrinter(names, isPretty, context)
+        {
+            Steps = scope.Subqueries,
+            TextOfQuery = query => new SubqueryPrinter(plan, scope, isPretty, context).Print(query),
+        }.Print(value, text);
     }
 
     /// <summary>Writes an expression in the key of an index. Anything but a function call stands in parentheses there.</summary>
