@@ -29,6 +29,7 @@ internal static class MissingFeatures
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
         "pg_sleep_for", "pg_sleep_until", "pg_stat_reset", "to_regoper", "to_regoperator",
+        "pg_input_is_valid", "pg_input_error_info", "tsvectorin", "tsvectorout", "tsqueryin", "tsqueryout",
     ];
 
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);

@@ -117,6 +117,9 @@ internal sealed class TransactionIds(StoreClient client, ClusterLocks locks)
     /// <returns>The answer of <c>pg_xact_status</c>, which is null for an id that is too old.</returns>
     public async Task<string?> FindStatusAsync(ulong id, CancellationToken cancellationToken)
     {
+        // In PostgreSQL, 1 and 2 are the bootstrap and the frozen transaction.
+        if (id is 1 or 2)
+            return "committed";
         Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
         Timestamp assigned = TransactionIdRows.TimestampOf(id);
         if (assigned > now)
