@@ -40,6 +40,25 @@ public sealed class InvertedIndexTests
     }
 
     [Test]
+    [Category("Slow")]
+    public async Task A_prefix_search_finds_each_row_once_in_a_result_of_several_blocks()
+    {
+        const string Search = "select count(*), sum(id) from d where v @@ 'ab:*'";
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("""
+            create table d (id int primary key, v tsvector);
+            insert into d select g, case when g % 10 = 0 then 'x' else 'ab' || g % 3 || ' abc' || g % 2 end::tsvector
+                from generate_series(1, 60000) g;
+            create index on d using gin (v)
+            """);
+
+        Assert.That(await node.RunAsync($"explain {Search}"), Does.Contain("d_v_idx"));
+        Assert.That(await node.RunAsync(Search), Is.EqualTo("54000|1620000000"));
+        Assert.That(await node.RunAsync($"begin isolation level serializable; insert into d values (0, 'ab1'); {Search}"),
+            Is.EqualTo("54001|1620000000"));
+    }
+
+    [Test]
     public async Task The_planner_uses_the_index_with_parameters_in_joins_and_in_changes()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });

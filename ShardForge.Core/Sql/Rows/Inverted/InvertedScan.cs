@@ -60,6 +60,8 @@ internal static class InvertedScan
                 store.ScanAsync(range, new ScanOptions { Limit = list.Wanted }, cancellationToken).ConfigureAwait(false))
             {
                 list.Add(key, value);
+                if (list is { Wanted: null, IsFull: true })
+                    break;
             }
 
             list.EndBlock();

@@ -82,21 +82,30 @@ internal class PostingList(KeyRange range, List<PostingList> starved, int blockM
 }
 
 /// <summary>The rows that have any token of a range. The entries are not in row order, so each block takes a pass over them.</summary>
-internal sealed class RangePostingList(KeyRange range, int headBytes, List<PostingList> starved, CancellationToken cancellationToken)
+/// <remarks>
+/// The entries of one token are in row order, so a pass jumps over those before and after the block. Each jump ends a scan, and leaves the
+/// list starved until the pass is complete.
+/// </remarks>
+internal sealed class RangePostingList(
+    KeyRange range, int headBytes, List<PostingList> starved, int entriesOfScan, CancellationToken cancellationToken)
     : PostingList(range, starved, blockMin: 1)
 {
     private const int BlockRowsMax = 32_768;
 
     private readonly List<byte[]> _found = [];
-    private byte[] _first = [];
-    private byte[]? _last;
+    private byte[] _first = [], _token = [];
+    private byte[]? _last, _jump;
+    private int _unwanted;
 
-    public override bool IsFull => false;
+    public override bool IsFull => _jump is not null;
 
     public override int? Wanted => null;
 
     public override KeyRange BeginBlock(ReadOnlySpan<byte> row)
     {
+        (byte[]? start, _jump, _unwanted) = (_jump, null, 0);
+        if (start is not null)
+            return KeyRange.Between(start, Range.End);
         base.BeginBlock(row);
         _found.Clear();
         (_first, _last) = (row.ToArray(), null);
@@ -106,9 +115,16 @@ internal sealed class RangePostingList(KeyRange range, int headBytes, List<Posti
     public override void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        ReadOnlySpan<byte> row = key[(headBytes + TokenColumn.LengthOf(key[headBytes..]))..];
-        if (row.SequenceCompareTo(_first) < 0 || (_last is not null && row.SequenceCompareTo(_last) > 0))
+        int rowAt = headBytes + TokenColumn.LengthOf(key[headBytes..]);
+        ReadOnlySpan<byte> row = key[rowAt..];
+        bool isBefore = row.SequenceCompareTo(_first) < 0;
+        if (isBefore || (_last is not null && row.SequenceCompareTo(_last) > 0))
+        {
+            if (++_unwanted % entriesOfScan == 0)
+                JumpIfLong(key, key[..rowAt], isBefore);
             return;
+        }
+
         _found.Add(row.ToArray());
         if (_found.Count < 2 * BlockRowsMax)
             return;
@@ -117,8 +133,26 @@ internal sealed class RangePostingList(KeyRange range, int headBytes, List<Posti
         _last = _found[^1];
     }
 
+    // A jump costs a new scan, so it is made only in a token that has already wasted as much.
+    private void JumpIfLong(ReadOnlySpan<byte> key, ReadOnlySpan<byte> token, bool isBefore)
+    {
+        if (!token.SequenceEqual(_token))
+        {
+            _token = token.ToArray();
+            return;
+        }
+
+        byte[] target = isBefore ? [.. token, .. _first.AsSpan(0, Math.Max(_first.Length - NamespaceKey.SlotBytes, 0))]
+            : KeyRange.Prefix(_token).End.ToArray();
+        if (key.SequenceCompareTo(target) < 0)
+            _jump = target;
+    }
+
     public override void EndBlock()
     {
+        if (_jump is not null && _jump.AsSpan().SequenceCompareTo(Range.End.Span) < 0)
+            return;
+        _jump = null;
         Sort();
         foreach (byte[] row in _found)
             Keep(row, []);

@@ -90,7 +90,8 @@ internal sealed class PostingMerge
     {
         OneToken one => ListOf(one.Token),
         TokenRange range => new RangePostingList(
-            KeyRange.Between((byte[])[.. _head, .. range.Start], (byte[])[.. _head, .. range.End]), _head.Length, Starved, _cancellation),
+            KeyRange.Between((byte[])[.. _head, .. range.Start], (byte[])[.. _head, .. range.End]), _head.Length, Starved, _blockMin,
+            _cancellation),
         TokenGroup all when all.Needed == all.Parts.Length => new AllOf(Array.ConvertAll(all.Parts, Build)),
         _ => new SomeOf(((TokenGroup)query).Needed, Array.ConvertAll(((TokenGroup)query).Parts, Build)),
     };
