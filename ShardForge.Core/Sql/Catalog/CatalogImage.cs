@@ -152,8 +152,13 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
         static IEnumerable<uint> OidsOf(CatalogImage catalog) => NamedObject.AllOf(catalog).Select(static item => item.Oid);
     }
 
-    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable) =>
-        new(Version, NextId, _contents) { UnreadableIndexes = unreadable, Cluster = Cluster };
+    /// <summary>Adapts the catalog to an older snapshot, which cannot use some indexes and reads the old storage of some tables.</summary>
+    public CatalogImage Without(IReadOnlySet<TableIndex> unreadable, IEnumerable<Table> older) =>
+        new(Version, NextId, _contents with { Tables = _contents.Tables.SetItems(older.ToDictionary(static table => table.Id)) })
+        {
+            UnreadableIndexes = unreadable,
+            Cluster = Cluster,
+        };
 
     // ---- by id
 

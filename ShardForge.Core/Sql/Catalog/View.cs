@@ -40,6 +40,9 @@ internal sealed record View
 
     public bool IsPopulated { get; init; } = true;
 
+    /// <summary>The storage id that the last REFRESH without CONCURRENTLY gave to the view, or 0. Older snapshots see its rows.</summary>
+    public long RewrittenAs { get; init; }
+
     /// <summary>Whether this only stands for the condition of a policy or trigger, while that is bound.</summary>
     public bool IsCondition { get; init; }
 
@@ -62,7 +65,7 @@ internal sealed record View
         Cell.Array(SqlTypes.Int8, Sources.Select(Number)),
         Pack(Reads, static read => [Number(read.Relation), Number(read.Column), Cell.Text(read.Name), Flag(read.IsUsed)]),
         Cell.Array(SqlTypes.Text, Options.Select(Cell.Text)), Flag(IsMaterialized), Flag(IsPopulated),
-        Collation.StoreAll(Columns.Select(static column => column.Collation)),
+        Collation.StoreAll(Columns.Select(static column => column.Collation)), RewrittenAs == 0 ? SqlValue.Null : Number(RewrittenAs),
     ];
 
     public static View FromRow(SqlValue[] row) => new()
@@ -78,6 +81,7 @@ internal sealed record View
         Options = [.. row[7].Array.Elements.Select(static option => option.Text)],
         IsMaterialized = row[8].Boolean,
         IsPopulated = row[9].Boolean,
+        RewrittenAs = row[11].IsNull ? 0 : row[11].Integer,
     };
 }
 

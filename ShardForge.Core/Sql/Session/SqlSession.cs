@@ -273,9 +273,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
         Statement statement = script.Text.Statements[index].Statement;
+        Timestamp? first = null;
         for (int attempt = 1; ; attempt++)
         {
             await store.BeginStatementAsync(cancellationToken, takesSnapshot: statement is not LockTable).ConfigureAwait(false);
+            store.FirstAttemptAt = first ??= store.CatalogAt;
             Action? undo = statement is Query ? null : store.SetSavepoint();
             (object? channels, long putCount) = (UnsentMark, store.Transaction.Writes.PutCount);
             try

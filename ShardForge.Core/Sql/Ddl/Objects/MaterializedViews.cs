@@ -15,7 +15,8 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// Creates and refreshes materialized views. Each is a table that only REFRESH writes, plus a view with the same id for its query.
 /// </summary>
 /// <remarks>
-/// REFRESH is one transaction, so readers see either the old rows or the new ones and never wait, even without CONCURRENTLY.
+/// REFRESH is one transaction, so readers see either the old rows or the new ones and never wait, even without CONCURRENTLY. As in
+/// PostgreSQL, it reads the snapshot of its start, however long it has waited for locks.
 /// </remarks>
 internal sealed class MaterializedViews(DdlContext context)
 {
@@ -34,7 +35,7 @@ internal sealed class MaterializedViews(DdlContext context)
             return Tag;
         DdlContext next = await context.ReloadAsync().ConfigureAwait(false);
         view = view with { Id = next.CreatePlan().GetTable(NameOf(view)).Id, IsMaterialized = true };
-        long count = await FillAsync(view, create.WithData).ConfigureAwait(false);
+        long count = await FillAsync(view, create.WithData, refresh: null).ConfigureAwait(false);
         return create.WithData ? $"SELECT {count}" : Tag;
     }
 
@@ -51,21 +52,23 @@ internal sealed class MaterializedViews(DdlContext context)
             throw new SqlException(SqlState.NotInRequiredState, $"cannot refresh materialized view \"{NameOf(view)}\" concurrently");
         await context.RunStepAsync(new Truncate(0, [new NamedTable(0, NameOf(view))], RestartsIdentity: false, IsCascade: false))
             .ConfigureAwait(false);
-        await FillAsync(view, refresh.WithData).ConfigureAwait(false);
+        await FillAsync(view, refresh.WithData, refresh).ConfigureAwait(false);
     }
 
     private static ObjectName NameOf(View view) => new(0, view.Schema, view.Name);
 
     /// <summary>Fills the view. Its query runs as the view's owner, and any settings that it changes are restored afterwards.</summary>
-    private async ValueTask<long> FillAsync(View view, bool withData)
+    private async ValueTask<long> FillAsync(View view, bool withData, RefreshView? refresh)
     {
         DdlContext next = await context.ReloadAsync().ConfigureAwait(false);
-        next.Change.Put(view with { IsPopulated = withData });
+        long rewrittenAs = refresh is { IsConcurrent: false } ? next.Catalog.GetTable(view.Id).StorageId : view.RewrittenAs;
+        next.Change.Put(view with { IsPopulated = withData, RewrittenAs = rewrittenAs });
         next.Change.Finish();
         if (!withData)
             return 0;
         SessionSettings settings = next.Evaluation.Server!.Session.Settings;
         (SessionSettings.State before, int deferredCount) = (settings.Current, next.Store.Deferred.Count);
+        Action? endSnapshot = refresh is null ? null : next.Store.ReadRowsAt(next.Store.FirstAttemptAt);
         try
         {
             long count = await InsertRowsAsync(view, next).ConfigureAwait(false);
@@ -75,6 +78,7 @@ internal sealed class MaterializedViews(DdlContext context)
         finally
         {
             settings.Current = before;
+            endSnapshot?.Invoke();
         }
     }
 

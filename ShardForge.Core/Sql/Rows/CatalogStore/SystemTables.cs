@@ -87,7 +87,8 @@ internal static class SystemTables
         LastCatalogId, "views", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("query", SqlTypes.Text),
         ("columns", StoredLists.ListOf(SqlTypes.Text, SqlTypes.Oid, SqlTypes.Int4)), ("sources", SqlTypes.Int8.Array),
         ("reads", StoredLists.ListOf(SqlTypes.Int8, SqlTypes.Int4, SqlTypes.Text, SqlTypes.Boolean)), ("options", SqlTypes.Text.Array),
-        ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean), ("collations", SqlTypes.Text.Array));
+        ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean), ("collations", SqlTypes.Text.Array),
+        ("rewritten_as", SqlTypes.Int8));
 
     public static readonly Table SequenceValues = Define(
         20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean), ("node", SqlTypes.Text),

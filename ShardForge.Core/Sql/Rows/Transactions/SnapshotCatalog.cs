@@ -14,14 +14,15 @@ namespace ShardForge.Sql.Rows.Transactions;
 /// using the snapshot's catalog, and any other statement that needs the old rows fails with 40001.</para>
 /// <para>A change of the primary key rewrites the table here, but not in PostgreSQL, whose snapshot keeps its rows. A statement on such a
 /// table fails with 40001, unless the transaction made the change itself and no row had changed since its snapshot.</para>
+/// <para>A materialized view shows its new rows after a plain REFRESH, and its old ones after a concurrent one, as in PostgreSQL.</para>
 /// </remarks>
-internal sealed class SnapshotCatalog(TransactionStore store)
+internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofStatement = null)
 {
     private readonly Dictionary<long, Table> _read = [];
     private HashSet<long>? _aheadOfSnapshot;        // own storages whose rows were copied from a later state
     private CatalogImage? _first;
-    private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden)? _last;
-    private KeyRange[] _hidden = [];
+    private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden, KeyRange[] Refreshed)? _last;
+    private KeyRange[] _hidden = [], _refreshed = [];
 
     /// <summary>The snapshot's catalog, if the statement uses a newer one and the transaction has run no DDL. Otherwise null.</summary>
     public CatalogImage? Outdated => store.Schema is null && _first?.Version != store.Catalog?.Version ? _first : null;
@@ -30,9 +31,14 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     /// Whether a key belongs to storage that was published after the snapshot. Such keys must be hidden explicitly, because their bulk
     /// writes may be older than the snapshot.
     /// </summary>
-    public bool IsHidden(ReadOnlySpan<byte> key)
+    public bool IsHidden(ReadOnlySpan<byte> key) => Contain(_hidden, key);
+
+    /// <summary>Whether a key belongs to a materialized view whose rows are newer than the snapshot, and are read all the same.</summary>
+    public bool IsRefreshed(ReadOnlySpan<byte> key) => Contain(_refreshed, key);
+
+    private static bool Contain(KeyRange[] ranges, ReadOnlySpan<byte> key)
     {
-        foreach (KeyRange range in _hidden)
+        foreach (KeyRange range in ranges)
         {
             if (range.ContainsOfNamespace(key))
                 return true;
@@ -44,12 +50,14 @@ internal sealed class SnapshotCatalog(TransactionStore store)
     public async ValueTask<CatalogImage> ChooseAsync(
         CatalogReader catalogs, CatalogImage present, bool onlyReads, CancellationToken cancellationToken)
     {
-        CatalogImage first = _first ??= store.CatalogAt == store.Snapshot && !store.HasChangedCatalog ? present
-            : await catalogs.ReadAsync(store.At(store.Snapshot, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
-        _hidden = [];
+        Timestamp snapshot = ofStatement ?? store.Snapshot;
+        CatalogImage first = _first ??= store.CatalogAt == snapshot && !store.HasChangedCatalog ? present
+            : await catalogs.ReadAsync(store.At(snapshot, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
+        (_hidden, _refreshed) = ([], []);
         if (present.Version == first.Version)
             return present;
-        if (onlyReads && store.Schema is null && _read.Values.Any(table => HasChanged(table.Id, first, present))
+        if (onlyReads && store.Schema is null && _read.Values.Any(table => HasChanged(table.Id, first, present)
+                && !(present.FindTable(table.Id) is { } now && CatalogRows.AreEqual(table, now)))
             && store.Tables?.Fences.Exists(written => HasChanged(written.Storage.Table.Id, first, present)) != true
             && _read.Keys.All(id => first.FindTable(id) is not null))
         {
@@ -58,24 +66,30 @@ internal sealed class SnapshotCatalog(TransactionStore store)
 
         if (_last?.Present != present)
             _last = Compare(first, present);
-        _hidden = _last!.Value.Hidden;
+        (_hidden, _refreshed) = (_last!.Value.Hidden, _last.Value.Refreshed);
         return _last.Value.Seen;
     }
 
-    private (CatalogImage, CatalogImage, KeyRange[]) Compare(CatalogImage first, CatalogImage present)
+    private (CatalogImage, CatalogImage, KeyRange[], KeyRange[]) Compare(CatalogImage first, CatalogImage present)
     {
-        List<KeyRange> hidden = [];
+        List<KeyRange> hidden = [], refreshed = [];
+        List<Table> older = [];
         HashSet<TableIndex> unreadable = new(ReferenceEqualityComparer.Instance);
         foreach (Table table in CatalogDifference.OfObjects(first, present).Select(present.FindTable).OfType<Table>()
             .Where(table => store.Schema?.IsPrivate(table) != true))
         {
-            if (first.FindTable(table.Id) is { } old && !WasRewritten(old, table))
+            Table? old = first.FindTable(table.Id);
+            if (old is not null && !WasRewritten(old, table))
                 unreadable.UnionWith(table.Indexes.Where(index => !old.Indexes.Any(known => known.StorageId == index.StorageId)));
-            else
+            else if (old is null || present.FindMaterialized(table.Id) is not { } view)
                 hidden.Add(RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys);
+            else if (view.RewrittenAs == first.FindView(table.Id)!.RewrittenAs)
+                older.Add(old with { Schema = table.Schema, Name = table.Name, Columns = table.Columns });
+            else
+                refreshed.Add(RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys);
         }
 
-        return (present, unreadable.Count == 0 ? present : present.Without(unreadable), [.. hidden]);
+        return (present, unreadable.Count + older.Count == 0 ? present : present.Without(unreadable, older), [.. hidden], [.. refreshed]);
     }
 
     // A wider integer type needs no new storage here. PostgreSQL rewrites the table for it, so a snapshot must not see a difference.

@@ -107,7 +107,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     /// <summary>Returns whether the view of a range is just what <see cref="Reads"/> finds at <see cref="ReadAt"/>.</summary>
     public bool CanBeReadDirectly(KeyRange range) =>
-        !ValidatesReads && Freed is null && !Owner.IsPrivate(range.Start.Span) && !IsHidden(range.Start.Span) && !Own.HasAny(range);
+        !ValidatesReads && Freed is null && !IsReadLater(range.Start.Span) && !IsHidden(range.Start.Span) && !Own.HasAny(range);
 
     public void Put(byte[] key, byte[]? value) => Owner.Write(key, value);
 
@@ -116,9 +116,12 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>
         Frozen is { } frozen ? frozen.Buffered.TryGet(key, out value) : Owner.Transaction.Writes.TryGet(key, out value);
 
-    private Timestamp MomentOf(ReadOnlySpan<byte> key) => Owner.IsPrivate(key) ? PrivateAt : ReadAt;
+    private Timestamp MomentOf(ReadOnlySpan<byte> key) => IsReadLater(key) ? PrivateAt : ReadAt;
 
-    private bool IsValidated(ReadOnlySpan<byte> key) => ValidatesReads && !Owner.IsPrivate(key);
+    private bool IsReadLater(ReadOnlySpan<byte> key) =>
+        Owner.IsPrivate(key) || (HidesLaterStorages && Owner.SnapshotCatalog.IsRefreshed(key));
+
+    private bool IsValidated(ReadOnlySpan<byte> key) => ValidatesReads && !IsReadLater(key);
 
     private bool IsHidden(ReadOnlySpan<byte> key) => HidesLaterStorages && Owner.SnapshotCatalog.IsHidden(key);
 

@@ -23,6 +23,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 internal sealed class TransactionStore : StoreView
 {
     private readonly OperationId _rowIds;
+    private SnapshotCatalog? _snapshotCatalog;
     private uint _rowCount;
     private int _openBatches;
     private Timestamp _rowVersion, _oldestLeased = Timestamp.Max;
@@ -63,7 +64,7 @@ internal sealed class TransactionStore : StoreView
 
     public RowLocker Rows => field ??= new RowLocker(this);
 
-    public SnapshotCatalog SnapshotCatalog => field ??= new SnapshotCatalog(this);
+    public SnapshotCatalog SnapshotCatalog => _snapshotCatalog ??= new SnapshotCatalog(this);
 
     /// <summary>The 32-bit transaction id that is stored in the rows that it writes (<c>xmin</c>).</summary>
     public uint Id => RowMarkOf(_rowIds);
@@ -274,6 +275,19 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>Makes the current statement read the latest rows at any isolation level, as DDL must.</summary>
     public void LeaveSnapshot() => (ReadAt, ValidatesReads, HidesLaterStorages) = (CatalogAt, false, false);
+
+    /// <summary>The timestamp of the current statement's first attempt, before it waited for a lock and restarted.</summary>
+    public Timestamp FirstAttemptAt { get; set; }
+
+    /// <summary>Makes a READ COMMITTED statement read the rows of an earlier timestamp with the current catalog.</summary>
+    /// <returns>The action that ends this, or null if the transaction has one snapshot anyway.</returns>
+    public Action? ReadRowsAt(Timestamp earlier)
+    {
+        if (!Snapshot.IsZero)
+            return null;
+        (ReadAt, HidesLaterStorages, _snapshotCatalog) = (earlier, true, new SnapshotCatalog(this, earlier));
+        return () => (ReadAt, HidesLaterStorages, _snapshotCatalog) = (Timestamp.Later(CatalogAt, PrivateAt), false, null);
+    }
 
     /// <summary>Advances the statement's read timestamp, so that it sees bulk writes. A transaction-wide snapshot is not changed.</summary>
     public void Advance(Timestamp later)
