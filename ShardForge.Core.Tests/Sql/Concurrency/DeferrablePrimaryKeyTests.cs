@@ -9,8 +9,10 @@ public sealed class DeferrablePrimaryKeyTests
     [TestCase("insert into t values (3)", "insert into t values (3)", "23505", "1 2 3")]
     [TestCase("insert into t values (3)", "begin; set constraints all deferred; insert into t values (3); commit", "23505", "1 2 3")]
     [TestCase("insert into t values (3)", "update t set id = id + 1 where id < 3", "23505", "1 2 3")]
-    [TestCase("delete from t where id = 2", "insert into t values (2)", "done", "1 2",
-        Ignore = "The check does not wait for an uncommitted delete as PostgreSQL's does, and fails with 23505.")]
+    [TestCase("delete from t where id = 2", "insert into t values (2)", "done", "1 2")]
+    [TestCase("delete from t where id = 2", "begin; set constraints all deferred; insert into t values (2); commit", "done", "1 2")]
+    [TestCase("update t set id = 3 where id = 2", "insert into t values (2)", "done", "1 2 3")]
+    [TestCase("update t set id = id where id = 2", "insert into t values (2)", "23505", "1 2")]
     [TestCase("update t set id = 3 - id", "update t set id = id + 1", "done", "2 3")]
     public async Task The_second_writer_of_a_key_waits_for_the_first(string first, string second, string state, string keys)
     {

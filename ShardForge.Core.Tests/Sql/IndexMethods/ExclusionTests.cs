@@ -14,46 +14,37 @@ public sealed class ExclusionTests
         """;
 
     [Test]
-    public async Task Of_two_open_transactions_the_second_to_commit_fails_only_if_their_rows_conflict(
+    public async Task The_second_of_two_open_transactions_waits_and_fails_only_if_their_rows_conflict(
         [Values("read committed", "repeatable read", "serializable")] string level, [Values] bool overlaps)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await node.RunAsync(Bookings);
         await using ShardForgeConnection first =
             await node.OpenAsync($"begin isolation level {level}; insert into bookings values (1, 1, '[1,5)')");
-        await using ShardForgeConnection second =
-            await node.OpenAsync($"begin isolation level {level}; insert into bookings values (2, 1, '[{(overlaps ? 4 : 5)},9)')");
+        string second = $"begin isolation level {level}; insert into bookings values (2, 1, '[{(overlaps ? 4 : 5)},9)'); commit";
 
+        Assert.That(await (overlaps ? node.RunAfterCommitOfAsync(first, second) : node.RunAsync(second)).StateAsync(),
+            Is.EqualTo(overlaps ? "23P01" : "done"));
         await first.RunAsync("commit");
-
-        Assert.That(await second.RunAsync("commit").StateAsync(), Is.EqualTo(overlaps ? "23P01" : "done"));
     }
 
-    [Test]
-    public async Task A_commit_that_loses_its_guard_lock_after_the_check_fails_if_another_row_has_committed()
+    [TestCase(false, "23P01")]
+    [TestCase(true, "40001")]
+    public async Task R110_a_commit_that_has_lost_its_locks_fails_if_another_row_has_committed(bool hasChecked, string state)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
-
-        // A deferred trigger runs after the commit's check, and holds the commit there.
-        await node.RunAsync($"""
-            {Bookings};
-            create function pause() returns trigger language plpgsql as 'begin perform pg_advisory_xact_lock(1); return null; end';
-            create constraint trigger pausing after insert on bookings initially deferred for each row when (new.id = 1)
-                execute function pause()
-            """);
-        await using ShardForgeConnection gate = await node.OpenAsync("select pg_advisory_lock(1)");
+        await node.RunAsync(Bookings);
         await using ShardForgeConnection first = await node.OpenAsync("begin; insert into bookings values (1, 1, '[1,5)')");
-        (int waiting, int holding) = (await first.PidAsync(), await gate.PidAsync());
+        if (hasChecked)
+            await first.Session.PrepareCommitAsync(first.Session.Transaction.Store!, CancellationToken.None);
         TransactionRowLocks locks = first.Session.Transaction.Store!.Transaction.Rows;
-        Task<string> committing = first.RunAsync("commit").StateAsync();
-        await node.UntilBlockedAsync(waiting, holding);
         locks.End();
         await locks.Released;
 
-        await node.RunAsync("insert into bookings values (2, 1, '[4,9)')");
-        await gate.RunAsync("select pg_advisory_unlock(1)");
+        await node.RunAsync("insert into bookings values (2, 1, '[4,9)') on conflict do nothing");
 
-        Assert.That((await committing, await node.RunAsync("select id from bookings")), Is.EqualTo(("40001", "2")));
+        Assert.That((await first.RunAsync("commit").StateAsync(), await node.RunAsync("select id from bookings")),
+            Is.EqualTo((state, "2")));
     }
 
     [Test]

@@ -2,7 +2,7 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
-using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;

@@ -2,7 +2,7 @@ using System.Globalization;
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
-using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;

@@ -1,3 +1,4 @@
+using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Locks;
@@ -9,7 +10,11 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Executor.Changes;
 
 /// <summary>A pending check: a row has new values in the columns of a deferrable unique constraint or an exclusion constraint.</summary>
-internal readonly record struct KeyEvent(Table Table, TableIndex Index, SqlValue[] Row);
+internal readonly record struct KeyEvent(Table Table, TableIndex Index, SqlValue[] Row)
+{
+    /// <summary>For a deferrable exclusion constraint, the lock keys of the uncommitted rows that the row met at its claim.</summary>
+    public byte[][]? Earlier { get; init; }
+}
 
 /// <summary>Checks deferrable unique constraints, whose indexes can temporarily hold duplicates.</summary>
 /// <remarks>
@@ -33,9 +38,9 @@ internal static class DeferredKeys
         }
     }
 
-    public static async ValueTask CheckAsync(IReadOnlyList<KeyEvent> events, bool isFinal, StatementRun run)
+    public static async ValueTask CheckAsync(IReadOnlyList<KeyEvent> events, StatementRun run)
     {
-        await ExclusionChecks.CheckAsync(events, isFinal, run).ConfigureAwait(false);
+        await ExclusionChecks.CheckDeferrableAsync(events, run).ConfigureAwait(false);
         if (events.All(static each => each.Index.IsExclusion))
             return;
         await LockAsync(events, LockWait.Wait, run).ConfigureAwait(false);
@@ -46,12 +51,31 @@ internal static class DeferredKeys
             byte[] columns = layout.ColumnsOf(each.Row);
             PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, [.. layout.Prefix, .. columns]),
                 layout.SlotsOf(columns, layout.Columns.Length));
-            if (run.Transaction.Rows.LocksRowsOf(each.Table))
+            bool isShared = run.Transaction.Rows.LocksRowsOf(each.Table);
+            while (await latest.ScanAsync(range, new ScanOptions { Limit = 2 }, run.Cancellation).ToArrayAsync(run.Cancellation)
+                .ConfigureAwait(false) is [_, _] entries)
+            {
+                if (!isShared || await AreKeptAsync(each, entries, latest, run).ConfigureAwait(false))
+                    throw DuplicateKey.OfNewRow(each.Table, each.Index, each.Row, run.Context);
+                latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
+            }
+
+            if (isShared)
                 run.Transaction.UnchangedRanges.Add((range, latest.ReadAt));
-            if (await latest.ScanAsync(range, new ScanOptions { Limit = 2 }, run.Cancellation).CountAsync(run.Cancellation)
-                .ConfigureAwait(false) > 1)
-                throw DuplicateKey.OfNewRow(each.Table, each.Index, each.Row, run.Context);
         }
+    }
+
+    /// <summary>Waits for the open transactions that delete or change the entries' rows, and returns whether none of them did.</summary>
+    private static async ValueTask<bool> AreKeptAsync(
+        KeyEvent each, KeyValuePair<byte[], byte[]>[] entries, StoreView seenIn, StatementRun run)
+    {
+        KeyToLock[] rows = Array.ConvertAll(entries, entry => new KeyToLock(each.Table,
+            new RowLockItem(each.Table.Storage.RowKeyOf(each.Index, entry.Key, entry.Value), RowLockLevel.Writer, RowLockKeep.Never)));
+        RowLockResult[] now = await run.Transaction.Rows
+            .LockAsync(rows, Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false);
+        byte[]?[] seen = await seenIn.GetManyAsync([.. rows.Select(static row => (ReadOnlyMemory<byte>)row.Item.Key)], run.Cancellation)
+            .ConfigureAwait(false);
+        return seen.Zip(now).All(static row => row.First.AsSpan().SequenceEqual(row.Second.Value));
     }
 
     private static bool IsExempt(KeyEvent each) => each.Index.IsExclusion || IsExempt(each.Table.Storage.LayoutOf(each.Index), each.Row);

@@ -1,6 +1,6 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -9,64 +9,80 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
 
-/// <summary>Enforces exclusion constraints, for the rows that a transaction has written.</summary>
+/// <summary>The checks of exclusion constraints that run after the statement's rows are written (R110).</summary>
 /// <remarks>
-/// A statement checks its rows against the latest committed rows and the transaction's own. It cannot see those of other open
-/// transactions, so the commit checks again while it holds the rows' guard keys. Two transactions that book one room therefore run side by
-/// side, and commit one after the other: the second sees the first's row, and fails only if the times overlap. The guard is also written,
-/// so if its lock is lost, the two commits conflict.
+/// Claims are kept in memory and can be lost, so the commit checks all rows again while it holds their guard keys. Two transactions that
+/// book one room therefore commit one after the other. The guard is also written, so if its lock is lost, the two commits conflict.
 /// </remarks>
 internal static class ExclusionChecks
 {
-    /// <summary>Checks the events of exclusion constraints. After a check that <paramref name="isFinal"/>, they need no other.</summary>
-    public static async ValueTask CheckAsync(IEnumerable<KeyEvent> events, bool isFinal, StatementRun run)
+    /// <summary>Makes the rows of deferrable constraints known to other transactions, and notes in the events whom they met.</summary>
+    public static async ValueTask ClaimAsync(List<KeyEvent> events, StatementRun run)
     {
-        (KeyEvent Event, ExclusionRule Rule)[] due =
-            [.. events.Where(static each => each.Index.IsExclusion)
-                .Select(static each => (each, new ExclusionRule(each.Table, each.Index)))];
-        if (due.Length == 0)
-            return;
-
-        if (isFinal)
-            await LockAsync(due.Select(static each => (each.Event.Table, each.Rule.GuardKeyOf(each.Event.Row))), run).ConfigureAwait(false);
-        StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
-        foreach ((KeyEvent each, ExclusionRule rule) in due)
+        foreach (int[] places in Enumerable.Range(0, events.Count).Where(at => IsDeferrable(events[at]))
+            .GroupBy(at => (events[at].Table.Id, events[at].Index.Id)).Select(static same => same.ToArray()).ToArray())
         {
-            await run.YieldIfDue();
-            await rule.CheckAsync(latest, each.Table.Storage.KeyOf(each.Row), run.Context, run.Cancellation).ConfigureAwait(false);
+            ExclusionRound round = new(events[places[0]].Table, [RuleOf(events[places[0]])], run);
+            foreach ((int done, int at) in places.Index())
+            {
+                await run.YieldIfDue();
+                byte[][][] earlier = await round.ClaimAsync(events[at].Row, places.Skip(done + 1).Select(next => events[next].Row))
+                    .ConfigureAwait(false);
+                events[at] = events[at] with { Earlier = earlier[0] };
+            }
+
+            round.End();
         }
     }
 
-    /// <summary>
-    /// For ON CONFLICT DO NOTHING, returns the test whether a row of a batch conflicts, or null if no exclusion constraint is an arbiter.
-    /// The guards are locked now, so that no row that passes can fail at the commit.
-    /// </summary>
-    public static async ValueTask<Func<SqlValue[], ValueTask<bool>>?> BeginArbitersAsync(
-        Table table, ConflictAction action, List<NewRow> rows, StatementRun run)
+    /// <summary>Runs the due checks of deferrable constraints, which may wait for other transactions.</summary>
+    public static async ValueTask CheckDeferrableAsync(IEnumerable<KeyEvent> events, StatementRun run)
     {
-        if (!table.Indexes.Any(index => index.IsExclusion && action.IsArbiter(index)))
-            return null;
-        ExclusionRule[] rules =
-            [.. table.Indexes.Where(index => index.IsExclusion && action.IsArbiter(index))
-                .Select(index => new ExclusionRule(table, index))];
-        await LockAsync(rules.SelectMany(_ => rows, (rule, row) => (table, rule.GuardKeyOf(row.Values))), run).ConfigureAwait(false);
-        StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
-        return async row =>
+        StoreView? latest = null;
+        foreach (KeyEvent each in events.Where(IsDeferrable))
         {
-            foreach (ExclusionRule rule in rules)
+            latest ??= await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
+            if (await FindRowAsync(each, latest, run).ConfigureAwait(false) is not var (key, row))
+                continue;
+
+            // If the row has got other values since, a later event has the transactions to wait for.
+            ExclusionRule rule = RuleOf(each);
+            byte[][] earlier = each.Earlier is [_, ..] met && rule.HaveSameValues(each.Row, row) ? met : [];
+            await ExclusionRound.SettleAsync(rule, key, row, earlier, run).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Runs the last check, after which the rows need no other. It keeps other commits in their groups waiting.</summary>
+    public static async ValueTask GuardAsync(IEnumerable<KeyEvent> events, StatementRun run)
+    {
+        (KeyEvent Event, ExclusionRule Rule)[] due =
+            [.. events.Where(static each => each.Index.IsExclusion).Select(static each => (each, RuleOf(each)))];
+        if (due.Length == 0)
+            return;
+
+        await LockAsync(due.Select(static each => (each.Event.Table, each.Rule.GuardKeyOf(each.Event.Row))), run).ConfigureAwait(false);
+        StoreView latest = await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false);
+        foreach ((KeyEvent each, ExclusionRule rule) in due)
+        {
+            if (await FindRowAsync(each, latest, run).ConfigureAwait(false) is var (key, row)
+                && await rule.FindConflictAsync(latest, key, row, run.Cancellation).ConfigureAwait(false) is { } other)
             {
-                if (await rule.FindConflictAsync(latest, key: null, row, run.Cancellation).ConfigureAwait(false) is not { } other)
-                    continue;
-
-                // As for a unique key, a transaction with one snapshot must not rely on a row that it cannot see.
-                if (!run.Transaction.Snapshot.IsZero
-                    && await run.View.Thaw().GetManyAsync([table.Storage.KeyOf(other)], run.Cancellation).ConfigureAwait(false) is [null])
-                    throw RowVersions.Conflict();
-                return true;
+                throw rule.Violation(row, other.Values, run.Context);
             }
+        }
+    }
 
-            return false;
-        };
+    private static bool IsDeferrable(KeyEvent each) => each.Index is { IsExclusion: true, Timing: not ConstraintTiming.Immediate };
+
+    private static ExclusionRule RuleOf(KeyEvent each) => new(each.Table, each.Index);
+
+    /// <summary>Returns the row that has the event's key now, if any.</summary>
+    private static async ValueTask<(byte[] Key, SqlValue[] Row)?> FindRowAsync(KeyEvent each, StoreView latest, StatementRun run)
+    {
+        await run.YieldIfDue();
+        byte[] key = each.Table.Storage.KeyOf(each.Row);
+        return await latest.GetManyAsync([key], run.Cancellation).ConfigureAwait(false) is [{ } value]
+            ? (key, each.Table.Storage.Read(key, value)) : null;
     }
 
     // The guards are locked in key order, so that two commits cannot deadlock.

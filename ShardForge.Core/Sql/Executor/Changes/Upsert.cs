@@ -43,9 +43,6 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     // The arbiter key for which the current row has waited last. If it is a duplicate, the keys before it are not checked again.
     private byte[]? _awaited;
 
-    // Tests a row of the batch against the exclusion constraints that are arbiters, if there are any.
-    private Func<SqlValue[], ValueTask<bool>>? _isExcluded;
-
     private UniqueKeys Keys => _writer.Keys;
 
     private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
@@ -58,13 +55,13 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         List<SqlValue[]> written = new(rows.Count);
         if (Writes.Staged is { } staged && staged != _stagedBefore)
             _touchedAfter ??= staged.LastSequence;
-        _isExcluded = await ExclusionChecks.BeginArbitersAsync(table, action, rows, run).ConfigureAwait(false);
         for (int next = 0; next < rows.Count;)
         {
             await TryLockAsync(rows[next..]).ConfigureAwait(false);
             KeyToLock? blocked = null;
-            while (next < rows.Count && (blocked = await TryWriteAsync(rows[next], written).ConfigureAwait(false)) is null)
+            while (next < rows.Count && (blocked = await TryWriteAsync(rows, next, written).ConfigureAwait(false)) is null)
                 (next, _awaited) = (next + 1, null);
+            _writer.Exclusions?.End();
             Locks.Restore([.. _asked.Where(each => !_kept.Contains(each.Key) && !Writes.Contains(each.Key))
                 .Select(static each => (each.Key, each.Value))]);
             foreach (byte[] done in _asked.Keys.Where(each => !_kept.Contains(each)))
@@ -107,11 +104,10 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             key, new RowLockLevel(update.AssignsKey ? RowLockMode.Update : RowLockMode.NoKeyUpdate, Writes: true), keep), wait);
 
     /// <summary>Tries to write one row. Returns the key to wait for before trying again, or null if the row is done.</summary>
-    private async ValueTask<KeyToLock?> TryWriteAsync(NewRow row, List<SqlValue[]> written)
+    private async ValueTask<KeyToLock?> TryWriteAsync(List<NewRow> rows, int at, List<SqlValue[]> written)
     {
+        NewRow row = rows[at];
         run.InsertedRow = row.StatementRow;
-        if (_isExcluded is not null && await _isExcluded(row.Values).ConfigureAwait(false))
-            return null;
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null, action.Indexes) is { } conflict
             && (action.Indexes is not null || UniqueKeys.IsSame(conflict.Key, _awaited) || AreKnownBefore(conflict, row)))
         {
@@ -128,8 +124,16 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
                 ? RowToLock(arbiter, RowLockKeep.Always, LockWait.Wait) : Keys.ToLock(arbiter, RowLockKeep.Never);
         }
 
+        if (action.Update is null && _writer.Exclusions is { } exclusions
+            && await exclusions.TestAsync(row.Values, ValuesAfter(rows, at), action.IsArbiter).ConfigureAwait(false) is var test
+            && (test.IsExcluded || test.Blocked is not null))
+        {
+            return test.Blocked;
+        }
+
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other && AreKnownBefore(other, row))
         {
+            _writer.Exclusions?.End();
             await Keys.RequireReleasedAsync(other, row.Values).ConfigureAwait(false);
             return Keys.ToLock(other.Key, RowLockKeep.Never);
         }
@@ -142,12 +146,23 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
         triggers?.Watch(run);
         _writer.Insert(row);
+        if (_writer.Exclusions is { } round)
+        {
+            // The functions in a trigger's condition or in DO UPDATE may wait, so no latch is kept while they run.
+            bool callsNothing = action.Update is null && triggers is null;
+            await round.CheckAsync(row.Key, row.Values, callsNothing ? ValuesAfter(rows, at) : []).ConfigureAwait(false);
+            if (!callsNothing)
+                round.End();
+        }
+
         if (triggers is not null)
             await triggers.AfterRowsAsync([new(Old: null, row.Values)], run).ConfigureAwait(false);
         NoteTouched(row.Key);
         written.Add(row.StatementRow);
         return null;
     }
+
+    private static IEnumerable<SqlValue[]> ValuesAfter(List<NewRow> rows, int at) => rows.Skip(at + 1).Select(static row => row.Values);
 
     private void NoteTouched(byte[] key)
     {
@@ -181,6 +196,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         SqlValue[]? old = found.Value is null ? null : table.Storage.Read(key, found.Value);
         if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
         {
+            _writer.Exclusions?.End();
             await Keys.LockAsync([Keys.ToLock(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
             return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
                 && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)

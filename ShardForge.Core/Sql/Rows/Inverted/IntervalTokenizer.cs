@@ -15,11 +15,19 @@ namespace ShardForge.Sql.Rows.Inverted;
 /// </remarks>
 internal sealed class IntervalTokenizer : IndexTokenizer
 {
-    private const int LevelBits = 4, LevelMax = 64 / LevelBits;
+    public const int LevelMax = 64 / LevelBits;
+
+    private const int LevelBits = 4;
     private const ulong Sign = 1UL << 63;
 
     public override void AddTokens(SqlValue value, TokenList tokens) => tokens.Add(BoundsOf(tokens.Column.Type, value) is var (low, high)
-        ? TokenOf((64 - BitOperations.LeadingZeroCount(high - low) + LevelBits - 1) / LevelBits, low) : []);
+        ? TokenOf(LevelOf(low, high), low) : []);
+
+    public static int LevelOf(ulong low, ulong high) => (64 - BitOperations.LeadingZeroCount(high - low) + LevelBits - 1) / LevelBits;
+
+    /// <summary>Returns the lowest start of an interval of a level that reaches up to <paramref name="place"/>.</summary>
+    public static ulong LowestStartOf(int level, ulong place) =>
+        place - Math.Min(place, level == LevelMax ? ulong.MaxValue : (1UL << (level * LevelBits)) - 1);
 
     public override bool Serves(string symbol, SqlType column, SqlType argument) => symbol is "&&" or "="
         || (column.RangeElement is null ? symbol is "<<" or "<<=" or ">>" or ">>=" : symbol is "@>" or "<@" or "-|-");
@@ -33,10 +41,8 @@ internal sealed class IntervalTokenizer : IndexTokenizer
         // What contains the argument also contains its start.
         high = symbol is "@>" or ">>" or ">>=" or "=" ? low : high;
         return TokenQuery.Or(Enumerable.Range(0, LevelMax + 1).Select(TokenQuery (level) =>
-        {
-            ulong lengthMax = level == LevelMax ? ulong.MaxValue : (1UL << (level * LevelBits)) - 1;
-            return column.HasBetween(TokenOf(level, low - Math.Min(low, lengthMax)), TokenOf(level, high));
-        }).Append(symbol == "<@" ? empty : TokenQuery.None));
+            column.HasBetween(TokenOf(level, LowestStartOf(level, low)), TokenOf(level, high)))
+            .Append(symbol == "<@" ? empty : TokenQuery.None));
     }
 
     private static byte[] TokenOf(int level, ulong start)
@@ -48,7 +54,7 @@ internal sealed class IntervalTokenizer : IndexTokenizer
     }
 
     /// <summary>Returns the bounds of a network, a range or an element of a range, or null for an empty range.</summary>
-    private static (ulong Low, ulong High)? BoundsOf(SqlType type, SqlValue value)
+    public static (ulong Low, ulong High)? BoundsOf(SqlType type, SqlValue value)
     {
         if (type.RangeElement is not { } element)
         {

@@ -1,6 +1,7 @@
 using System.Text.Json;
 using ShardForge.Metadata;
 using ShardForge.Network;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions.Ids;
@@ -34,6 +35,18 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     public NodeTableLocks Local { get; } = new();
 
     public NodeWriters Writers { get; }
+
+    public NodeClaims Claims { get; } = new();
+
+    /// <summary>Returns <see cref="NodeClaims.FindConflicts"/> over all nodes that answer (R110).</summary>
+    public async Task<byte[][][]> FindClaimsAsync(Guid asker, ExclusionProbe[] probes)
+    {
+        Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null, Probes: probes, Asker: asker));
+        byte[][][][] answers = [Claims.FindConflicts(asker, probes), .. (await others.ConfigureAwait(false))
+            .Where(static answer => answer is [_, ..])
+            .Select(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.ClaimKeys)!)];
+        return [.. probes.Select((_, i) => answers.SelectMany(answer => answer[i]).ToArray())];
+    }
 
     /// <summary>Asks every node that answers for its part of a snapshot.</summary>
     public async Task<List<WritersReport>> CollectWritersAsync(Timestamp at)
@@ -132,6 +145,12 @@ internal sealed class ClusterLocks : IPeerRequestHandler
             return PeerReply.Empty;
         LockRequest asked = JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!;
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (asked.Probes is { } probes)
+        {
+            return PeerReply.Copy(
+                JsonSerializer.SerializeToUtf8Bytes(Claims.FindConflicts(asked.Asker, probes), LockJson.Default.ClaimKeys));
+        }
+
         if (asked.WritersAt != 0)
             return PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(Writers.Report(new(asked.WritersAt)),
                 LockJson.Default.WritersReport));

@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Transactions.Ids;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -59,12 +60,14 @@ internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, in
 
 /// <summary>A request of <see cref="Network.PeerService.TableLocks"/>.</summary>
 /// <remarks>Without a message it asks for the node's <see cref="LockReport"/>, or for a whole <see cref="ClusterLockReport"/>,
-/// or for the <see cref="WritersReport"/> at a timestamp.</remarks>
-internal sealed record LockRequest(StrongLockMessage? Message, bool AsksForAllNodes = false, ulong WritersAt = 0);
+/// or for the <see cref="WritersReport"/> at a timestamp, or for the claims that conflict with the rows of a transaction.</remarks>
+internal sealed record LockRequest(
+    StrongLockMessage? Message, bool AsksForAllNodes = false, ulong WritersAt = 0, ExclusionProbe[]? Probes = null, Guid Asker = default);
 
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault)]
 [JsonSerializable(typeof(LockRequest))]
 [JsonSerializable(typeof(LockReport))]
 [JsonSerializable(typeof(WritersReport))]
+[JsonSerializable(typeof(byte[][][]), TypeInfoPropertyName = "ClaimKeys")]
 [JsonSerializable(typeof(ClusterLockReport))]
 internal sealed partial class LockJson : JsonSerializerContext;

@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Types;
 
@@ -59,6 +60,11 @@ internal sealed class TableStorage
 
     /// <summary>The unique indexes other than the primary key.</summary>
     public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
+
+    /// <summary>The exclusion constraints that cannot be deferred, and are checked after each row.</summary>
+    public ExclusionRule[] Exclusions => field ??=
+        [.. Table.Indexes.Where(static index => index is { IsExclusion: true, Timing: ConstraintTiming.Immediate })
+            .Select(index => new ExclusionRule(Table, index))];
 
     public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
 

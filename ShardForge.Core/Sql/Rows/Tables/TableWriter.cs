@@ -1,12 +1,14 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Tables;
 
@@ -34,21 +36,26 @@ internal sealed class TableWriter
     {
         (_table, _run, _store) = (table, run, run.Transaction);
         Invariant.Require(_store.Tables!.MayWrite(table));
+        Exclusions = table.Storage.Exclusions is [_, ..] rules ? new ExclusionRound(table, rules, run) : null;
         _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
     }
 
     public UniqueKeys Keys => _keys ??= new UniqueKeys(_table, _run);
 
+    /// <summary>Checks the exclusion constraints that cannot be deferred, or is null if the table has none.</summary>
+    public ExclusionRound? Exclusions { get; }
+
     private TableStorage Storage => _table.Storage;
 
     private RelationUsage? Usage => _store.Session?.Tally.Of(UsageKey.Of(_table));
 
-    /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
+    /// <exception cref="SqlException">23505: a row violates a unique constraint. 23P01: an exclusion constraint.</exception>
     public async ValueTask InsertAsync(List<NewRow> rows)
     {
         // Locking stops at a duplicate key. If its holder turns out to give that key up, the remaining rows are locked again.
         for (int next = 0; next < rows.Count;)
         {
+            Action? releaseRest = Exclusions is null ? null : PrepareRelease(rows, next);
             await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
                 .Select(key => Keys.ToLock(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
             for (; next < rows.Count; next++)
@@ -56,16 +63,42 @@ internal sealed class TableWriter
                 _run.InsertedRow = rows[next].StatementRow;
                 if (Keys.FindConflict(rows[next].Key, rows[next].Values, ownKey: null) is { } conflict)
                 {
+                    await CheckExclusionsBeforeAsync(conflict, rows[next].Values, ownKey: null).ConfigureAwait(false);
                     await Keys.RequireReleasedAsync(conflict, rows[next].Values).ConfigureAwait(false);
                     break;
                 }
 
                 Insert(rows[next]);
+                if (Exclusions is not null && await Exclusions.CheckAsync(rows[next].Key, rows[next].Values,
+                    rows.Skip(next + 1).Select(static row => row.Values), releaseRest).ConfigureAwait(false))
+                {
+                    next++;
+                    break;
+                }
             }
         }
+
+        Exclusions?.End();
     }
 
-    /// <summary>Writes a row whose keys are locked and free.</summary>
+    /// <summary>Returns the action that unlocks the keys of the rows that are still unwritten, which a waiting row must not hold.</summary>
+    private Action PrepareRelease(List<NewRow> rows, int first)
+    {
+        TransactionRowLocks locks = _store.Transaction.Rows;
+        (byte[] Key, KeyClaim Claim)[] before =
+            [.. rows.Skip(first).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)).Select(key => (key, locks.Find(key)))];
+        return () => locks.Restore(before.Where(each => !_store.Transaction.Writes.Contains(each.Key)));
+    }
+
+    /// <summary>Constraints are checked in the order of their indexes, so an exclusion constraint may come before a duplicate.</summary>
+    private async ValueTask CheckExclusionsBeforeAsync(RowConflict duplicate, SqlValue[] row, byte[]? ownKey)
+    {
+        Exclusions?.End();
+        foreach (ExclusionRule rule in Storage.Exclusions.Where(each => each.Index.Oid < duplicate.Index.Oid))
+            await ExclusionRound.SettleAsync(rule, ownKey, row, earlier: [], _run).ConfigureAwait(false);
+    }
+
+    /// <summary>Writes a row whose keys are locked and free. The caller then has <see cref="Exclusions"/> check it.</summary>
     public void Insert(NewRow row)
     {
         Usage?.Inserted += 1;
@@ -114,7 +147,7 @@ internal sealed class TableWriter
     }
 
     /// <summary>Updates rows. Index entries that do not change are not rewritten.</summary>
-    /// <exception cref="SqlException">23505: a row violates a unique constraint.</exception>
+    /// <exception cref="SqlException">23505: a row violates a unique constraint. 23P01: an exclusion constraint.</exception>
     public async ValueTask UpdateAsync(List<ChangedRow> rows, bool keepsUniqueKeys)
     {
         if (!keepsUniqueKeys)
@@ -123,16 +156,27 @@ internal sealed class TableWriter
                 .ConfigureAwait(false);
         }
 
-        foreach (ChangedRow row in rows)
+        for (int at = 0; at < rows.Count; at++)
         {
+            ChangedRow row = rows[at];
             byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);
             while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
+            {
+                await CheckExclusionsBeforeAsync(conflict, row.New, row.Key).ConfigureAwait(false);
                 await Keys.RequireReleasedAsync(conflict, row.New).ConfigureAwait(false);
+            }
+
             bool updatesKeys = _store.SkipsLocks ? !keepsUniqueKeys && !RowVersions.KeepsKeys(_table, row.Old, row.New)
                 : _store.Transaction.Rows.Find(row.Key).Level.Mode == RowLockMode.Update;
             Update(key, row, new RowReader(row.Stored).KeyUpdates + (updatesKeys ? 1 : 0));
+            if (Exclusions is not null && (!UniqueKeys.IsSame(key, row.Key) || TouchesExclusion(row)))
+                await Exclusions.CheckAsync(key, row.New, rows.Skip(at + 1).Select(static each => each.New)).ConfigureAwait(false);
         }
+
+        Exclusions?.End();
     }
+
+    private bool TouchesExclusion(ChangedRow row) => !Array.TrueForAll(Storage.Exclusions, rule => rule.IsUntouched(row.Old, row.New));
 
     private void Update(byte[] key, ChangedRow row, long keyUpdates)
     {

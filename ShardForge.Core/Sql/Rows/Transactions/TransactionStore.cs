@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Sql.Syntax.Tree;
@@ -23,6 +24,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 internal sealed class TransactionStore : StoreView
 {
     private readonly OperationId _rowIds;
+    private TransactionClaims? _claims;
     private SnapshotCatalog? _snapshotCatalog;
     private uint _rowCount;
     private int _openBatches;
@@ -63,6 +65,8 @@ internal sealed class TransactionStore : StoreView
     public DatabaseId Database { get; init; }
 
     public RowLocker Rows => field ??= new RowLocker(this);
+
+    public TransactionClaims Claims => _claims ??= new TransactionClaims(this);
 
     public SnapshotCatalog SnapshotCatalog => _snapshotCatalog ??= new SnapshotCatalog(this);
 
@@ -384,10 +388,11 @@ internal sealed class TransactionStore : StoreView
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
         Timestamp loadedUpTo = PrivateAt;
-        (int droppedCount, int rangeCount) = (DroppedKeys.Count, UnchangedRanges.Count);
+        (int droppedCount, int rangeCount, int claimCount) = (DroppedKeys.Count, UnchangedRanges.Count, _claims?.Count ?? 0);
         return () =>
         {
             Rows.Traces = traces;
+            _claims?.RollBackTo(claimCount);
             Uncommitted?.Writes = catalogRows;
             if (undoDeferred is null)
                 DeferredChecks = null;
@@ -402,6 +407,7 @@ internal sealed class TransactionStore : StoreView
     {
         Session!.NoteEnded(Transaction, Session.Engine.TransactionIds.End(this, hasWritten: Session.TableLocks.Shared.Held.Count > 0));
         Schema?.End();
+        _claims?.RollBackTo(0);
     }
 
     /// <summary>A batch of row changes, which lasts until it is disposed.</summary>

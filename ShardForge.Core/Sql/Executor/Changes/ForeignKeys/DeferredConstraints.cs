@@ -15,6 +15,9 @@ internal sealed class DeferredConstraints : IDeferredChecks
     private ImmutableDictionary<(long Table, int Key), bool> _chosen = [];
     private ImmutableList<Pending> _events = [];
     private ImmutableList<KeyEvent> _keys = [];
+
+    // The events of exclusion constraints, which the commit checks once more.
+    private ImmutableList<KeyEvent> _guarded = [];
     private bool? _allChosen;
 
     /// <summary>A foreign key check, or a constraint trigger if <paramref name="Trigger"/> is set.</summary>
@@ -24,16 +27,16 @@ internal sealed class DeferredConstraints : IDeferredChecks
         public long Table => Trigger?.Relation ?? (Check.IsParentEvent ? Check.Link.Target : Check.Link.Table).Id;
     }
 
-    public int Count => _events.Count + _keys.Count + Firing.Count;
+    public int Count => _events.Count + _keys.Count + _guarded.Count + Firing.Count;
 
     /// <summary>For each queue whose triggers are firing, the test whether it still has events of a table.</summary>
     public List<Func<long, bool>> Firing { get; } = [];
 
     public Action SetSavepoint()
     {
-        (ImmutableList<Pending> events, ImmutableList<KeyEvent> keys) = (_events, _keys);
+        (ImmutableList<Pending> events, ImmutableList<KeyEvent> keys, ImmutableList<KeyEvent> guarded) = (_events, _keys, _guarded);
         (ImmutableDictionary<(long, int), bool> chosen, bool? allChosen) = (_chosen, _allChosen);
-        return () => (_events, _keys, _chosen, _allChosen) = (events, keys, chosen, allChosen);
+        return () => (_events, _keys, _guarded, _chosen, _allChosen) = (events, keys, guarded, chosen, allChosen);
     }
 
     public void Add(IEnumerable<ForeignKeyEvent> events) => _events = _events.AddRange(events.Select(static each => new Pending(each)));
@@ -49,10 +52,12 @@ internal sealed class DeferredConstraints : IDeferredChecks
 
     public async ValueTask CheckOrDeferAsync(List<KeyEvent> events, StatementRun run)
     {
-        List<KeyEvent> later = events.FindAll(IsCheckedAtCommit);
+        await ExclusionChecks.ClaimAsync(events, run).ConfigureAwait(false);
+        List<KeyEvent> later = events.FindAll(IsDeferred);
         _keys = _keys.AddRange(later);
+        _guarded = _guarded.AddRange(events.Where(static each => each.Index.IsExclusion));
         await DeferredKeys.LockAsync(later, LockWait.SkipLocked, run).ConfigureAwait(false);
-        await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), isFinal: false, run).ConfigureAwait(false);
+        await DeferredKeys.CheckAsync(events.FindAll(each => !IsDeferred(each)), run).ConfigureAwait(false);
     }
 
     /// <summary>Returns whether a change to the table's own rows has a pending check, which keeps DDL off the table.</summary>
@@ -63,8 +68,8 @@ internal sealed class DeferredConstraints : IDeferredChecks
             return true;
         try
         {
-            await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => each.Table.Id == table), catalog)], isFinal: true, run)
-                .ConfigureAwait(false);
+            await DeferredKeys.CheckAsync([.. Refresh(_keys.Where(each => each.Table.Id == table), catalog)], run).ConfigureAwait(false);
+            await ExclusionChecks.GuardAsync(Refresh(_guarded.Where(each => each.Table.Id == table), catalog), run).ConfigureAwait(false);
         }
         catch (SqlException error) when (error.SqlState is SqlState.UniqueViolation or SqlState.ExclusionViolation)
         {
@@ -72,6 +77,7 @@ internal sealed class DeferredConstraints : IDeferredChecks
         }
 
         _keys = _keys.RemoveAll(each => each.Table.Id == table);
+        _guarded = _guarded.RemoveAll(each => each.Table.Id == table);
         return false;
     }
 
@@ -81,7 +87,7 @@ internal sealed class DeferredConstraints : IDeferredChecks
         foreach (KeyEvent each in events)
         {
             if (catalog.FindTable(each.Table.Id) is { } now && now.Indexes.FirstOrDefault(index => index.Id == each.Index.Id) is { } kept)
-                yield return HasSameColumns(each.Table, now) ? new KeyEvent(now, kept, each.Row) : each;
+                yield return HasSameColumns(each.Table, now) ? each with { Table = now, Index = kept } : each;
         }
     }
 
@@ -96,8 +102,6 @@ internal sealed class DeferredConstraints : IDeferredChecks
         || then.Columns.Select(static column => column.Id).SequenceEqual(now.Columns.Select(static column => column.Id));
 
     public bool IsDeferred(ForeignKey key, long table) => IsDeferred(table, key.Id, key.Timing);
-
-    private bool IsCheckedAtCommit(KeyEvent each) => each.Index.IsExclusion || IsDeferred(each);
 
     private bool IsDeferred(Pending each) =>
         each.Trigger is { } trigger ? IsDeferred(trigger) : IsDeferred(each.Check.Link.Key, each.Check.Link.Table.Id);
@@ -170,11 +174,17 @@ internal sealed class DeferredConstraints : IDeferredChecks
             ImmutableList<Pending> due = isCommit ? _events : _events.RemoveAll(IsDeferred);
             _events = isCommit ? [] : _events.FindAll(IsDeferred);
             KeyEvent[] keys = [.. Refresh(_keys.Where(each => isCommit || !IsDeferred(each)), catalog)];
-            _keys = isCommit ? [] : _keys.FindAll(IsCheckedAtCommit);
-            await DeferredKeys.CheckAsync(keys, isCommit, run).ConfigureAwait(false);
+            _keys = isCommit ? [] : _keys.FindAll(IsDeferred);
+            await DeferredKeys.CheckAsync(keys, run).ConfigureAwait(false);
             hasFired = await RunAsync(due, catalog, run).ConfigureAwait(false);
             catalog = run.Transaction.Catalog ?? catalog;
         }
+
+        // This comes last, so that no check or trigger waits while the guards are locked.
+        if (!isCommit || _guarded.IsEmpty)
+            return;
+        await ExclusionChecks.GuardAsync(Refresh(_guarded, catalog), run).ConfigureAwait(false);
+        _guarded = [];
     }
 
     /// <returns>Whether there was a trigger, which may have added events.</returns>

@@ -29,5 +29,5 @@ internal sealed class TableForeignKeys
 
     /// <summary>Returns those constraints. A session without triggers checks only the ones that cannot be deferred.</summary>
     public TableIndex[] KeysToCheck(bool hasTriggers) =>
-        hasTriggers ? Deferrable : Array.FindAll(Deferrable, static index => !index.IsDeferrable);
+        hasTriggers ? Deferrable : Array.FindAll(Deferrable, static index => index.Timing == ConstraintTiming.Immediate);
 }

@@ -1,20 +1,33 @@
 using System.Buffers;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Indexing;
 
-namespace ShardForge.Sql.Rows.Inverted;
+namespace ShardForge.Sql.Rows.Exclusions;
+
+internal sealed record ConflictingRow(byte[] Key, byte[] Stored, SqlValue[] Values);
 
 /// <summary>Finds the rows that conflict under an exclusion constraint: those for which all its operators hold.</summary>
+/// <remarks><code>
+/// guard      table | -index | hash of the group, 0 to 255 | slot           locked and written by a commit
+/// latch      table | -index | the same plus 256 | slot                     only locked, for one ExclusionRound
+/// lock key   table | -index | 512 | transaction | number | slot            only locked, while the transaction's claims hold
+/// </code>The group of a row is the values of the columns that are compared with <c>=</c>.</remarks>
 internal sealed class ExclusionRule(Table table, TableIndex index)
 {
     // A commit locks its guards one after the other, so a large transaction must not have too many.
     private const int GuardCount = 256;
 
     private readonly IndexLayout _layout = table.Storage.LayoutOf(index);
+
+    public Table Table => table;
+
+    public TableIndex Index => index;
 
     /// <exception cref="SqlException">The constraint cannot use the operator.</exception>
     public static void Verify(OperatorClass operators, SqlType type, string symbol)
@@ -33,35 +46,78 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
     }
 
     /// <summary>Returns a key that any two conflicting rows share, or null for a row that can conflict with none.</summary>
-    /// <remarks><code>guard   table | -index | hash of the columns that are compared with = | slot</code></remarks>
-    public byte[]? GuardKeyOf(SqlValue[] row)
+    public byte[]? GuardKeyOf(SqlValue[] row) => ValuesOf(row) is { } values ? KeyOf(HashOf(GroupOf(values)), []) : null;
+
+    public byte[] LatchKeyOf(ExclusionProbe probe) => KeyOf(GuardCount + HashOf(probe.Group), []);
+
+    public byte[] LockKeyOf(Guid transaction, int number) =>
+        KeyOf(2 * GuardCount, [.. transaction.ToByteArray(), .. BitConverter.GetBytes(number)]);
+
+    private int HashOf(byte[] group) => Slot.OfPartitionKey(group.AsSpan(table.Storage.GuardPrefixOf(index).Length)).Value % GuardCount;
+
+    private byte[] KeyOf(int number, ReadOnlySpan<byte> rest)
     {
-        if (ValuesOf(row) is not { } values)
-            return null;
         ArrayBufferWriter<byte> bytes = new();
+        bytes.Write(table.Storage.GuardPrefixOf(index));
+        KeyEncoding.AppendInteger(bytes, number);
+        bytes.Write(rest);
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, Slot.OfPartitionKey(bytes.WrittenSpan));
+    }
+
+    private byte[] GroupOf(SqlValue[] values)
+    {
+        ArrayBufferWriter<byte> bytes = new();
+        bytes.Write(table.Storage.GuardPrefixOf(index));
         for (int i = 0; i < values.Length; i++)
         {
             if (index.Operators[i] == "=")
                 KeyEncoding.Append(bytes, KeyColumn.Ascending(_layout.Columns[i].Type), values[i]);
         }
 
-        int number = Slot.OfPartitionKey(bytes.WrittenSpan).Value % GuardCount;
-        bytes.ResetWrittenCount();
-        bytes.Write(table.Storage.GuardPrefixOf(index));
-        KeyEncoding.AppendInteger(bytes, number);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, Slot.OfPartitionKey(bytes.WrittenSpan));
+        return bytes.WrittenSpan.ToArray();
     }
 
-    /// <summary>Checks the row that has a key now, if any, against all others.</summary>
-    /// <exception cref="SqlException">23P01: another row conflicts with it.</exception>
-    public async ValueTask CheckAsync(IRowStore store, byte[] key, EvaluationContext context, CancellationToken cancellationToken)
+    /// <summary>Returns null for a row that can conflict with none.</summary>
+    public ExclusionProbe? ProbeOf(SqlValue[] row)
     {
-        if (await store.GetManyAsync([key], cancellationToken).ConfigureAwait(false) is not [{ } value])
-            return;
-        SqlValue[] row = table.Storage.Read(key, value);
-        if (await FindConflictAsync(store, key, row, cancellationToken).ConfigureAwait(false) is { } other)
-            throw Violation("conflicting key value violates exclusion constraint", row, "existing key", other, context);
+        if (ValuesOf(row) is not { } values)
+            return null;
+        int at = index.Operators.TakeWhile(static symbol => symbol is not ("&&" or "-|-")).Count();
+        if ((at == values.Length ? (0UL, 0UL) : IntervalTokenizer.BoundsOf(_layout.Columns[at].Type, values[at])) is not var (low, high))
+            return null;
+        return new ExclusionProbe(GroupOf(values), low, high, [.. values.Select((value, i) =>
+        {
+            ArrayBufferWriter<byte> bytes = new(32);
+            StoredValue.Write(bytes, _layout.Columns[i].Type, value);
+            return bytes.WrittenSpan.ToArray();
+        })]);
     }
+
+    /// <summary>Returns whether two rows of one group conflict.</summary>
+    public bool Conflict(ExclusionProbe one, ExclusionProbe other)
+    {
+        for (int i = 0; i < one.Values.Length; i++)
+        {
+            // An enum may have got a label that this rule does not know, so its values are compared as they are stored.
+            (SqlType type, string symbol) = (_layout.Columns[i].Type, index.Operators[i]);
+            if (symbol != "=" && !(type.Format is EnumFormat ? !UniqueKeys.IsSame(one.Values[i], other.Values[i])
+                : Holds(type, symbol, StoredValue.Read(one.Values[i], type), StoredValue.Read(other.Values[i], type))))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    public bool HaveSameValues(SqlValue[] one, SqlValue[] other) => ValuesOf(one) is { } values && ValuesOf(other) is { } others
+        && Enumerable.Range(0, values.Length).All(i => Holds(_layout.Columns[i].Type, "=", values[i], others[i]));
+
+    /// <inheritdoc cref="InvertedLayout.IsUntouched"/>
+    public bool IsUntouched(SqlValue[] old, SqlValue[] row) => _layout.Inverted!.IsUntouched(old, row);
+
+    public SqlException Violation(SqlValue[] row, SqlValue[] other, EvaluationContext context) =>
+        Violation("conflicting key value violates exclusion constraint", row, "existing key", other, context);
 
     /// <summary>Checks all rows, for a new constraint.</summary>
     public async ValueTask CheckAllAsync(IRowStore store, EvaluationContext context, CancellationToken cancellationToken)
@@ -71,13 +127,14 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
         {
             SqlValue[] row = table.Storage.Read(key, value);
             if (await FindConflictAsync(store, key, row, cancellationToken).ConfigureAwait(false) is { } other)
-                throw Violation("could not create exclusion constraint", row, "key", other, context);
+                throw Violation("could not create exclusion constraint", row, "key", other.Values, context);
             await Task.Yield();
         }
     }
 
     /// <summary>Returns a row that conflicts with the given one, other than that with its key.</summary>
-    public async ValueTask<SqlValue[]?> FindConflictAsync(IRowStore store, byte[]? key, SqlValue[] row, CancellationToken cancellationToken)
+    public async ValueTask<ConflictingRow?> FindConflictAsync(
+        IRowStore store, byte[]? key, SqlValue[] row, CancellationToken cancellationToken)
     {
         if (ValuesOf(row) is not { } values)
             return null;
@@ -91,7 +148,7 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
             if (!UniqueKeys.IsSame(key, otherKey) && table.Storage.Read(otherKey, value) is var other && ValuesOf(other) is { } others
                 && Enumerable.Range(0, values.Length).All(i => Holds(_layout.Columns[i].Type, index.Operators[i], values[i], others[i])))
             {
-                return other;
+                return new ConflictingRow(otherKey, value, other);
             }
         }
 
