@@ -1,4 +1,3 @@
-using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Locks;
@@ -24,6 +23,7 @@ internal sealed class ExclusionRound(Table table, ExclusionRule[] rules, IWriteR
     private readonly Dictionary<SqlValue[], (ExclusionProbe? Probe, byte[][] Earlier)[]> _rows = new(ReferenceEqualityComparer.Instance);
     private byte[][] _latches = [];
     private StoreView? _latest;
+    private SqlValue[]? _last;
 
     private TransactionStore Store => run.Transaction;
 
@@ -62,6 +62,10 @@ internal sealed class ExclusionRound(Table table, ExclusionRule[] rules, IWriteR
     {
         await run.YieldIfDue();
         byte[][][] earlier = await ClaimAsync(row, next).ConfigureAwait(false);
+
+        // The round has no further row to claim, so other writers need not wait for the search.
+        if (ReferenceEquals(row, _last))
+            End();
         int first = 0;
         while (first < rules.Length && earlier[first].Length == 0
             && await rules[first].FindConflictAsync(_latest!, key, row, run.Cancellation).ConfigureAwait(false) is null)
@@ -158,6 +162,7 @@ internal sealed class ExclusionRound(Table table, ExclusionRule[] rules, IWriteR
     private async ValueTask BeginAsync(SqlValue[][] rows)
     {
         End();
+        _last = rows[^1];
         bool isShared = Store.Rows.LocksRowsOf(table);
         ExclusionProbe?[] probes = [.. rows.SelectMany(_ => rules, (row, rule) => isShared ? rule.ProbeOf(row) : null)];
         ExclusionProbe[] asked = [.. probes.OfType<ExclusionProbe>()];
