@@ -39,6 +39,8 @@ public sealed class UnusedNumberTests(int nodes)
     [TestCase("s", $"insert into d (n) {Values}", 3)]
     [TestCase("s", "insert into d (n) select g % 2 from generate_series(1, 3000) g", 3)]
     [TestCase("s", "insert into d values (nextval('s'), 1), (nextval('s'), 1), (nextval('s'), 3)", 2)]
+    [TestCase("s", "do 'begin for i in 1..9 loop insert into t (n) values (least(i, 2)); end loop; end'", 3)]
+    [TestCase("s", "do 'begin for i in 1..9 loop insert into t (n) values (i - 4); end loop; end'", 4)]
     [TestCase("p_id_seq", $"insert into p (n) {Values}", 3)]
     public async Task R111_a_failed_insert_gives_back_the_numbers_of_rows_that_it_has_not_begun(string sequence, string insert, int last)
     {
