@@ -77,6 +77,16 @@ public sealed class UnusedNumberTests(int nodes)
     }
 
     [Test]
+    public async Task A_copy_that_meets_a_duplicate_has_begun_all_rows_of_its_batch()
+    {
+        await using ShardForgeConnection session = await _cluster[0].OpenAsync("select setval('s', 1, false)");
+        await using MemoryStream rows = new("1\n1\n3\n"u8.ToArray());
+
+        Assert.That(await session.CopyFromAsync("copy t (n) from stdin", rows).StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await session.RunAsync("select nextval('s')"), Is.EqualTo("4"));
+    }
+
+    [Test]
     public async Task Numbers_that_a_trigger_has_seen_are_not_issued_again()
     {
         await using ShardForgeConnection session = await _cluster[0].OpenAsync("select 1");

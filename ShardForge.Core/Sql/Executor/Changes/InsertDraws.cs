@@ -18,6 +18,9 @@ internal sealed class InsertDraws
     private long[] _beforeBatch = [], _afterSource = [];
     private long _unreached;
 
+    // PostgreSQL's COPY also numbers a batch of rows before it looks for duplicates.
+    private bool IsCopy { get; init; }
+
     private InsertDraws(ISequences sequences, uint[] own, uint[] ofSource) => (_sequences, _own, _ofSource) = (sequences, own, ofSource);
 
     /// <returns>Null if the statement draws no numbers ahead.</returns>
@@ -25,7 +28,7 @@ internal sealed class InsertDraws
     {
         uint[] ofSource = (insert.Source as SubqueryNode)?.NextValues ?? (insert.Source as NumberedValuesNode)?.CallsOfEachRow ?? [];
         return insert.IsSingleRow || insert.NextValues.Length + ofSource.Length == 0 || run.Sequences is null ? null
-            : new InsertDraws(run.Sequences, insert.NextValues, ofSource);
+            : new InsertDraws(run.Sequences, insert.NextValues, insert.IsCopy ? [] : ofSource) { IsCopy = insert.IsCopy };
     }
 
     public async IAsyncEnumerable<List<SqlValue[]>> CountAsync(IAsyncEnumerable<List<SqlValue[]>> source)
@@ -49,7 +52,7 @@ internal sealed class InsertDraws
     /// <param name="wereSeen">Whether a trigger may have seen the rows that follow it in the batch.</param>
     public Task GiveBackAsync(List<SqlValue[]> batch, SqlValue[]? failed, bool wereSeen)
     {
-        int begun = !wereSeen && batch.IndexOf(failed!) is >= 0 and var at ? at + 1 : batch.Count;
+        int begun = !wereSeen && !IsCopy && batch.IndexOf(failed!) is >= 0 and var at ? at + 1 : batch.Count;
         Dictionary<uint, long> undone = [];
         foreach ((int i, uint oid) in _own.Index())
         {
