@@ -51,6 +51,9 @@ internal sealed class PostgresPeer : IDisposable
         return binaries is null ? null : new PostgresPeer(binaries, settings, folder: kept);
     }
 
+    /// <summary>Starts a server of the installation whose programs are in a folder.</summary>
+    public static PostgresPeer StartFrom(string binaries, string[] settings) => new(binaries, settings);
+
     /// <summary>Starts a streaming standby of this server, which must listen on loopback.</summary>
     public PostgresPeer StartStandby(string[] settings) => new(_binaries, settings, this);
 

@@ -1,14 +1,27 @@
+using System.Text.RegularExpressions;
+
 namespace ShardForge.Tests.Clients;
 
 /// <summary>Nothing is lost on the way from PostgreSQL into a node and back.</summary>
 /// <remarks>
 /// Both ends are compared by PostgreSQL's own dump, which shows every object, privilege, comment, row and sequence value.
+/// The programs are of one version. So is the server, unless .ci/clients found none of that version with ICU.
 /// </remarks>
-public sealed class DumpTests
+[TestFixture(16)]
+[TestFixture(17)]
+[TestFixture(18)]
+public sealed partial class DumpTests(int version)
 {
     private ServerPair _servers = null!;
     private DirectoryInfo _folder = null!;
     private int _count;
+
+    [OneTimeSetUp]
+    public void RequireInstalled()
+    {
+        if (!Directory.Exists(BinariesOf("server")))
+            Assert.Ignore($"PostgreSQL {version} is not installed; see .ci/clients.");
+    }
 
     [SetUp]
     public async Task StartAsync() => (_servers, _folder) = (await ServerPair.StartAsync(), Directory.CreateTempSubdirectory());
@@ -23,7 +36,7 @@ public sealed class DumpTests
     [Test]
     public async Task A_database_of_PostgreSQL_survives_a_round_trip([Values("plain", "custom", "directory")] string format)
     {
-        string original = await DumpAsync(await LoadAsync(_servers.Postgres), format);
+        string original = await DumpAsync(await LoadAsync(CreatePostgres()), format);
         string[] expected = await DescribeOnPostgresAsync(original, format);
 
         await RunAsync(_servers.Ours, "roles.sql");
@@ -39,7 +52,7 @@ public sealed class DumpTests
     [Test]
     public async Task A_database_that_was_created_on_a_node_is_the_same_on_PostgreSQL()
     {
-        string[] expected = await DescribeOnPostgresAsync(await DumpAsync(await LoadAsync(_servers.Postgres), "custom"), "custom");
+        string[] expected = await DescribeOnPostgresAsync(await DumpAsync(await LoadAsync(CreatePostgres()), "custom"), "custom");
         Assert.That(await DescribeOnPostgresAsync(await DumpAsync(await LoadAsync(_servers.Ours), "custom"), "custom"),
             Is.EqualTo(expected));
     }
@@ -47,7 +60,7 @@ public sealed class DumpTests
     [Test]
     public async Task Rows_alone_are_restored_in_any_order_and_without_firing_triggers()
     {
-        string dump = await DumpAsync(await LoadAsync(_servers.Postgres), "custom");
+        string dump = await DumpAsync(await LoadAsync(CreatePostgres()), "custom");
         string[] expected = await DescribeOnPostgresAsync(dump, "custom");
         await RunAsync(_servers.Ours, "roles.sql");
         await RestoreAsync(_servers.Ours, dump, "custom", "--schema-only");
@@ -101,16 +114,25 @@ public sealed class DumpTests
         return path;
     }
 
-    private static Task<string> RestoreAsync(Server server, string path, string format, params string[] options) => format == "plain"
+    private Task<string> RestoreAsync(Server server, string path, string format, params string[] options) => format == "plain"
         ? RunAsync(server, path)
-        : server.RunAsync([Tool("pg_restore"), "--exit-on-error", "--jobs", "3", "-d", "shardforge", .. options, path]);
+        : server.RunAsync([Tool("pg_restore"), "--exit-on-error", "--jobs", JobsFor(server), "-d", "shardforge", .. options, path]);
 
-    private static async Task<string[]> DescribeOnPostgresAsync(string path, string format)
+    // PostgreSQL can deadlock when it attaches the indexes of a tree of partitions in parallel.
+    private string JobsFor(Server server) => server == _servers.Ours ? "3" : "1";
+
+    private async Task<string[]> DescribeOnPostgresAsync(string path, string format)
     {
-        Server postgres = ReferenceServer.CreateEmpty();
+        Server postgres = CreatePostgres();
         await RestoreAsync(postgres, path, format);
-        return WithoutNoise(await postgres.RunAsync(Tool("pg_dump"))).Split('\n');
+
+        // A node has neither the privilege MAINTAIN of version 17 nor the names that version 18 gives to NOT NULL constraints.
+        return NotNullName.Replace(WithoutNoise(await postgres.RunAsync(Tool("pg_dump"))), "")
+            .Replace("SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE", "ALL", StringComparison.Ordinal).Split('\n');
     }
+
+    [GeneratedRegex("""CONSTRAINT (?:\w+|"[^"]+") (?=NOT NULL)""", RegexOptions.None, matchTimeoutMilliseconds: 60_000)]
+    private static partial Regex NotNullName { get; }
 
     // These lines have versions, a random key, or a server's own description of an extension.
     // Some builds of the reference server put an option of their own on every column.
@@ -120,11 +142,10 @@ public sealed class DumpTests
 
     private string NewPath() => Path.Combine(_folder.FullName, $"{++_count}");
 
-    /// <summary>Returns a program of the installation that the link <c>pg_dump</c> leads to.</summary>
-    private static string Tool(string name)
-    {
-        FileInfo link = new(Path.Combine(Environment.GetEnvironmentVariable("SHARDFORGE_CLIENTS") ?? "SHARDFORGE_CLIENTS", "pg_dump"));
-        return link.Exists ? Path.Combine(Path.GetDirectoryName((link.ResolveLinkTarget(returnFinalTarget: true) ?? link).FullName)!, name)
-            : throw new IgnoreException($"{link} is not installed; see .ci/clients.");
-    }
+    private string Tool(string name) => Path.Combine(BinariesOf("postgresql"), name);
+
+    private Server CreatePostgres() => ReferenceServer.CreateEmpty(BinariesOf("server"));
+
+    private string BinariesOf(string link) => Path.GetFullPath(
+        Path.Combine(Environment.GetEnvironmentVariable("SHARDFORGE_CLIENTS") ?? "SHARDFORGE_CLIENTS", $"{link}-{version}", "bin"));
 }
