@@ -96,10 +96,12 @@ public sealed partial class DumpTests(int version)
         Assert.That(WithoutNoise(await target.Ours.RunAsync(Tool("pg_dumpall"))), Is.EqualTo(all).And.Contain("Asia/Tokyo"));
     }
 
-    private static async Task<Server> LoadAsync(Server server)
+    private async Task<Server> LoadAsync(Server server)
     {
         await RunAsync(server, "roles.sql");
-        await RunAsync(server, "everything.sql");
+
+        // The server for the programs of version 16 may be of version 15, which lacks SQL/JSON and cannot restore earthdistance.
+        await server.RunAsync("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-v", $"is_recent={version > 16}", "-f", "everything.sql");
         return server;
     }
 

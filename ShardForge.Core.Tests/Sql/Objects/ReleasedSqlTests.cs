@@ -12,6 +12,8 @@ public sealed class ReleasedSqlTests
     [TestCase("create domain money as numeric(19, 4); select '1.2345'::money::text", "1.2345")]
     [TestCase("create table t (m text default '1'::money::text); create domain money as int; insert into t default values returning m",
         "$1.00")]
+    [TestCase("create type point as (x int, y int, z int); select ('(1,2,3)'::point).z", "3")]
+    [TestCase("select age('2000-01-01') > '20 years'", "t")]
     public async Task A_new_built_in_type_changes_no_statement(string statements, string expected)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
@@ -44,6 +46,13 @@ public sealed class ReleasedSqlTests
     [TestCase("create index on t (declared(a)); create or replace function declared(i int) returns int immutable return 1 + i", "done")]
     [TestCase("create index on t (declared(a)); alter function declared stable", "0A000")]
     [TestCase("create table u (money int check (money > 0), tsquery int default undeclared(1))", "done")]
+    [TestCase("create table u (a point)", "0A000")]
+    [TestCase("create table u (a text check (a is not json))", "0A000")]
+    [TestCase("create table u (a json default json_array(1))", "0A000")]
+    [TestCase("create table u (a int4range check (isempty(multirange(a))))", "0A000")]
+    [TestCase("create table u (a timestamptz, b timestamp generated always as (a) stored)", "0A000")]
+    [TestCase("create table u (a int, b text generated always as (a + 1) stored)", "done")]
+    [TestCase("create type r as range (subtype = uuid)", "0A000")]
     public async Task What_older_nodes_cannot_evaluate_is_refused_during_an_upgrade(string statement, string expected)
     {
         await using ShardForgeCluster node = await OpenBesideOlderNodeAsync();
@@ -58,6 +67,21 @@ public sealed class ReleasedSqlTests
         await node.RunAsync("create table u (name text collate \"C\")");
 
         Assert.That(await node.RunAsync("insert into u values ('Ä') returning lower(name)"), Is.EqualTo("ä"));
+    }
+
+    [Test]
+    public async Task An_update_of_pgcrypto_adds_the_password_functions_after_an_upgrade()
+    {
+        await using ShardForgeCluster node = await OpenBesideOlderNodeAsync();
+        await node.RunAsync("create extension pgcrypto");
+        Assert.That(await node.RunAsync("select gen_salt('bf')").StateAsync(), Is.EqualTo("42883"));
+        Assert.That(await node.RunAsync("alter extension pgcrypto update").StateAsync(), Is.EqualTo("0A000"));
+
+        node.Node.Transactions.Features = ClusterFeatures.All;
+        await node.RunAsync("alter extension pgcrypto update");
+        await node.RunAsync("alter extension pgcrypto update");
+
+        Assert.That(await node.RunAsync("select length(crypt('a', gen_salt('bf', 4)))"), Is.EqualTo("60"));
     }
 
     private static async Task<ShardForgeCluster> OpenBesideOlderNodeAsync()

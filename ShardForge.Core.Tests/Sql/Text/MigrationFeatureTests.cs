@@ -14,20 +14,20 @@ namespace ShardForge.Tests.Sql.Text;
 public sealed class MigrationFeatureTests
 {
     [Test]
-    public async Task Rare_features_match_PostgreSQL()
+    public async Task Rare_features_match_PostgreSQL([Values("Migrations.txt", "RareTypes.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {
             using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
             if (postgres is null)
                 Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check("Migrations.txt", postgres!.Answer);
+            GoldenCases.Check(file, postgres!.Answer);
             return;
         }
 
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check("Migrations.txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
+        GoldenCases.Check(file, statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
     }
 
     [Test]
@@ -44,5 +44,46 @@ public sealed class MigrationFeatureTests
         Assert.That(await reader.ReadAsync(), Is.True);
         Assert.That(new[] { reader[0], reader[1], reader[2], reader[3] },
             Is.EqualTo(new object[] { -2469m, "-$1,234.50", PhysicalAddress.Parse("08002B000000"), "08:00:2b:01:02:03" }));
+    }
+
+    [Test]
+    public async Task Npgsql_sends_and_reads_points_XML_and_multiranges_and_sees_its_own_address()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString());
+        await using NpgsqlCommand query = source.CreateCommand(
+            "select $1, $1[1], $2, $3 + '{[2,5)}', $4, host(inet_client_addr()), inet_server_port()");
+        query.Parameters.Add(new NpgsqlParameter { Value = new NpgsqlPoint(1.5, -2) });
+        query.Parameters.Add(new NpgsqlParameter { Value = "<a>é</a>", NpgsqlDbType = NpgsqlDbType.Xml });
+        query.Parameters.Add(new NpgsqlParameter { Value = new NpgsqlRange<int>[] { new(1, 2) }, DataTypeName = "int4multirange" });
+        query.Parameters.Add(new NpgsqlParameter { Value = new NpgsqlLogSequenceNumber(ulong.MaxValue), DataTypeName = "pg_lsn" });
+
+        await using NpgsqlDataReader reader = await query.ExecuteReaderAsync();
+
+        Assert.That(await reader.ReadAsync(), Is.True);
+        Assert.That(Enumerable.Range(0, reader.FieldCount).Select(reader.GetValue), Is.EqualTo(new object[]
+        {
+            new NpgsqlPoint(1.5, -2), -2.0, "<a>é</a>", new NpgsqlRange<int>[] { new(1, true, 5, false) },
+            new NpgsqlLogSequenceNumber(ulong.MaxValue), "127.0.0.1", node.ConnectionString().Port,
+        }));
+    }
+
+    [TestCase("create extension pgcrypto; set statement_timeout = 50; select crypt('a', gen_salt('bf', 31))", "57014")]
+    [TestCase("create extension pgcrypto; select crypt('a', 'ab')", "0A000")]
+    [TestCase("create table t (a int); insert into t values (1); select age(xmin) from t", "0A000")]
+    [TestCase("create table t (a int); create view v as select a from t tablesample system (1)", "0A000")]
+    [TestCase("create type r as range (subtype = int)", "0A000")]
+    [TestCase("select '<!DOCTYPE a [<!ENTITY b \"c\">]><a>&b;</a>'::xml", "0A000")]
+    [TestCase("select json_array(select 1)", "0A000")]
+    [TestCase("select pg_describe_object('pg_am'::regclass, 2, 0)", "0A000")]
+    public async Task The_last_statement_fails(string statements, string expected)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        string answer = "";
+        foreach (string statement in statements.Split("; "))
+            answer = await DefinitionAnswers.AnswerAsync(connection, statement);
+
+        Assert.That(answer, Does.StartWith($"ERROR {expected}"));
     }
 }

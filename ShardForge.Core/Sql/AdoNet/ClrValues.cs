@@ -214,7 +214,7 @@ internal static class ClrValues
         {
             IntegerFormat => type.Length switch { 2 => (object)(short)value.Integer, 4 => (int)value.Integer, _ => value.Integer },
             BooleanFormat => value.Boolean,
-            TextFormat => value.Text,
+            TextFormat and not XmlFormat => value.Text,
             Xid8Format => Xid8Format.ToId(value),
             OidFormat => (uint)value.Integer,
             MoneyFormat => MoneyFormat.ToDecimal(value),

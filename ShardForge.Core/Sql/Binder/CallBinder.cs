@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Overloads;
 
@@ -16,8 +17,12 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
     {
         if (!call.IsStored && plan is { View: null, Parameters.Variables: null })
             SizeLimits.CheckArguments(call.Arguments.Count, call.Position);
+        if (call.Form is not (null or JsonAggregateForm))
+            return BindWith(FormFunctions.Of(call.Form), call, scope);
         if (plan.TryBindRoutine(call, scope) is { } routine)
             return routine;
+        if (FindRangeType(call) is { } range)
+            return BindWith([RangeFunctions.ConstructorOf(range)], call, scope);
         if (MissingFeatures.IsFunction(call.Name) && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
             throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
         if (call.Name is { Schema: "information_schema", Name: ['_', 'p', 'g', '_', ..] })
@@ -62,6 +67,30 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                 Array.ConvertAll(arguments, static argument => argument.Type), call.Position),
             arguments, call.Position);
         return JsonRecords.Populates(call.Name.Name) ? plan.Types.Domains.Constrain(value, arguments[0].DeclaredType) : value;
+    }
+
+    /// <summary>Returns the user-defined range type whose constructor is called, or null.</summary>
+    private SqlType? FindRangeType(FunctionCall call) =>
+        call is { Arguments.Count: 2 or 3, Over: null, Filter: null, IsDistinct: false, IsVariadic: false, OrderBy: [], WithinGroup: [] }
+        && (call.Name.Schema is not null || FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
+        && plan.Catalog.Types.Find(call.Name, plan.SchemasOf(call.Name)) is { IsUserDefined: true, RangeElement: not null }
+            ? plan.Types.Resolve(new TypeReference(call.Position, call.Name, [], 0) { IsStored = call.IsStored }) : null;
+
+    /// <summary>Binds a call of a scalar function that is not in the catalog of functions.</summary>
+    private BoundExpression BindWith(IReadOnlyList<SqlFunction> overloads, FunctionCall call, Scope scope)
+    {
+        BoundExpression[] arguments = [.. call.Arguments.Select(argument => expressions.Bind(argument.Value, scope))];
+        SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
+        if (call.Form is JsonBuildForm { InfersType: true } form && types.Contains(SqlTypes.Jsonb))
+            overloads = FormFunctions.Of(form with { IsJsonb = true });
+        if (call.Form is JsonTestForm or JsonInputForm && !types[0].IsString && types[0] != SqlTypes.Unknown
+            && !overloads.Any(each => each.Arguments[0] == types[0]))
+        {
+            throw new SqlException(SqlState.DatatypeMismatch, $"cannot read a value of type {types[0]} as JSON", call.Position);
+        }
+
+        return expressions.Call(
+            OverloadResolver.ResolveFunction(overloads, call.Name.Name, types, call.Position), arguments, call.Position);
     }
 
     private VariadicValue BindVariadic(FunctionCall call, BoundExpression[] arguments)
@@ -230,6 +259,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                 call.Position);
         }
 
+        if (call.Form is JsonAggregateForm && Array.Exists(arguments, static argument => argument.Type == SqlTypes.Jsonb))
+            call = call with { Name = call.Name with { Name = call.Name.Name.Insert("json".Length, "b") } };
         if (plan.TryResolveAggregate(call, arguments) is { } defined)
             return defined;
         ResolvedFunction function =

@@ -14,6 +14,9 @@ internal sealed class SubscriptBinder(BindContext plan)
     private static readonly SqlCast s_lettersOfName = new(SqlTypes.Name, SqlTypes.InternalChar.Array, CastContext.Explicit,
         static (arguments, _) => Cell.Vector(SqlTypes.InternalChar, arguments[0].Text.Select(Cell.Letter)));
 
+    private static readonly SqlCast s_coordinates = new(SqlTypes.Point, SqlTypes.Float8.Array, CastContext.Explicit,
+        static (arguments, _) => arguments[0]);
+
     public BoundExpression Bind(Expression expression, Scope scope)
     {
         List<Expression> steps = [];
@@ -31,6 +34,12 @@ internal sealed class SubscriptBinder(BindContext plan)
             return plan.Expressions.Operate(new OperatorName(0, null, "->"), whole, BindHstoreKey(steps, scope));
         if (whole.Type == SqlTypes.Name)
             whole = new CastValue(whole, s_lettersOfName, TypeModifier.None, isExplicit: true);
+        if (whole.Type == SqlTypes.Point)
+        {
+            whole = steps is [ArrayElement] ? new CastValue(whole, s_coordinates, TypeModifier.None, isExplicit: true)
+                : throw SqlException.NotSupported("A slice of a point", expression.Position);
+        }
+
         if (!whole.Type.IsArray)
         {
             throw new SqlException(SqlState.DatatypeMismatch,

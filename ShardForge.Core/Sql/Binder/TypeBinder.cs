@@ -205,7 +205,7 @@ internal sealed class TypeBinder(BindContext plan)
     /// <summary>Whether the type is of the category, or is an array, range, domain or composite type with such a part.</summary>
     private static bool Holds(SqlType type, TypeCategory category) => type.Category == category
         || (type.IsUserDefined || type.Fields is not null ? type.Contains(part => part.Category == category)
-            : (type.Element ?? type.RangeElement) is { } part && Holds(StackGuard.Descend(part), category));
+            : (type.Element ?? type.RangeElement ?? type.MemberRange) is { } part && Holds(StackGuard.Descend(part), category));
 
     /// <summary>
     /// Constant folding: evaluates a constant expression at plan time. If evaluation fails, the expression is kept, so that the error is

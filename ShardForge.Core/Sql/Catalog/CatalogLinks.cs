@@ -122,6 +122,7 @@ internal sealed class CatalogLinks
             .. NameKeys(view.Schema, view.Name), .. WordKeys(view.Text), .. view.Sources.Select(UseOf),
             .. view.Reads.Select(static read => UseOf(read.Relation)), .. TypeKeys(view.Columns.Select(static column => column.TypeOid)),
             .. MarkIf(view.IsMaterialized, CatalogMark.MaterializedView),
+            .. view.Columns.Select(static column => column.Default).OfType<string>().SelectMany(text => WordKeys(text)),
         ],
         Sequence sequence => [.. NameKeys(sequence.Schema, sequence.Name), UseOf(sequence.OwnerTable)],
         UserType type =>

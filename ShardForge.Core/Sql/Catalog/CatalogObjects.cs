@@ -48,6 +48,10 @@ internal sealed class CatalogObjects
     /// <summary>The columns of all user tables.</summary>
     public IEnumerable<ColumnEntry> UserColumns => Listed(_image.Contents.Tables).SelectMany(static relation => relation.Columns);
 
+    /// <summary>The columns of tables and views that have a default or a generation expression.</summary>
+    public IEnumerable<ColumnEntry> ColumnsWithExpression => Listed(_image.Contents.Views).Where(static view => view.Kind == 'v')
+        .SelectMany(static view => view.Columns).Concat(UserColumns).Where(static column => column.Expression is not null);
+
     public IEnumerable<ConstraintEntry> Constraints =>
         Listed(_image.Contents.Tables).SelectMany(static table => table.Constraints).OrderBy(static each => each.Kind == 'f');
 
@@ -152,9 +156,13 @@ internal sealed class CatalogObjects
         Access = AccessList.Write(_image.Security.GrantsOn(entry.Oid), _image.Security),
     };
 
-    private RelationEntry CreateView(View view) =>
-        WithColumns(new RelationEntry(Oids.Of(view.Id), view.Name, GetSchema(view.Schema), 'v') { View = view },
-        view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier, column.Collation)));
+    private RelationEntry CreateView(View view)
+    {
+        RelationEntry entry = WithColumns(new RelationEntry(Oids.Of(view.Id), view.Name, GetSchema(view.Schema), 'v') { View = view },
+            view.Columns.Select(static column => new TypePart(column.Name, column.TypeOid, column.Modifier, column.Collation)));
+        entry.Columns = [.. entry.Columns.Select((column, i) => column with { Default = view.Columns[i].Default })];
+        return entry;
+    }
 
     /// <summary>
     /// Completes a view or composite type. A column of a table's row type is listed as <c>record</c>, because row types are built from

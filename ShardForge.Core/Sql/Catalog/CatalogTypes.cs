@@ -40,7 +40,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
             .FirstOrDefault(static found => found is not null);
 
     /// <summary>Whether a released build lacked this built-in type, so that a program may mean its own by that name.</summary>
-    public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid";
+    public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml";
 
     public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)
         ?? (catalog.IsTaken(schema, name) && catalog.Objects.TryGetRelation(schema, name, out RelationEntry? relation)

@@ -51,6 +51,17 @@ internal static class ExpressionText
                 Append(text, cast.Operand);
                 text.Append(")::").Append(WriteType(cast.Type));
                 break;
+            case FunctionCall { Form: JsonTestForm test } call:
+                AppendParts(text, call.Arguments[0].Value, $" IS JSON{(test.Item == "value" ? "" : $" {test.Item.ToUpperInvariant()}")}",
+                    test.HasUniqueKeys ? " WITH UNIQUE KEYS)" : ")");
+                break;
+            case FunctionCall { Form: JsonInputForm } call:
+                Append(text, call.Arguments[0].Value);
+                text.Append(" FORMAT JSON");
+                break;
+            case FunctionCall { Form: JsonBuildForm form } call:
+                AppendJson(text, call, form);
+                break;
             case FunctionCall call:
                 AppendCall(text, call);
                 break;
@@ -111,6 +122,17 @@ internal static class ExpressionText
         }
 
         text.Append(')');
+    }
+
+    private static void AppendJson(StringBuilder text, FunctionCall call, JsonBuildForm form)
+    {
+        text.Append(form.IsObject ? "JSON_OBJECT(" : "JSON_ARRAY(");
+        foreach ((int index, FunctionArgument argument) in call.Arguments.Index())
+            Append(text.Append(index == 0 ? "" : form.IsObject && index % 2 == 1 ? " : " : ", "), argument.Value);
+        if (call.Arguments.Count > 0 && form.SkipsNulls == form.IsObject)
+            text.Append(form.SkipsNulls ? " ABSENT ON NULL" : " NULL ON NULL");
+        text.Append(form.HasUniqueKeys ? " WITH UNIQUE KEYS" : "")
+            .Append(form.InfersType ? ")" : form.IsJsonb ? " RETURNING jsonb)" : " RETURNING json)");
     }
 
     private static void AppendList(StringBuilder text, string open, IEnumerable<Expression> items, string close, string separator = ", ")

@@ -89,6 +89,7 @@ internal sealed class UserTypes
             return CreateComposite(definition.Schema, definition.Name, definition.Oid, parts, definition);
         SqlType? parent = definition.Kind == UserTypeKind.Domain ? parts[0].Type : null;
         SqlType? template = definition.Kind == UserTypeKind.Base ? BuiltInExtensions.FindType(definition.Name) : null;
+        SqlType? subtype = definition.Kind == UserTypeKind.Range ? parts[0].Type : null;
         string shown = DisplayNameOf(definition.Schema, definition.Name);
         return new SqlType
         {
@@ -100,9 +101,11 @@ internal sealed class UserTypes
             Definition = definition,
             Template = template,
             Collation = parent?.Collation,
-            Category = (parent ?? template)?.Category ?? TypeCategory.Enum,
-            Length = (parent ?? template)?.Length ?? sizeof(int),
-            Format = (parent ?? template)?.Format ?? new EnumFormat(shown, definition.Labels),
+            Category = (parent ?? template)?.Category ?? (subtype is null ? TypeCategory.Enum : TypeCategory.Range),
+            Length = (parent ?? template)?.Length ?? (short)(subtype is null ? sizeof(int) : -1),
+            Format = (parent ?? template)?.Format
+                ?? (subtype is null ? new EnumFormat(shown, definition.Labels) : new RangeFormat(subtype)),
+            RangeElement = subtype,
             Parent = parent,
             ParentModifier = parent?.ModifierOr(parts[0].Modifier) ?? TypeModifier.None,
         };

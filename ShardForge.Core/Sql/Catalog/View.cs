@@ -66,6 +66,8 @@ internal sealed record View
         Pack(Reads, static read => [Number(read.Relation), Number(read.Column), Cell.Text(read.Name), Flag(read.IsUsed)]),
         Cell.Array(SqlTypes.Text, Options.Select(Cell.Text)), Flag(IsMaterialized), Flag(IsPopulated),
         Collation.StoreAll(Columns.Select(static column => column.Collation)), RewrittenAs == 0 ? SqlValue.Null : Number(RewrittenAs),
+        Columns.Any(static column => column.Default is not null)
+            ? Cell.Array(SqlTypes.Text, Columns.Select(static column => Cell.Text(column.Default))) : SqlValue.Null,
     ];
 
     public static View FromRow(SqlValue[] row) => new()
@@ -75,7 +77,11 @@ internal sealed record View
         Name = row[2].Text,
         Text = row[3].Text,
         Columns = [.. Unpack(row[4], static column => new ViewColumn(column[0].Text, (uint)column[1].Integer, (int)column[2].Integer))
-            .Select((column, i) => column with { Collation = Collation.LoadAt(row[10], i) })],
+            .Select((column, i) => column with
+            {
+                Collation = Collation.LoadAt(row[10], i),
+                Default = row[12].IsNull ? null : row[12].Array.Elements[i].Reference as string,
+            })],
         Sources = [.. row[5].Array.Elements.Select(static source => source.Integer)],
         Reads = Unpack(row[6], static read => new ViewSource(read[0].Integer, (int)read[1].Integer, read[2].Text, read[3].Boolean)),
         Options = [.. row[7].Array.Elements.Select(static option => option.Text)],
@@ -85,7 +91,7 @@ internal sealed record View
     };
 }
 
-internal sealed record ViewColumn(string Name, uint TypeOid, int Modifier, Collation? Collation = null);
+internal sealed record ViewColumn(string Name, uint TypeOid, int Modifier, Collation? Collation = null, string? Default = null);
 
 /// <summary>A column of a source relation, with the name that the view's text uses for it.</summary>
 internal sealed record ViewSource(long Relation, int Column, string Name, bool IsUsed);

@@ -19,6 +19,7 @@ internal static class TemporaryNames
             CreateRoutine create => (create.Name, false),
             CreateEnum create => (create.Name, false),
             CreateComposite create => (create.Name, false),
+            CreateRange create => (create.Name, false),
             CreateDomain create => (create.Name, false),
             _ => default,
         };

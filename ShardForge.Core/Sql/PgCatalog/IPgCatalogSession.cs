@@ -1,3 +1,4 @@
+using System.Net;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Executor;
@@ -21,6 +22,9 @@ internal interface IPgCatalogSession : IDdlSession
 
     /// <summary>The text that the client has sent, also inside a function or a trigger.</summary>
     string? CurrentQuery { get; }
+
+    /// <summary>The ends of the session's TCP connection, which are null for a session in the process or on a Unix socket.</summary>
+    (IPEndPoint? Client, IPEndPoint? Server) Addresses { get; }
 
     /// <summary>Returns the value of a setting, or null if there is no such setting.</summary>
     string? FindSetting(string name);

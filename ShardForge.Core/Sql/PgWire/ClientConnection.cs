@@ -118,7 +118,10 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         Role role = login.Role;
         ClusterClients clients = context.Engine.Clients;
         using SqlSession session = new(login.Engine) { ProcessId = clients.TakeProcessId() };
-        session.Client = new ConnectedClient(session, socket.RemoteEndPoint as IPEndPoint, Signal);
+        session.Client = new ConnectedClient(session, socket.RemoteEndPoint as IPEndPoint, Signal)
+        {
+            ServerAddress = socket.LocalEndPoint as IPEndPoint,
+        };
         session.Settings.LogIn(role, context.Options.ConnectionsMax);
         StoredSettings.Apply(session, login.Catalog);
         foreach ((string name, string value) in request.Settings)

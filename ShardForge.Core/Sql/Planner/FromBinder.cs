@@ -69,7 +69,7 @@ internal sealed class FromBinder(PlanContext plan)
     private JoinItem BindTable(NamedTable source, Scope scope)
     {
         if (source.Sample is not null)
-            throw SqlException.NotSupported("TABLESAMPLE", source.Position);
+            return BindQuery(TableSamples.ToQuery(plan, source, scope), scope);
         if (source.Name.Schema is null && scope.FindCte(source.Name.Name, source.Position) is CteEntry common)
             return common.Refer(plan, source);
         if (new TriggerPlanner(plan).TryBindTransition(source) is { } transition)

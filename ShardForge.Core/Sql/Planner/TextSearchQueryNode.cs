@@ -2,11 +2,9 @@ using System.Runtime.InteropServices;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
-using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
-using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
 
@@ -18,7 +16,6 @@ internal sealed class TextSearchQueryNode(string function, BoundExpression[] arg
     public const string Statistics = "ts_stat";
     public const string Rewrite = "ts_rewrite";
 
-    private const int DepthMax = 1_000;
     private const int BytesPerWord = 256;
 
     private static readonly SqlType[] s_statistics = [SqlTypes.Text, SqlTypes.Int4, SqlTypes.Int4];
@@ -90,35 +87,13 @@ internal sealed class TextSearchQueryNode(string function, BoundExpression[] arg
     }
 
     /// <summary>Runs a query, and passes on its rows without NULLs, a batch at a time.</summary>
-    private async Task ReadAsync(string text, SqlType[] columns, StatementRun run, Action<IEnumerable<SqlValue[]>> take)
-    {
-        // The query can call this function again, so it counts as a call and starts on an empty stack.
-        CallFrame frame = new((run.Context.Frame?.Depth ?? 0) + 1, MayWrite: false);
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        try
+    private Task ReadAsync(string text, SqlType[] columns, StatementRun run, Action<IEnumerable<SqlValue[]>> take) => QueryText.ReadAsync(
+        function, text, run, (_, rows) => take(rows.Where(static row => !Array.Exists(row, static value => value.IsNull))), types =>
         {
-            EvaluationContext context = frame.Depth <= DepthMax ? run.Context with { Frame = frame } : throw StackGuard.TooDeep();
-            StatementPlan plan = Plan(text, columns, context);
-            await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run.ForRoutine(plan, [], context)).ConfigureAwait(false))
+            if (!types.SequenceEqual(columns))
             {
-                using Interrupts.Scope scope = Interrupts.Watch(run.Cancellation);
-                take(rows.Where(static row => !Array.Exists(row, static value => value.IsNull)));
+                throw new SqlException(SqlState.InvalidParameterValue,
+                    $"{function} query must return {(columns.Length == 1 ? "one tsvector column" : "two tsquery columns")}");
             }
-        }
-        catch (SqlException error)
-        {
-            throw error.Within($"the query of {function}");
-        }
-    }
-
-    private StatementPlan Plan(string text, SqlType[] columns, EvaluationContext context)
-    {
-        using Interrupts.Scope scope = Interrupts.Watch(context.GetCancellation());
-        StatementPlan? plan = SqlParser.Parse(text) is [{ Statement: Query query }]
-            ? StatementPlan.Create(query, new PlanContext(context.Server!.Catalog, context, new ParameterTable([], names: null))) : null;
-        return plan is null or { Writes: true } ? throw SqlException.NotSupported($"Anything but one read-only query in {function}")
-            : plan.Rows.Columns.Select(static column => column.Value.Type).SequenceEqual(columns) ? plan
-            : throw new SqlException(SqlState.InvalidParameterValue,
-                $"{function} query must return {(columns.Length == 1 ? "one tsvector column" : "two tsquery columns")}");
-    }
+        });
 }

@@ -30,6 +30,7 @@ internal static class ViewExpander
             Name = column.Name,
             Type = plan.Catalog.Types.Get(column.TypeOid).WithOwn(column.Collation),
             Modifier = column.Modifier,
+            Default = column.Default,
         })];
 
     public static ScopeTable BindNames(PlanContext plan, View view, NamedTable source, Privileges needed)

@@ -1,3 +1,4 @@
+using System.Net;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -88,6 +89,8 @@ internal sealed partial class SqlSession
     void IPgCatalogSession.Notify(string channel, string payload) => Channels.Notify(channel, payload);
 
     string IPgCatalogSession.ExportSnapshot() => ExportedSnapshots.Export(this);
+
+    (IPEndPoint? Client, IPEndPoint? Server) IPgCatalogSession.Addresses => Client?.Addresses ?? default;
 
     string? IPgCatalogSession.CurrentQuery => Client is { } client ? client.RunningQuery : Activity.LastQuery;
 

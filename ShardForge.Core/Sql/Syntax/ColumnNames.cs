@@ -28,7 +28,7 @@ internal static class ColumnNames
             case ArraySlice slice:
                 return Find(slice.Operand);
             case FunctionCall call:
-                return (call.Name.Name, false);
+                return (call.Form is JsonTestForm ? null : call.ColumnName ?? call.Name.Name, false);
             case CollateExpression collate:
                 return Find(collate.Operand);
             case CastExpression cast:

@@ -15,6 +15,7 @@ internal static class SqlState
     public const string CaseNotFound = "20000";
     public const string CardinalityViolation = "21000";
 
+    public const string InvalidXPath = "10608";
     public const string DataException = "22000";
     public const string StringTooLong = "22001";
     public const string NumberOutOfRange = "22003";
@@ -40,6 +41,10 @@ internal static class SqlState
     public const string InvalidLimit = "2201W";
     public const string InvalidOffset = "2201X";
     public const string CharacterNotInRepertoire = "22021";
+    public const string InvalidXmlDocument = "2200M";
+    public const string InvalidXmlContent = "2200N";
+    public const string InvalidSampleRepeat = "2202G";
+    public const string InvalidSampleArgument = "2202H";
     public const string InvalidParameterValue = "22023";
     public const string InvalidEscapeSequence = "22025";
     public const string StringLengthMismatch = "22026";

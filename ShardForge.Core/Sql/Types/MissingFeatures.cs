@@ -10,26 +10,25 @@ internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =
     [
-        "xml", "point", "line", "lseg", "box", "path", "polygon", "circle",
-        "macaddr8", "query_int", "pg_lsn", "cid", "regoper", "regoperator",
-        "int4multirange", "int8multirange", "nummultirange", "tsmultirange", "tstzmultirange", "datemultirange", "anymultirange",
+        "line", "lseg", "box", "path", "polygon", "circle",
+        "macaddr8", "query_int", "regoper", "regoperator",
         "anycompatiblemultirange", "cstring", "internal",
     ];
 
     private static readonly HashSet<string> s_functions =
     [
-        "range_agg", "multirange", "xpath", "xpath_exists", "xmlcomment",
+        "xmlagg", "xmlcomment",
         "query_to_xml", "table_to_xml", "lo_create", "lo_creat", "lo_open", "lo_get", "lo_from_bytea", "lo_import", "lo_unlink",
-        "crypt", "gen_salt", "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
-        "cash_words", "cashlarger", "cashsmaller",
-        "range_intersect_agg", "aclexplode",
-        "makeaclitem", "has_parameter_privilege", "pg_column_size", "pg_column_compression",
+        "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
+        "cash_words", "cashlarger", "cashsmaller", "crosstab2", "crosstab3", "crosstab4", "connectby", "normal_rand",
+        "aclexplode",
+        "makeaclitem", "has_parameter_privilege", "pg_column_compression",
         "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
         "pg_sleep_for", "pg_sleep_until", "pg_stat_reset", "to_regoper", "to_regoperator",
-        "pg_input_is_valid", "pg_input_error_info", "tsvectorin", "tsvectorout", "tsqueryin", "tsqueryout",
+        "tsvectorin", "tsvectorout", "tsqueryin", "tsqueryout",
     ];
 
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);

@@ -14,6 +14,7 @@ internal enum TypeCategory
     Composite = 'C',
     DateTime = 'D',
     Enum = 'E',
+    Geometric = 'G',
     Network = 'I',
     Numeric = 'N',
     Pseudo = 'P',
@@ -56,6 +57,9 @@ internal sealed class SqlType : IEquatable<SqlType>
 
     /// <summary>The subtype of a range type, otherwise null.</summary>
     public SqlType? RangeElement { get; init; }
+
+    /// <summary>The range type of a multirange type, otherwise null.</summary>
+    public SqlType? MemberRange { get; init; }
 
     /// <summary>The OID of the array type over this type, or 0 if there is none.</summary>
     public uint ArrayOid { get; init; }
@@ -154,7 +158,7 @@ internal sealed class SqlType : IEquatable<SqlType>
     public bool Contains(Func<SqlType, bool> isWanted) => Contains(isWanted, []);
 
     private bool Contains(Func<SqlType, bool> isWanted, HashSet<uint> seen) => isWanted(this) || (seen.Add(Oid)
-        && ((Element ?? Parent ?? RangeElement)?.Contains(isWanted, seen)
+        && ((Element ?? Parent ?? RangeElement ?? MemberRange)?.Contains(isWanted, seen)
             ?? Fields?.Any(each => each.Type.Contains(isWanted, seen)) ?? false));
 
     /// <summary>Returns the type's name, schema-qualified unless the schema is in the search path.</summary>

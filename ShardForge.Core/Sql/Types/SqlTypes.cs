@@ -53,6 +53,10 @@ internal static class SqlTypes
     };
 
     public static readonly SqlType Xid = Of("xid", 28, 1011, TypeCategory.User, new OidFormat("xid"), length: 4);
+    public static readonly SqlType Cid = Of("cid", 29, 1012, TypeCategory.User, new OidFormat("cid"), length: 4);
+    public static readonly SqlType Lsn = Of("pg_lsn", 3220, 3221, TypeCategory.User, new LsnFormat(), length: 8);
+    public static readonly SqlType Xml = Of("xml", 142, 143, TypeCategory.User, new XmlFormat());
+    public static readonly SqlType Point = Of("point", 600, 1017, TypeCategory.Geometric, new PointFormat(), length: 16);
     public static readonly SqlType Xid8 = Of("xid8", 5069, 271, TypeCategory.User, new Xid8Format(), length: 8);
     public static readonly SqlType Snapshot = Of("pg_snapshot", 5038, 5039, TypeCategory.User, new SnapshotFormat());
     public static readonly SqlType TxidSnapshot = Of("txid_snapshot", 2970, 2949, TypeCategory.User, new SnapshotFormat());
@@ -167,6 +171,12 @@ internal static class SqlTypes
     public static readonly SqlType DateRange = Range("daterange", 3912, 3913, Date);
     public static readonly SqlType Int8Range = Range("int8range", 3926, 3927, Int8);
 
+    public static IReadOnlyList<SqlType> Multiranges { get; } =
+    [
+        Multirange(4451, 6150, Int4Range), Multirange(4532, 6151, NumRange), Multirange(4533, 6152, TsRange),
+        Multirange(4534, 6153, TstzRange), Multirange(4535, 6155, DateRange), Multirange(4536, 6157, Int8Range),
+    ];
+
     // Types that only pg_catalog columns use.
     public static readonly SqlType OidVector = Vector("oidvector", 30, 1013, Oid);
     public static readonly SqlType NodeTree = Of("pg_node_tree", 194, 0, TypeCategory.Internal, new TextFormat());
@@ -180,6 +190,7 @@ internal static class SqlTypes
     public static readonly SqlType AnyElement = Of("anyelement", 2283, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyArray = Of("anyarray", 2277, 0, TypeCategory.Pseudo, new TextFormat());
     public static readonly SqlType AnyRange = Of("anyrange", 3831, 0, TypeCategory.Pseudo, new TextFormat());
+    public static readonly SqlType AnyMultirange = Of("anymultirange", 4537, 0, TypeCategory.Pseudo, new TextFormat());
     public static readonly SqlType AnyNonArray = Of("anynonarray", 2776, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyEnum = Of("anyenum", 3500, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatible = Of("anycompatible", 5077, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
@@ -198,7 +209,7 @@ internal static class SqlTypes
         TsVector, TsQuery, RegConfig, RegDictionary,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
-        AnyCompatibleNonArray, AnyCompatibleRange,
+        AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, AnyMultirange, .. Multiranges,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];
@@ -227,6 +238,9 @@ internal static class SqlTypes
         Fields = fields,
     };
 
+    /// <summary>Returns the multirange type of a range type. Only the built-in range types have one.</summary>
+    public static SqlType? MultirangeOf(SqlType? range) => Multiranges.FirstOrDefault(type => type.MemberRange == range);
+
     private static IEnumerable<SqlType> Arrays() => All.Where(type => type.ArrayOid != 0).Select(type => type.Array);
 
     private static SqlType Range(string name, uint oid, uint arrayOid, SqlType element) => new()
@@ -238,6 +252,17 @@ internal static class SqlTypes
         Category = TypeCategory.Range,
         RangeElement = element,
         Format = new RangeFormat(element),
+    };
+
+    private static SqlType Multirange(uint oid, uint arrayOid, SqlType range) => new()
+    {
+        Name = $"{range.Name[..^"range".Length]}multirange",
+        Oid = oid,
+        ArrayOid = arrayOid,
+        DisplayName = $"{range.Name[..^"range".Length]}multirange",
+        Category = TypeCategory.Range,
+        MemberRange = range,
+        Format = new MultirangeFormat(range),
     };
 
     private static SqlType Vector(string name, uint oid, uint arrayOid, SqlType element) => new()

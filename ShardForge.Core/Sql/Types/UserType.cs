@@ -11,6 +11,7 @@ internal enum UserTypeKind
     Composite = 'c',
     Domain = 'd',
     Enum = 'e',
+    Range = 'r',
 }
 
 /// <summary>A CHECK constraint of a domain. The condition refers to the checked value as <c>value</c>.</summary>
@@ -26,7 +27,7 @@ internal sealed record UserType(long Id, string Schema, string Name, UserTypeKin
 
     public IReadOnlyList<EnumLabel> Labels { get; init; } = [];
 
-    /// <summary>The fields of a composite type. A domain has one part, its base type.</summary>
+    /// <summary>The fields of a composite type. A domain has one part, its base type, and a range its subtype.</summary>
     public IReadOnlyList<TypePart> Parts { get; init; } = [];
 
     public bool IsNotNull { get; init; }

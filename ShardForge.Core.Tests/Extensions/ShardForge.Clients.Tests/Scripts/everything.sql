@@ -185,3 +185,20 @@ create table sad_ones partition of by_mood for values in ('sad', null);
 insert into events (day, hen) values ('2019-01-01', 1), ('2021-01-01', null), ('2022-01-01', 1), ('2040-01-01', null);
 insert into remarks values (2, '2021-01-01');
 insert into by_mood values (null, 1);
+
+create type tools.floatrange as range (subtype = float8);
+create table rarities (
+    at point default '(1.5,2.5)' check (at[0] > '0'), body xml, position pg_lsn, free int4multirange,
+    span tools.floatrange default tools.floatrange('0.5', '1.5'), note text, extra jsonb, exclude using gist (span with &&));
+create index on rarities using gist (at);
+insert into rarities (body, position, free, note) values ('<a>1 &lt; 2</a>', '1/A', '{[1,3),[7,)}', '{}');
+create view short_rarities as select note, extra from rarities;
+alter view short_rarities alter note set default '{"by": "view"}';
+\if :is_recent
+alter table rarities add check (note is json object with unique keys),
+    alter extra set default json_object('a': 1, 'b': null absent on null returning jsonb);
+create extension earthdistance with schema tools cascade;
+create table towns (north float8, east float8, area tools.cube, centre tools.earth);
+create index on towns using gist (tools.ll_to_earth(north, east));
+insert into towns values (52.5, 13.4, '(1, 2),(3, 4)', tools.ll_to_earth(0, 0));
+\endif

@@ -28,7 +28,8 @@ internal static class PureExpressions
     /// different result.
     /// </summary>
     public static bool NeedsSettings(BoundExpression expression) =>
-        IsTextSearchOfSession(expression) || (!IsPureNode(expression) && TypesOf(expression).Any(IsTime));
+        IsTextSearchOfSession(expression) || (!IsPureNode(expression)
+            && (TypesOf(expression).Any(IsTime) || expression.Operands.Any(static operand => operand.Type.Format is FloatFormat)));
 
     private static bool IsPureNode(BoundExpression expression) => expression switch
     {

@@ -102,6 +102,7 @@ internal sealed class DependencyGraph(DdlContext context)
                 [domain.Parts[0].Type, domain.Parts[0].Collation?.Oid ?? 0,
                     .. domain.Default is null ? [] : _texts.Bind(domain.Default, domain, isDefault: true).Needs],
             { Definition: UserType { Extension: { } extension } } => [_catalog.Extensions.Find(extension)!.Oid],
+            { Definition: Extension { Code.Required: { } required } } => [_catalog.Extensions.Find(required.Name)!.Oid],
             { Relation.View: { } view } =>
                 [.. _texts.Bind(view).Needs, .. view.Sources.Select(Oids.Of),
                     .. view.Columns.SelectMany(static column => (uint[])[column.TypeOid, column.Collation?.Oid ?? 0])],
@@ -111,7 +112,7 @@ internal sealed class DependencyGraph(DdlContext context)
         Dependent whole =
             new(item, Describe(item), [_catalog.Objects.FindSchema(item.Schema)!.Oid, .. needs]);
         return [whole, .. item.Definition is UserType type ? PartsOf(item, type) : item.Relation?.Table is { } table
-            ? PartsOf(item, table) : [], .. new RuleConditions(context).PartsOf(item, whole.Description)];
+            ? PartsOf(item, table) : DefaultsOf(item), .. new RuleConditions(context).PartsOf(item, whole.Description)];
     }
 
     /// <summary>A table cannot exist without its parent, or without the types and functions of its partition key.</summary>
@@ -145,6 +146,12 @@ internal sealed class DependencyGraph(DdlContext context)
             WithoutColumn(item, part.Name)))
         : type.Checks.Select(check => new Dependent(item, $"constraint {check.Name}",
             _texts.Bind(check.Condition, type, isDefault: false).Needs, WithoutConstraint(item, check.Name)));
+
+    private IEnumerable<Dependent> DefaultsOf(NamedObject item) => (item.Relation?.View?.Columns ?? [])
+        .Where(static column => column.Default is not null)
+        .Select(column => new Dependent(item, $"default value for column {column.Name} of {Describe(item)}",
+            _texts.Bind(column.Default!, [], _catalog.Types.Find(column.TypeOid)).Needs.Except([CatalogTypes.SourceOf(column.TypeOid)]),
+            Change(item, new SetColumnDefault(0, column.Name, Value: null))));
 
     private IEnumerable<Dependent> PartsOf(NamedObject item, Table table)
     {

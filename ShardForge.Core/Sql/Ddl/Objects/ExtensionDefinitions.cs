@@ -37,14 +37,33 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         }
 
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
-        Extension extension =
-            new(context.Change.TakeId(), context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name)), create.Name);
+        string schema = context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name));
+        Dictionary<SqlType, uint> types = [];
+        if (code.Required is { } required && context.Catalog.Extensions.Find(required.Name) is not null)
+        {
+            foreach (SqlType template in required.Types)
+                types[template] = context.Catalog.Extensions.TypeOf(template).Oid;
+        }
+        else if (code.Required is { } missing)
+        {
+            if (!create.IsCascade)
+                throw new SqlException(SqlState.UndefinedObject, $"required extension \"{missing.Name}\" is not installed");
+            context.Notice($"installing required extension \"{missing.Name}\"");
+            await InstallAsync(missing, schema, types).ConfigureAwait(false);
+        }
+
+        await InstallAsync(code, schema, types).ConfigureAwait(false);
+    }
+
+    /// <summary>Stores an extension and its members. <paramref name="types"/> has the oids for templates, and gains its own.</summary>
+    private async ValueTask InstallAsync(BuiltInExtension code, string schema, Dictionary<SqlType, uint> types)
+    {
+        Extension extension = new(context.Change.TakeId(), schema, code.Name);
         context.Change.Put(extension);
         StoredEntry comment = ObjectTables.RowOf(new CommentKey("pg_extension", extension.Oid), code.Comment);
         context.Store.Put(comment.Key, comment.Value);
         if (code == Unaccent.Extension)
             Put(Unaccent.CreateDictionary(context.Change.TakeId(), extension.Schema));
-        Dictionary<SqlType, uint> types = [];
         foreach (SqlType template in code.Types)
         {
             UserType type = new(context.Change.TakeId(), extension.Schema, template.Name, UserTypeKind.Base);
@@ -52,8 +71,20 @@ internal sealed class ExtensionDefinitions(DdlContext context)
             Put(type);
         }
 
+        // An older node cannot call the password functions of pgcrypto. While there is one, they wait for ALTER EXTENSION … UPDATE.
+        bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
+        if (code == ExtensionFunctions.Crypto && !hasOlderNodes)
+            await context.RequireNewestLevelAsync("The password functions of pgcrypto").ConfigureAwait(false);
+        PutFunctions(extension, types, function => !hasOlderNodes || !IsPasswordFunction(function));
+    }
+
+    private static bool IsPasswordFunction(SqlFunction function) => function.Name is "crypt" or "gen_salt";
+
+    private void PutFunctions(Extension extension, Dictionary<SqlType, uint> types, Func<SqlFunction, bool> isWanted)
+    {
         // A parameter that may be left out and has no default stands for two overloads.
-        foreach (SqlFunction function in code.Functions.AllFunctions.Where(static each => each.Kind != FunctionKind.Aggregate))
+        foreach (SqlFunction function in extension.Code.Functions.AllFunctions
+            .Where(each => each.Kind != FunctionKind.Aggregate && isWanted(each)))
         {
             int fewest = function.Arguments.Count - (function.Defaults.Any(static each => each is not null) ? 0 : function.OptionalCount);
             for (int count = fewest; count <= function.Arguments.Count; count++)
@@ -97,6 +128,13 @@ internal sealed class ExtensionDefinitions(DdlContext context)
     {
         switch (target.Definition as Extension, action)
         {
+            case ({ } extension, UpdateExtension update) when extension.Code == ExtensionFunctions.Crypto
+                && !context.Catalog.Defined.Routines.Values.Any(each => each.Extension == extension.Name && each.Name == "crypt"):
+                RequireVersion(extension.Code, update.Version);
+                await context.RequireNewestLevelAsync("The password functions of pgcrypto").ConfigureAwait(false);
+                PutFunctions(extension, [], IsPasswordFunction);
+                context.Change.Finish();
+                break;
             case (var extension, UpdateExtension update):
                 if (extension is not null)
                     RequireVersion(extension.Code, update.Version);

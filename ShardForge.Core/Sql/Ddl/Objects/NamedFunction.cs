@@ -18,7 +18,7 @@ internal sealed record NamedFunction(string Name, Routine? Routine, IReadOnlyLis
         (SqlTypes.AnyElement, SqlTypes.Date), (SqlTypes.AnyNonArray, SqlTypes.Date), (SqlTypes.AnyEnum, SqlTypes.Date),
         (SqlTypes.AnyArray, SqlTypes.Date.Array), (SqlTypes.AnyRange, SqlTypes.DateRange), (SqlTypes.AnyCompatible, SqlTypes.Timestamp),
         (SqlTypes.AnyCompatibleNonArray, SqlTypes.Timestamp), (SqlTypes.AnyCompatibleArray, SqlTypes.Timestamp.Array),
-        (SqlTypes.AnyCompatibleRange, SqlTypes.TsRange),
+        (SqlTypes.AnyCompatibleRange, SqlTypes.TsRange), (SqlTypes.AnyMultirange, SqlTypes.MultirangeOf(SqlTypes.TsRange)!),
     ];
 
     public RoutinePart As(string role) => new(role, Routine is null ? Name : "", Routine?.Oid ?? 0);

@@ -24,6 +24,7 @@ internal sealed class ObjectRunner(DdlContext context)
             or Alter { Actions: [SetOwner], Kind: not ObjectKind.Database } or CreateTableAs { IsMaterializedView: true }
             or Alter { Kind: ObjectKind.Schema, Actions: [RenameTo] } or CreateSchema { Elements.Count: > 0 }
             or Alter { Kind: ObjectKind.View, Actions: [RenameColumn or SetOptions] }
+        || (statement is Alter { Kind: ObjectKind.View } view && view.Actions.All(static action => action is SetColumnDefault))
         || (statement is Alter alter && IsSchemaObject(alter.Kind)) || (statement is Drop drop && IsSchemaObject(drop.Kind));
 
     private static bool IsSchemaObject(ObjectKind kind) =>
@@ -82,6 +83,11 @@ internal sealed class ObjectRunner(DdlContext context)
             case CreateTextSearch create:
                 await new TextSearchDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return $"CREATE {NamedObject.WordOf(create.Kind).ToUpperInvariant()}";
+            case CreateRange create:
+                await context.RequireNewestLevelAsync("Range types").ConfigureAwait(false);
+                RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create.Subtype);
+                context.Change.Finish();
+                return "CREATE TYPE";
             case CreateExtension create:
                 await new ExtensionDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 context.Change.Finish();
@@ -190,6 +196,10 @@ internal sealed class ObjectRunner(DdlContext context)
             case (null, RenameTo rename):
                 await new SchemaDefinitions(context).RenameAsync(target.Name, rename.NewName).ConfigureAwait(false);
                 return;
+            case (null, SetColumnDefault):
+                await new ViewBuilder(context).SetDefaultsAsync(target.Relation!, alter.Actions.Cast<SetColumnDefault>())
+                    .ConfigureAwait(false);
+                break;
             case (null, var action):
                 new ViewBuilder(context).Alter(target.Relation!, action);
                 break;

@@ -242,8 +242,11 @@ internal sealed class StoredTexts(DdlContext context)
 
         foreach (View view in objects.Select(_catalog.FindView).OfType<View>())
         {
-            if (change(Bind(view)) is var text && (text != view.Text || view.Schema == _renamed.Old))
-                context.Change.Put(view with { Text = text, Schema = Move(view.Schema) });
+            ViewColumn[] columns = [.. view.Columns.Select(column => column.Default is null
+                ? column : column with { Default = change(Bind(column.Default, [], _catalog.Types.Find(column.TypeOid))) })];
+            if (change(Bind(view)) is var text
+                && (text != view.Text || view.Schema == _renamed.Old || !columns.SequenceEqual(view.Columns)))
+                context.Change.Put(view with { Text = text, Schema = Move(view.Schema), Columns = columns });
         }
 
         foreach (SchemaObject old in objects.Select(id => _catalog.Defined.Find(Oids.Of(id))).OfType<SchemaObject>())

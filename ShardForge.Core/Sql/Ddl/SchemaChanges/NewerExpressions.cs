@@ -1,5 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -17,7 +18,11 @@ internal static class NewerExpressions
 {
     private const string What = "Such expressions";
 
-    private static readonly string[] s_functionParts = ["tsvector", "tsquery", "pg_current_xact_id", "pg_current_snapshot"];
+    private static readonly string[] s_functionParts =
+    [
+        "tsvector", "tsquery", "pg_current_xact_id", "pg_current_snapshot", "multirange", "point", "pg_input_", "pg_column_size",
+        "xml_is_", "xpath", "any_value", "range_agg", "agg_strict", "agg_unique",
+    ];
 
     /// <summary>The built-in types that such a node does not know.</summary>
     public static SqlType[] Types { get; } =
@@ -25,6 +30,7 @@ internal static class NewerExpressions
         SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
         SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
         SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary,
+        SqlTypes.Cid, SqlTypes.Lsn, SqlTypes.Xml, SqlTypes.Point, SqlTypes.AnyMultirange, .. SqlTypes.Multiranges,
     ];
 
     /// <summary>Raises the feature level if the expressions of some tables need that.</summary>
@@ -55,7 +61,14 @@ internal static class NewerExpressions
             .Any(text => IsNewer(text, table.Columns, Calls.Any, context))
         || table.Columns.Select(static column => column.Generated).OfType<string>()
             .Concat(table.Indexes.SelectMany(static index => index.Expressions))
-            .Any(text => IsNewer(text, table.Columns, Calls.InlinedAndImmutable, context));
+            .Any(text => IsNewer(text, table.Columns, Calls.InlinedAndImmutable, context))
+        || table.Columns.Any(column => column.Generated is { } text && NeedsSession(text, column, table, context));
+
+    /// <summary>Whether the cast of a generated value to its column's type depends on the session, which such a node refuses.</summary>
+    private static bool NeedsSession(string text, Column column, Table table, DdlContext context) =>
+        Bind(text, table.Columns, context.Catalog, context) is { Value: { } value, Plan: var plan }
+        && plan.Types.Convert(value, column.Type, column.Modifier, CastContext.Assignment, position: 0) is { } stored
+        && !BoundRowExpression.IsImmutable(stored);
 
     private static bool AreIn(UserType type, DdlContext context)
     {
@@ -90,7 +103,7 @@ internal static class NewerExpressions
         return Bind(text, columns, new(catalog.Version, catalog.NextId, catalog.Contents with { Defined = allVolatile }), context).HasSteps;
     }
 
-    private static (PlanContext Plan, bool HasSteps) Bind(
+    private static (PlanContext Plan, bool HasSteps, BoundExpression? Value) Bind(
         string text, IReadOnlyList<Column> columns, CatalogImage catalog, DdlContext context)
     {
         PlanContext plan = new(
@@ -98,23 +111,26 @@ internal static class NewerExpressions
         Scope scope = new(outer: null);
         scope.Tables.Add(
             new ScopeTable("", [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        BoundExpression? value = null;
         try
         {
-            plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+            value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
         }
         catch (SqlException)
         {
             // The text already has a new name that this statement gives to an object. It was checked under the old one.
         }
 
-        return (plan, scope.Subqueries.Count > 0);
+        return (plan, scope.Subqueries.Count > 0, value);
     }
 
     private static bool HasNewName(string text)
     {
         List<Token> tokens = Lexer.Read(text, null, out _);
         return Enumerable.Range(0, tokens.Count - 1).Any(at => TokenReader.IsName(tokens[at]) && tokens[at].Text is var name
-            && (Follows(at, "collate") ? name is not ("C" or "POSIX" or "default" or "ucs_basic" or SystemRelation.PgCatalog)
+            && (SqlJsonParser.IsFunction(tokens[at]) ? tokens[at + 1].Is("(")
+                : name == "json" ? Follows(at, "is") || (Follows(at, "not") && Follows(at - 1, "is"))
+                : Follows(at, "collate") ? name is not ("C" or "POSIX" or "default" or "ucs_basic" or SystemRelation.PgCatalog)
                 : Follows(at, "::") || (Follows(at, ".") && tokens[at - 2].Text == SystemRelation.PgCatalog && Follows(at - 2, "::"))
                 ? Array.Exists(Types, type => type.Name == name)
                 : tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name).Count > 0

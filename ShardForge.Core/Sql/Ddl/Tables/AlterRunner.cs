@@ -214,8 +214,17 @@ internal sealed class AlterRunner(DdlContext context)
         Column column = builder.BuildColumn(add.Column, table.NextPartId);
         await DdlCompletion.RenewSequencesAsync(context).ConfigureAwait(false);
         Func<ValueTask<SqlValue>> next = BindDefault(column, out bool differs);
-        if (!differs && await next().ConfigureAwait(false) is { IsNull: false } missing)
-            column = column with { Missing = column.Type.Format.Format(missing, EvaluationContext.Default) };
+        try
+        {
+            if (!differs && await next().ConfigureAwait(false) is { IsNull: false } missing)
+                column = column with { Missing = column.Type.Format.Format(missing, EvaluationContext.Default) };
+        }
+        catch (SqlException error) when (error.SqlState is SqlState.NotNullViolation or SqlState.CheckViolation)
+        {
+            // The default violates the column's domain. That is an error only if there is a row to take it.
+            differs = true;
+        }
+
         int hidden = table.Columns.Count(static each => each.IsHidden);
         Table changed = table with
         {

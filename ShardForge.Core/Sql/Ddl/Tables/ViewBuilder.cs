@@ -33,6 +33,7 @@ internal sealed class ViewBuilder(DdlContext context)
                 throw new SqlException(SqlState.DuplicateTable, $"relation \"{view.Name}\" already exists");
             context.Finder.GetOwn(ObjectKind.View, create.Name with { Schema = view.Schema });
             RequireSameColumns(old!, view);
+            view = view with { Columns = [.. old!.Columns, .. view.Columns.Skip(old.Columns.Count)] };
         }
 
         context.Change.Put(view with { Id = old?.Id ?? context.Change.TakeId() });
@@ -111,7 +112,7 @@ internal sealed class ViewBuilder(DdlContext context)
             if (before.Name != after.Name)
                 throw new SqlException(SqlState.InvalidTableDefinition,
                     $"cannot change name of view column \"{before.Name}\" to \"{after.Name}\"");
-            if (before != after)
+            if (before with { Default = null } != after)
                 throw new SqlException(SqlState.InvalidTableDefinition, $"cannot change data type of view column \"{before.Name}\"");
         }
     }
@@ -137,6 +138,27 @@ internal sealed class ViewBuilder(DdlContext context)
         view = view with { Options = kept };
         return view.CheckOption is null || ModifyTarget.FindSimple(view) is not null ? view
             : throw new SqlException(SqlState.FeatureNotSupported, "WITH CHECK OPTION is supported only on automatically updatable views");
+    }
+
+    /// <summary>Runs ALTER VIEW … SET DEFAULT and DROP DEFAULT.</summary>
+    public async ValueTask SetDefaultsAsync(RelationEntry relation, IEnumerable<SetColumnDefault> actions)
+    {
+        await context.RequireNewestLevelAsync("Defaults of views").ConfigureAwait(false);
+        ViewColumn[] columns = [.. relation.View!.Columns];
+        foreach (SetColumnDefault set in actions)
+        {
+            PlanContext plan = context.CreatePlan();
+            int place = relation.GetColumn(set.Column).Number - 1;
+            Column column = ViewExpander.ColumnsOf(plan, relation.View)[place];
+            string? text = set.Value is null ? null : ExpressionText.Write(set.Value);
+            new ModifyPlanner(plan).BindDefault(column with { Default = text });
+            columns[place] = columns[place] with
+            {
+                Default = text is null ? null : context.Use(new StoredTexts(context).Bind(text, [], column.Type)).Qualify(),
+            };
+        }
+
+        context.Change.Put(relation.View with { Columns = columns });
     }
 
     /// <summary>Runs ALTER VIEW … RENAME COLUMN, SET or RESET.</summary>

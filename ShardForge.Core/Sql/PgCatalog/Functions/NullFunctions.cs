@@ -8,15 +8,11 @@ internal static class NullFunctions
 {
     private static readonly string[] s_signatures =
     [
-        // Connection addresses, which an in-process session does not have.
-        "inet_client_addr() inet", "inet_client_port() int4", "inet_server_addr() inet", "inet_server_port() int4",
-
         // Files, which tables share with all other tables of their shards.
         "pg_tablespace_location(oid) text", "pg_relation_filenode(regclass) oid", "pg_relation_filepath(regclass) text",
 
         // Definitions of objects that cannot be created here.
         "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text",
-        "pg_describe_object(oid, oid, int4) text",
         "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",
     ];

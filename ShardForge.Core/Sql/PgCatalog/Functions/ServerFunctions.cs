@@ -30,6 +30,8 @@ internal static class ServerFunctions
         InformationFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
         TransactionFunctions.AddTo(catalog);
+        ValueFunctions.AddTo(catalog);
+        ObjectDescriptions.AddTo(catalog);
         NullFunctions.AddTo(catalog);
     }
 

@@ -1,3 +1,4 @@
+using System.Net;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -73,8 +74,18 @@ internal static class SessionFunctions
             ServerOf(context).OwnSession.ListenedChannels.Select(static channel => new[] { Text(channel) }));
     }
 
+    private static void AddAddress(FunctionCatalog catalog, string side, Func<ServerView, IPEndPoint?> find)
+    {
+        Add(catalog, $"inet_{side}_port() int4", (_, server, _) => find(server) is { } end ? Number(end.Port) : SqlValue.Null);
+        Add(catalog, $"inet_{side}_addr() inet", (_, server, _) => find(server)?.Address is { } address
+            && (address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address).GetAddressBytes() is var bytes
+                ? NetworkAddress.Of(bytes, bytes.Length * 8).ToValue() : SqlValue.Null);
+    }
+
     private static void AddConnection(FunctionCatalog catalog)
     {
+        AddAddress(catalog, "client", static server => server.OwnSession.Addresses.Client);
+        AddAddress(catalog, "server", static server => server.OwnSession.Addresses.Server);
         Add(catalog, "pg_backend_pid() int4", static (_, server, _) => Number(server.Session.ProcessId));
         Add(catalog, "pg_postmaster_start_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
         Add(catalog, "pg_conf_load_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
@@ -19,6 +20,9 @@ internal static class TransactionFunctions
 
         WaitingFunctions.Add(catalog, "pg_xact_status(xid8) text");
         WaitingFunctions.Add(catalog, "txid_status(int8) text");
+
+        // The xmin of a row has no order. A call fails only when a row needs it, so that a migration of an empty table runs.
+        catalog.Add("age(xid) int4", static (_, _) => throw SqlException.NotSupported("The age of an xid"), Volatility.Stable);
         AddSnapshot(catalog, "pg", SqlTypes.Xid8);
         AddSnapshot(catalog, "txid", SqlTypes.Int8);
     }

@@ -47,6 +47,8 @@ internal sealed record BaseType(
             };
         }
 
+        if (type.RangeElement is { } subtype)
+            return s_byOid[(Of(subtype).Alignment == 'd' ? SqlTypes.TsRange : SqlTypes.NumRange).Oid];
         if (type.Category is TypeCategory.Enum or TypeCategory.Composite)
             return s_byOid[type.IsRow ? SqlTypes.Record.Oid : SqlTypes.AnyEnum.Oid];
         return type.Element is { } element && Of(element) is var inner

@@ -61,9 +61,9 @@ internal static class DependencyRelations
     private static IEnumerable<DefaultEdge> ReadDefaults(ServerView server)
     {
         StoredTexts texts = new(ContextOf(server));
-        foreach (ColumnEntry column in server.Objects.UserColumns.Where(static column => column.Default is not null))
+        foreach (ColumnEntry column in server.Objects.ColumnsWithExpression.Where(static column => column.Default is not null))
         {
-            IEnumerable<uint> needs = column.Column!.SequenceId is { } id ? [Oids.Of(id)]
+            IEnumerable<uint> needs = column.Column?.SequenceId is { } id ? [Oids.Of(id)]
                 : BoundText.MayNameRelation(column.Default) ? texts.Bind(column.Default!, []).Needs.Distinct() : [];
             foreach (uint oid in needs)
             {

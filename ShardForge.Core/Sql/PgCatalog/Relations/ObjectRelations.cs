@@ -96,8 +96,7 @@ internal static class ObjectRelations
             .With("attacl", static (column, context) =>
             AccessList.ToValue(
                 context.Server!.Catalog.Security.GrantsOn(column.Relation.Oid, column.Id), context.Server!.Catalog.Security)),
-        ["pg_attrdef"] = new SystemRows<ColumnEntry>(
-            static server => server.Objects.UserColumns.Where(static column => column.Expression is not null))
+        ["pg_attrdef"] = new SystemRows<ColumnEntry>(static server => server.Objects.ColumnsWithExpression)
         {
             IsCached = true,
             ["oid"] = static column => Number(column.ExpressionOid),

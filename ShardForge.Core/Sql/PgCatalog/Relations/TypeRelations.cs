@@ -38,7 +38,8 @@ internal static class TypeRelations
             ["typowner"] = static _ => Number(Role.Administrator.Oid),
             ["typlen"] = static type => Number(type.Length),
             ["typbyval"] = static type => Flag(BaseType.Of(type).IsByValue),
-            ["typtype"] = static type => Letter(type.IsPseudo ? 'p' : type.RangeElement is null ? 'b' : 'r'),
+            ["typtype"] = static type =>
+                Letter(type.IsPseudo ? 'p' : type.MemberRange is not null ? 'm' : type.RangeElement is null ? 'b' : 'r'),
             ["typcategory"] = static type => Letter((char)type.Category),
             ["typispreferred"] = static type => Flag(type.IsPreferred),
             ["typisdefined"] = static _ => Flag(true),

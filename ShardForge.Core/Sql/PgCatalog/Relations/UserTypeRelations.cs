@@ -63,12 +63,14 @@ internal static class UserTypeRelations
                 ["typcollation"] = static entry => Number(CollationRelations.CollationOf(entry.Type, entry.Catalog)),
                 ["typacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
             }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
-        ["pg_range"] = new SystemRows<SqlType>(static _ => SqlTypes.All.Where(static type => type.RangeElement is not null))
+        ["pg_range"] = new SystemRows<SqlType>(static server => SqlTypes.All
+            .Concat(server.Objects.Types.Select(type => server.Catalog.Types.Get(type.Oid)))
+            .Where(static type => type.RangeElement is not null))
         {
             ["rngtypid"] = static range => Number(range.Oid),
             ["rngsubtype"] = static range => Number(range.RangeElement!.Oid),
-            ["rngmultitypid"] = static _ => Number(0),
-            ["rngcollation"] = static _ => Number(0),
+            ["rngmultitypid"] = static range => SqlTypes.MultirangeOf(range) is { } type ? Number(type.Oid) : SqlValue.Null,
+            ["rngcollation"] = static range => Number(BaseType.Of(range.RangeElement!).Collation),
             ["rngsubopc"] = static range => Number(BaseType.Of(range.RangeElement!).OperatorClass),
             ["rngcanonical"] = static _ => Number(0),
             ["rngsubdiff"] = static _ => Number(0),

@@ -181,8 +181,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
                             assignment.Targets[i].Position);
                 }
 
-                // As in PostgreSQL, DEFAULT means the view's default here and not the table's. Only a domain can give a view one.
-                Column column = target.IsView ? ModifyTarget.WithViewDefault(table.Columns[ordinal]) : table.Columns[ordinal];
+                Column column = target.GetColumnToUpdate(ordinal);
                 bool isComputed = column is { Identity: IdentityKind.Always } or { Generated: not null };
                 if (isComputed && (given[i] is not DefaultValue || target.IsView))
                 {
@@ -262,12 +261,15 @@ internal sealed class ModifyPlanner(PlanContext plan)
                 Original = names.Columns[i],
                 IsHidden = column.IsHidden,
             })]));
-        (int, BoundExpression)[] generated = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
-            .Select(each => (each.Index,
-                BindStored(each.Item, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope), position: 0)))];
+        (int Index, BoundExpression Value)[] written = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
+            .Select(each => (each.Index, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope)))];
+        (int, BoundExpression)[] generated =
+            Array.ConvertAll(written, each => (each.Index, BindStored(table.Columns[each.Index], each.Value, position: 0)));
         if (scope.Subqueries.Count > 0)
             throw SqlException.NotSupported("A function that runs statements, in a generated column,");
-        if (Array.Exists(generated, static each => !BoundRowExpression.IsImmutable(each.Item2)))
+
+        // As in PostgreSQL, the cast to the column's type may depend on the session, such as that from timestamptz to timestamp.
+        if (Array.Exists(written, static each => !BoundRowExpression.IsImmutable(each.Value)))
             throw new SqlException(SqlState.InvalidObjectDefinition, "generation expression is not immutable");
         (TableCheckConstraint, BoundExpression)[] checks =
             [.. table.Checks.Select(check =>

@@ -79,13 +79,31 @@ internal sealed class ModifyTarget
 
     /// <summary>Returns the table's columns with the defaults that an INSERT uses.</summary>
     /// <remarks>A view's default comes before the table's, and a column of a view has the default of its domain.</remarks>
-    public IReadOnlyList<Column> GetColumnsToInsert() => _inner is null ? Item.Table.Columns
+    public IReadOnlyList<Column> GetColumnsToInsert() => _view?.Columns.Any(static column => column.Default is not null) == true
+        ? [.. GetInheritedColumns().Select((column, i) => FindDefault(i) is not { } text ? column
+            : column is { Identity: IdentityKind.Always } or { Generated: not null }
+            ? throw SqlException.NotSupported("The default of a view for a column that is always generated")
+            : column with { Default = text, SequenceId = null, Identity = IdentityKind.None })]
+        : GetInheritedColumns();
+
+    /// <summary>Returns a column with the default that an UPDATE uses, which a view does not take from its table.</summary>
+    public Column GetColumnToUpdate(int ordinal) =>
+        _view is null ? Item.Table.Columns[ordinal] : WithViewDefault(Item.Table.Columns[ordinal]) with { Default = FindDefault(ordinal) };
+
+    private string? FindDefault(int ordinal) => _view!.Columns
+        .Where((column, i) => column.Default is not null && IsColumn(Names.Columns[i], ordinal)).FirstOrDefault()?.Default;
+
+    private bool IsColumn(ScopeColumn shown, int ordinal) =>
+        _inner is null ? shown == Item.Names.Columns[ordinal] : shown.Original is { } original && _inner.IsColumn(original, ordinal);
+
+    private IReadOnlyList<Column> GetInheritedColumns() => _inner is null || (_inner._inner is null && HasTriggersInstead)
+        ? Item.Table.Columns
         : _inner._inner is not null ? _inner.GetColumnsToInsert()
         : [.. Item.Table.Columns.Select((column, i) => column is { Generated: null, DeclaredType.Definition.Default: not null }
             && Names.Columns.Any(shown => shown.Original == Item.Names.Columns[i]) ? WithViewDefault(column) : column)];
 
     /// <summary>Returns a table's column without a default of its own, as a view shows it.</summary>
-    public static Column WithViewDefault(Column column) => column with { Default = null, SequenceId = null };
+    private static Column WithViewDefault(Column column) => column with { Default = null, SequenceId = null };
 
     /// <summary>Returns the view's SELECT if each row of the view is one row of a single relation, and null otherwise.</summary>
     public static SelectBody? FindSimple(View view) =>

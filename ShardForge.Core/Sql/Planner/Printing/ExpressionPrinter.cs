@@ -7,6 +7,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Printing;
@@ -71,8 +72,10 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         RowValue row => $"ROW({PrintAll(row.Operands)}){(row.Type.IsUserDefined ? $"::{row.Type.NameIn(context)}" : "")}",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value) + (value.Modifier < 0 ? "" : FormattableString.Invariant($"({value.Modifier})")),
+        CastValue { Type.IsArray: true } cast when cast.Operand.Type == SqlTypes.Point => Print(cast.Operand),
         CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
         FunctionValue call when SymbolOf(call) is not null => PrintOperator(NameOf(call.Function), call.Operands),
+        FunctionValue call when FormFunctions.Has(call.Function) => throw SqlException.NotSupported("The text of SQL/JSON"),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
         FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
@@ -85,7 +88,9 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         DistinctTestValue test when (test.Operands[2] is FunctionValue equality ? equality.Operands : test.Operands) is var sides =>
             Bracket($"{PrintOperand(sides[0])} IS {(test.IsNegated ? "NOT " : "")}DISTINCT FROM {PrintOperand(sides[1])}"),
         NullIfValue { Operands: [_, FunctionValue equality] } => $"NULLIF({PrintAll(equality.Operands)})",
-        ArrayElementValue { Operands: [var array, ..] } element => (array is SlotValue ? Print(array) : $"({Print(array)})")
+        ArrayElementValue { Operands: [var array, ..] } element =>
+            (array is SlotValue or CastValue { Operand: SlotValue { Type.Category: TypeCategory.Geometric } }
+                ? Print(array) : $"({Print(array)})")
             + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
         ArrayComparisonValue any => Bracket(
             $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} "

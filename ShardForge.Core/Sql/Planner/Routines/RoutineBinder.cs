@@ -7,6 +7,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Contrib;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Overloads;
 
@@ -73,6 +74,8 @@ internal sealed class RoutineBinder(PlanContext plan)
                     "a column definition list is only allowed for functions returning \"record\"", call.Position);
         }
 
+        if (columns is not null && routine.Extension == ExtensionFunctions.PivotTables.Name)
+            return new BoundRoutine(CrosstabNode.Bind(plan, inputs, columns, scope), instance);
         BoundExpression value = TryBindInPlace(instance, inputs) ?? BindAsStep(instance, inputs, scope);
         bool populates = HstoreFunctions.Populates(instance.Routine.Extension, instance.Routine.Name);
         return new BoundRoutine(populates ? plan.Types.Domains.Constrain(value, inputs[0].DeclaredType) : value, instance);

@@ -31,7 +31,7 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, List<Q
     public override bool Accepts(BoundExpression expression) => operation.Kind != SetOperationKind.Except
         || !SlotFinder.Any(expression, slot => Array.Exists(columns, column => column.Slot == slot && HasSeveralForms(column.Type)));
 
-    private static bool HasSeveralForms(SqlType type) => type.IsRow || type.Element is not null || type.RangeElement is not null
+    private static bool HasSeveralForms(SqlType type) => type.IsRow || type.Element is not null || type.Category == TypeCategory.Range
         || type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8 || type == SqlTypes.Interval
         || type == SqlTypes.Jsonb || type == SqlTypes.Char || type.Format is IKeyedFormat;
 

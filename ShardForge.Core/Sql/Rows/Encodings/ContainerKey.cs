@@ -14,6 +14,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// array       (1 | element) … | 0 | dimensions | lengths | lower bounds          every part as in KeyEncoding
 /// composite   (position | field) for each that is not NULL | FF                  so adding a field changes no key
 /// range       0 if empty, else 1 | lower bound | upper bound
+/// multirange  as an array of its ranges
 /// jsonb       rank of the kind | scalar, or count and members
 /// </code></remarks>
 internal static class ContainerKey
@@ -21,7 +22,7 @@ internal static class ContainerKey
     public static byte[] Of(SqlType type, SqlValue value)
     {
         ArrayBufferWriter<byte> key = new();
-        if (type.Element is { } element)
+        if ((type.Element ?? type.MemberRange) is { } element)
             AppendArray(key, element, value.Array);
         else if (type.Fields is { } fields)
             AppendFields(key, fields, value.Record.Values);

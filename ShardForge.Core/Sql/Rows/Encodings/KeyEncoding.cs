@@ -48,7 +48,7 @@ internal static class KeyEncoding
         || type.Format is IKeyedFormat;
 
     private static bool IsContainer(SqlType type) =>
-        type.Format is ArrayFormat or RowTypeFormat or RangeFormat or JsonbFormat or TimeTzFormat;
+        type.Format is ArrayFormat or RowTypeFormat or RangeFormat or MultirangeFormat or JsonbFormat or TimeTzFormat;
 
     /// <exception cref="SqlException">0A000: the type cannot be used in a key.</exception>
     public static void Append(ArrayBufferWriter<byte> key, KeyColumn column, SqlValue value)
@@ -101,7 +101,7 @@ internal static class KeyEncoding
     private static KeyKind KindOf(SqlType type) => type.Format switch
     {
         BooleanFormat or IntegerFormat or OidFormat or DateFormat or MicrosecondsFormat or EnumFormat => KeyKind.Integer,
-        JsonFormat => throw NotSupported(type),
+        JsonFormat or XmlFormat => throw NotSupported(type),
         TextFormat => KeyKind.Text,
         BitFormat => KeyKind.Text,
         ByteaFormat or NetworkFormat => KeyKind.Bytes,

@@ -1,6 +1,8 @@
+using System.Buffers;
 using System.Buffers.Binary;
 using System.Globalization;
 using System.Numerics;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Ranges;
 
@@ -29,8 +31,8 @@ internal sealed class IntervalTokenizer : IndexTokenizer
     public static ulong LowestStartOf(int level, ulong place) =>
         place - Math.Min(place, level == LevelMax ? ulong.MaxValue : (1UL << (level * LevelBits)) - 1);
 
-    public override bool Serves(string symbol, SqlType column, SqlType argument) => symbol is "&&" or "="
-        || (column.RangeElement is null ? symbol is "<<" or "<<=" or ">>" or ">>=" : symbol is "@>" or "<@" or "-|-");
+    public override bool Serves(string symbol, SqlType column, SqlType argument) => argument.MemberRange is null && (symbol is "&&" or "="
+        || (column.RangeElement is null ? symbol is "<<" or "<<=" or ">>" or ">>=" : symbol is "@>" or "<@" or "-|-"));
 
     public override TokenQuery QueryOf(TokenColumn column, string symbol, SqlValue argument, EvaluationContext context)
     {
@@ -71,8 +73,17 @@ internal sealed class IntervalTokenizer : IndexTokenizer
 
     private static ulong PlaceOf(SqlType element, SqlValue value)
     {
-        if (element != SqlTypes.Numeric)
+        if (StoredValue.IsInteger(element))
             return unchecked((ulong)value.Integer) ^ Sign;
+        if (element != SqlTypes.Numeric)
+        {
+            // The first bytes of a key keep the order of the values.
+            ArrayBufferWriter<byte> key = new();
+            KeyEncoding.Append(key, KeyColumn.Ascending(element), value);
+            key.Write(new byte[sizeof(ulong)]);
+            return BinaryPrimitives.ReadUInt64BigEndian(key.WrittenSpan);
+        }
+
         double number = double.Parse(value.Numeric.ToString(), CultureInfo.InvariantCulture);
         ulong bits = BitConverter.DoubleToUInt64Bits(number == 0 ? 0 : number);
         return double.IsNaN(number) ? ulong.MaxValue : bits >= Sign ? ~bits : bits | Sign;

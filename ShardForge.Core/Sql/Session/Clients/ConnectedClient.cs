@@ -24,6 +24,10 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
 
     public int ProcessId => session.ProcessId;
 
+    public IPEndPoint? ServerAddress { get; init; }
+
+    public (IPEndPoint? Client, IPEndPoint? Server) Addresses => (address, ServerAddress);
+
     /// <summary>The secret with which the client cancels a statement, through another connection.</summary>
     public int CancelKey { get; } = BitConverter.ToInt32(RandomNumberGenerator.GetBytes(sizeof(int)));
 

@@ -36,6 +36,8 @@ internal sealed class CallParser(Grammar grammar)
         if (!isFunction && !TokenReader.IsName(token))
             throw _tokens.Unexpected();
         Token next = _tokens.Peek();
+        if (SqlJsonParser.IsFunction(token) && next.Is("("))
+            return new SqlJsonParser(_grammar).ParseCall(ParseClauses);
         if (isFunction && next.Is("("))
             return ParseCall(new ObjectName(token.Position, null, _tokens.Take().Text));
         if (isFunction && next.Kind == TokenKind.String)
@@ -116,6 +118,11 @@ internal sealed class CallParser(Grammar grammar)
             _tokens.Expect(")");
         }
 
+        return ParseClauses(call);
+    }
+
+    private FunctionCall ParseClauses(FunctionCall call)
+    {
         if (_tokens.Is("filter", "("))
         {
             _tokens.Take();

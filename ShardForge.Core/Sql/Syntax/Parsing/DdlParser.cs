@@ -425,8 +425,10 @@ internal sealed class DdlParser(Grammar grammar)
         ObjectName name = _tokens.ObjectName();
         if (_tokens.Is("as", "(") && _tokens.Accept("as"))
             return _grammar.Objects.ParseComposite(position, name);
+        if (_tokens.Accept("as", "range"))
+            return _grammar.Objects.ParseRange(position, name);
         if (!_tokens.Is("as", "enum"))
-            throw SqlException.NotSupported("CREATE TYPE of a base or range type", position);
+            throw SqlException.NotSupported("CREATE TYPE of a base type", position);
         _tokens.Expect("as", "enum");
         _tokens.Expect("(");
         List<string> labels = _tokens.Is(")") ? [] : _tokens.List(_tokens.String);
@@ -440,12 +442,9 @@ internal sealed class DdlParser(Grammar grammar)
         CreateExtension extension = new(position, _tokens.Name(), ifNotExists);
         _tokens.Accept("with");
 
-        // CASCADE has nothing to do, because no extension needs another.
         while (_tokens.IsAny("schema", "version", "cascade"))
         {
-            if (_tokens.Accept("cascade"))
-                continue;
-            extension = _tokens.Take().Is("schema")
+            extension = _tokens.Accept("cascade") ? extension with { IsCascade = true } : _tokens.Take().Is("schema")
                 ? extension with { Schema = _tokens.Name() } : extension with { Version = _grammar.Options.ParseValue() };
         }
 

@@ -236,6 +236,8 @@ internal sealed class ExpressionParser(Grammar grammar)
                 return (Negate(CallParser.BuiltIn(word.Position, "is_normalized", left, form)), Precedence.None);
             case "normalized":
                 return (Negate(CallParser.BuiltIn(word.Position, "is_normalized", left)), Precedence.None);
+            case "" when what is { Kind: TokenKind.Identifier, Text: "json" }:
+                return (Negate(new SqlJsonParser(_grammar).ParseTest(word.Position, left)), Precedence.None);
             case "document":
                 throw SqlException.NotSupported("IS DOCUMENT", word.Position);
             default:

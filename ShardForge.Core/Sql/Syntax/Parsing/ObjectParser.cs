@@ -22,6 +22,24 @@ internal sealed class ObjectParser(Grammar grammar)
     public CreateComposite ParseComposite(int position, ObjectName name) =>
         new(position, name, _tokens.Accept("(", ")") ? [] : _tokens.ListInBrackets(ParseField));
 
+    public CreateRange ParseRange(int position, ObjectName name) =>
+        _tokens.ListInBrackets(ParseRangeOption).OfType<TypeReference>().ToArray() is [var subtype] ? new(position, name, subtype)
+            : throw new SqlException(SqlState.SyntaxError, "type attribute \"subtype\" is required once", position);
+
+    /// <summary>Parses an option. A difference function only tunes PostgreSQL's indexes, and no multirange type is created.</summary>
+    private SyntaxNode ParseRangeOption()
+    {
+        (int position, string option) = (_tokens.Position, _tokens.Label());
+        _tokens.Expect("=");
+        return option switch
+        {
+            "subtype" => grammar.Types.Parse(),
+            "subtype_diff" or "multirange_type_name" => _tokens.ObjectName(),
+            "canonical" or "collation" or "subtype_opclass" => throw SqlException.NotSupported($"A range type with {option}", position),
+            _ => throw new SqlException(SqlState.SyntaxError, $"type attribute \"{option}\" not recognized", position),
+        };
+    }
+
     private ColumnDefinition ParseField() => new(_tokens.Position, _tokens.Name(), grammar.Types.Parse(), [])
     {
         Collation = _tokens.Accept("collate") ? _tokens.ObjectName() : null,

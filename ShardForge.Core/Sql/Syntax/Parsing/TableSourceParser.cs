@@ -87,6 +87,8 @@ internal sealed class TableSourceParser(Grammar grammar)
     {
         int position = _tokens.Position;
         bool isLateral = _tokens.Accept("lateral");
+        if (_tokens.Is("xmltable", "("))
+            throw SqlException.NotSupported("XMLTABLE", position);
         if (_tokens.IsQueryInBrackets())
             return new QueryTable(position, _grammar.Queries.ParseInBrackets(), isLateral) { Alias = ParseAlias() };
         if (IsFunction())

@@ -277,7 +277,10 @@ internal sealed record RenameEnumLabel(int Position, ObjectName Type, string Lab
 internal sealed record CreateDatabase(int Position, string Name, IReadOnlyList<OptionItem> Options) : Statement(Position);
 
 internal sealed record CreateExtension(int Position, string Name, bool IfNotExists, string? Schema = null, string? Version = null)
-    : Statement(Position);
+    : Statement(Position)
+{
+    public bool IsCascade { get; init; }
+}
 
 /// <summary>CREATE or ALTER of a ROLE, USER or GROUP.</summary>
 /// <remarks>

@@ -198,6 +198,12 @@ internal sealed record FunctionCall(int Position, ObjectName Name, IReadOnlyList
 
     public WindowReference? Over { get; init; }
 
+    /// <summary>What a special syntax says besides the arguments. It decides the function, whatever the name is.</summary>
+    public CallForm? Form { get; init; }
+
+    /// <summary>The name of the result column, if that is not the function's name.</summary>
+    public string? ColumnName { get; init; }
+
     public bool IsProcedure { get; init; }
 
     /// <summary>Whether the call is in a stored expression, where a function defined later must not shadow a built-in function.</summary>

@@ -24,6 +24,9 @@ internal sealed class BuiltInExtension(string name, string version, string comme
 
     public FunctionCatalog Functions => _functions.Value;
 
+    /// <summary>The extension that has to be installed first, or null.</summary>
+    public BuiltInExtension? Required { get; init; }
+
     public IReadOnlyList<SqlType> Types { get; init; } = [];
 
     public IReadOnlyList<SqlCast> Casts { get; init; } = [];

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Types.Cubes;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Indexing;
@@ -25,6 +26,10 @@ internal static class BuiltInExtensions
         HstoreFunctions.Extension,
         LtreeFunctions.Extension,
         FuzzyMatching.Extension,
+        ExtensionFunctions.SampleRows,
+        CubeFunctions.Extension,
+        EarthDistances.Extension,
+        ExtensionFunctions.PivotTables,
     ];
 
     private static readonly SqlType[] s_types = [.. All.SelectMany(static each => each.Types)];

@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
@@ -17,6 +18,9 @@ internal static class AggregateFunctions
         catalog.AddAggregate("count(any) int8", static _ => static () => new CountAccumulator());
         AddSums(catalog);
         AddExtremes(catalog);
+        catalog.AddAggregate("any_value(anyelement) anyelement", static _ => static () => new Fold<SqlValue>(SqlValue.Null,
+            static (first, arguments, _) => first.IsNull ? arguments[0] : first, static (first, _) => first)
+        { Combine = static (first, later) => first.IsNull ? later : first });
         AddBits(catalog);
         AddCollections(catalog);
         AddJson(catalog);
@@ -157,6 +161,25 @@ internal static class AggregateFunctions
         });
         AddJson(catalog, "object_agg(any, any)", "{ ", " }", static (text, types, arguments, context) =>
             JsonWriter.WriteMember(text, types[0], arguments[0], types[1], arguments[1], context));
+        foreach (bool isJsonb in (bool[])[false, true])
+        {
+            AddJson(catalog, "agg_strict(anyelement)", new(IsObject: false, SkipsNulls: true, HasUniqueKeys: false, isJsonb));
+            AddJson(catalog, "object_agg_strict(any, any)", new(IsObject: true, SkipsNulls: true, HasUniqueKeys: false, isJsonb));
+            AddJson(catalog, "object_agg_unique(any, any)", new(IsObject: true, SkipsNulls: false, HasUniqueKeys: true, isJsonb));
+            AddJson(catalog, "object_agg_unique_strict(any, any)", new(IsObject: true, SkipsNulls: true, HasUniqueKeys: true, isJsonb));
+        }
+    }
+
+    private static void AddJson(FunctionCatalog catalog, string signature, JsonBuildForm form)
+    {
+        string type = form.IsJsonb ? "jsonb" : "json";
+        catalog.AddAggregate($"{type}_{signature} {type}", types => () => new Fold<JsonCollector>(new(form, isAggregate: true),
+            (all, arguments, context) =>
+            {
+                all.Add(types[0], arguments[0], types[^1], arguments[^1], context);
+                return all;
+            }, static (all, count) => count == 0 ? SqlValue.Null : all.ToValue())
+        { TakesNulls = true });
     }
 
     private delegate void JsonPart(StringBuilder text, IReadOnlyList<SqlType> types, ReadOnlySpan<SqlValue> arguments,

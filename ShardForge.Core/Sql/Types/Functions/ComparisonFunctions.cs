@@ -15,6 +15,7 @@ internal static class ComparisonFunctions
                 SqlTypes.Numeric, SqlTypes.Uuid,
             SqlTypes.Date, SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval, SqlTypes.Jsonb,
             SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Inet, SqlTypes.Xid8, SqlTypes.Tid, SqlTypes.Money, SqlTypes.MacAddress,
+            SqlTypes.Lsn,
         ];
         foreach (SqlType type in ordered)
             AddOrdered(table, type);
@@ -37,6 +38,7 @@ internal static class ComparisonFunctions
                 SqlValue.From((uint)arguments[0].Integer != (uint)arguments[1].Integer));
         }
 
+        table.AddOperator("=(cid, cid) bool", static (arguments, _) => SqlValue.From(arguments[0].Integer == arguments[1].Integer));
         foreach ((string symbol, Orders holds) in s_symbols[2..])
             table.AddOperator($"~{symbol}~(text, text) bool",
                 (arguments, _) => Test(holds, Texts.Compare(arguments[0].Text, arguments[1].Text)));
@@ -70,7 +72,7 @@ internal static class ComparisonFunctions
     {
         foreach ((string symbol, Orders holds) in s_symbols)
         {
-            foreach (string type in new[] { "anyarray", "anyenum", "record" })
+            foreach (string type in new[] { "anyarray", "anyenum", "record", "anymultirange" })
             {
                 table.AddBoundOperator($"{symbol}({type}, {type}) bool", types =>
                 {

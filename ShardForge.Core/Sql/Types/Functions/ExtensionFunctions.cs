@@ -6,7 +6,7 @@ using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
 
-/// <summary>The functions that CREATE EXTENSION installs: all of uuid-ossp, and the hash and random functions of pgcrypto.</summary>
+/// <summary>The functions of uuid-ossp, and the hash, password and random functions of pgcrypto.</summary>
 internal static class ExtensionFunctions
 {
     private const int RandomBytesMax = 1_024;
@@ -28,6 +28,21 @@ internal static class ExtensionFunctions
     public static BuiltInExtension ModificationTime { get; } = new("moddatetime", "1.0", "functions for tracking last modification time",
         static table => table.Add("moddatetime() trigger", static (_, _) =>
             throw new SqlException(SqlState.FeatureNotSupported, "trigger functions can only be called as triggers"), Volatility.Volatile));
+
+    /// <summary>The planner knows its sampling method, so installing it adds only the name.</summary>
+    public static BuiltInExtension SampleRows { get; } =
+        new("tsm_system_rows", "1.0", "TABLESAMPLE method which accepts number of rows as a limit", static _ => { });
+
+    /// <summary>The planner runs a call of <c>crosstab</c> that has a column definition list.</summary>
+    public static BuiltInExtension PivotTables { get; } =
+        new("tablefunc", "1.0", "functions that manipulate whole tables, including crosstab", static table =>
+        {
+            foreach (string parameters in (string[])["text", "text, text", "text, int4"])
+            {
+                table.AddRows($"crosstab({parameters}) record", static _ => static (_, _) =>
+                    throw SqlException.NotSupported("crosstab without a column definition list"));
+            }
+        });
 
     private static SqlFunction Define(string signature, FunctionBody body, Volatility volatility = Volatility.Immutable) =>
         Signature.Parse(signature, _ => body, volatility);
@@ -77,6 +92,10 @@ internal static class ExtensionFunctions
             byte[] BytesOf(SqlValue value) => type == "text" ? Texts.ToUtf8(value.Text) : value.Bytes;
         }
 
+        yield return Define("crypt(text, text) text",
+            static (arguments, _) => SqlValue.From(PasswordHashes.Hash(arguments[0].Text, arguments[1].Text)));
+        yield return Define("gen_salt(text, int4?) text", static (arguments, _) => SqlValue.From(
+            PasswordHashes.CreateSalt(arguments[0].Text, arguments is [_, var cost] ? cost.Integer : 0)), Volatility.Volatile);
         yield return Define("gen_random_uuid() uuid", static (_, _) => ToUuid(RandomNumberGenerator.GetBytes(16), 4), Volatility.Volatile);
         yield return Define("gen_random_bytes(int4) bytea", static (arguments, _) => arguments[0].Integer is >= 1 and <= RandomBytesMax
             ? SqlValue.From(RandomNumberGenerator.GetBytes((int)arguments[0].Integer))

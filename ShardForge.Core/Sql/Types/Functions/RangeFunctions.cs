@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Ranges;
@@ -7,6 +8,9 @@ namespace ShardForge.Sql.Types.Functions;
 /// <summary>The range functions and operators (section 9.20 of PostgreSQL's manual).</summary>
 internal static class RangeFunctions
 {
+    // Two calls match, as in GROUP BY, only if they have the same function.
+    private static readonly ConditionalWeakTable<SqlType, SqlFunction> s_constructors = [];
+
     private delegate bool Test(SqlRange left, SqlRange right, SqlType element);
 
     private delegate SqlRange Join(SqlRange left, SqlRange right, SqlType element);
@@ -24,6 +28,19 @@ internal static class RangeFunctions
         AddTests(catalog);
         AddJoins(catalog);
     }
+
+    /// <summary>Returns the constructor of a user-defined range type, which has the name and the schema of the type.</summary>
+    public static SqlFunction ConstructorOf(SqlType type) => s_constructors.GetValue(type, static type => new SqlFunction
+    {
+        Name = type.Name,
+        Schema = type.Schema,
+        Arguments = [type.RangeElement!, type.RangeElement!, SqlTypes.Text],
+        OptionalCount = 1,
+        Result = type,
+        IsStrict = false,
+        Bind = _ => (arguments, _) =>
+            Create(type.RangeElement!, arguments[0], arguments[1], arguments.Length > 2 ? arguments[2] : SqlValue.From("[)")),
+    });
 
     private static SqlValue Create(SqlType element, SqlValue lower, SqlValue upper, SqlValue bounds)
     {

@@ -33,12 +33,14 @@ internal sealed record OperatorClass(string Method, string Name, string Type, To
     {
         "anyarray" => type.IsArray,
         "anyrange" => type.RangeElement is not null,
+        "anymultirange" => type.MemberRange is not null,
         "anyenum" => type.Category == TypeCategory.Enum,
         _ => type.Name == Type && (!type.IsUserDefined || type.Template is not null),
     };
 
     /// <summary>Whether the class is for the type, or for one to which that is binary-coercible.</summary>
     public bool Accepts(SqlType type) => IsFor(type) || (Type == "inet" && type == SqlTypes.Cidr)
+        || (Type == "cube" && type.Template?.Name == "earth")
         || (Type == "text" && type.IsString && type != SqlTypes.Char && type != SqlTypes.Name);
 }
 
@@ -63,6 +65,8 @@ internal static class OperatorClasses
         new(Gin, "tsvector_ops", "tsvector", TokenScheme.Lexemes) { Oid = 10_073 },
         new(Gist, "tsvector_ops", "tsvector", TokenScheme.Lexemes) { Oid = 10_072 },
         new(Gist, "tsquery_ops", "tsquery", TokenScheme.None) { Oid = 10_075 },
+        new(Gist, "point_ops", "point", TokenScheme.None) { Oid = 10_061 },
+        new(Gist, "multirange_ops", "anymultirange", TokenScheme.None) { Oid = 10_082 },
         new(Gist, "range_ops", "anyrange", TokenScheme.Interval) { Oid = 10_078 },
         new(Gist, "inet_ops", "inet", TokenScheme.Interval, IsDefault: false) { Oid = 10_017 },
         new(SpGist, "range_ops", "anyrange", TokenScheme.Interval) { Oid = 10_079 },
@@ -77,6 +81,7 @@ internal static class OperatorClasses
         new(Gin, "gin_hstore_ops", "hstore", TokenScheme.Pairs) { Extension = "hstore" },
         new(Gist, "gist_hstore_ops", "hstore", TokenScheme.Pairs) { Extension = "hstore" },
         new(Gist, "gist_ltree_ops", "ltree", TokenScheme.None) { Extension = "ltree" },
+        new(Gist, "gist_cube_ops", "cube", TokenScheme.None) { Extension = "cube" },
         .. Scalars(Gin, "btree_gin", "", ["varchar", "name", "char"]),
         .. Scalars(Gist, "btree_gist", "gist_", []),
     ];

@@ -12,10 +12,12 @@ internal ref struct JsonParser
 
     private readonly string _text;
     private readonly bool _onlyChecks;
+    private readonly bool _refusesRepeatedKeys;
     private int _at;
     private int _depth;
 
-    private JsonParser(string text, bool onlyChecks = false) => (_text, _onlyChecks) = (text, onlyChecks);
+    private JsonParser(string text, bool onlyChecks = false, bool refusesRepeatedKeys = false) =>
+        (_text, _onlyChecks, _refusesRepeatedKeys) = (text, onlyChecks, refusesRepeatedKeys);
 
     /// <exception cref="SqlException">22P02: the text is not valid JSON. The error's detail says why.</exception>
     public static JsonValue Parse(string text) => new JsonParser(text).ReadWhole();
@@ -25,7 +27,8 @@ internal ref struct JsonParser
     /// <c>1e1000000</c>.
     /// </summary>
     /// <returns>A value with the right structure, whose strings and numbers must not be used.</returns>
-    public static JsonValue Check(string text) => new JsonParser(text, onlyChecks: true).ReadWhole();
+    public static JsonValue Check(string text, bool refusesRepeatedKeys = false) =>
+        new JsonParser(text, onlyChecks: true, refusesRepeatedKeys).ReadWhole();
 
     private JsonValue ReadWhole()
     {
@@ -121,6 +124,8 @@ internal ref struct JsonParser
             members.Add(new(key, ReadValue()));
         }
         while (Accept(','));
+        if (_refusesRepeatedKeys && members.DistinctBy(static member => member.Key, StringComparer.Ordinal).Count() < members.Count)
+            throw new SqlException(SqlState.DuplicateJsonKey, "duplicate JSON object key value");
         return Accept('}')
             ? new JsonObject(members)
             : throw (_at == _text.Length ? Ended() : Unexpected("Expected \",\" or \"}\", but found"));

@@ -138,12 +138,16 @@ internal static class JsonWriter
     public static void WriteMember(StringBuilder text, SqlType keyType, SqlValue key, SqlType type, SqlValue value,
         EvaluationContext context)
     {
+        WriteKey(text, keyType, key, context);
+        Write(text.Append(" : "), type, value, context);
+    }
+
+    public static void WriteKey(StringBuilder text, SqlType keyType, SqlValue key, EvaluationContext context)
+    {
         if (key.IsNull)
             throw new SqlException(SqlState.InvalidParameterValue, "null value not allowed for object key");
         if (keyType.IsArray || keyType.IsRow || keyType == SqlTypes.Json || keyType == SqlTypes.Jsonb)
             throw new SqlException(SqlState.InvalidParameterValue, "key value must be scalar, not array, composite, or json");
         JsonString.WriteQuoted(text, keyType == SqlTypes.Boolean ? key.Boolean ? "true" : "false" : FormatText(keyType, key, context));
-        text.Append(" : ");
-        Write(text, type, value, context);
     }
 }

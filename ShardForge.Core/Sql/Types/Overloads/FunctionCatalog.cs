@@ -32,6 +32,9 @@ internal sealed class FunctionCatalog
         TimeFunctions.AddTo(this);
         ArrayFunctions.AddTo(this);
         RangeFunctions.AddTo(this);
+        MultirangeFunctions.AddTo(this);
+        PointFunctions.AddTo(this);
+        XmlFunctions.AddTo(this);
         EnumFunctions.AddTo(this);
         NetworkFunctions.AddTo(this);
         JsonFunctions.AddTo(this);

@@ -4,7 +4,7 @@ namespace ShardForge.Sql.Types.Overloads;
 internal static class PolymorphicTypes
 {
     public static bool Is(SqlType type) => type == SqlTypes.AnyElement || type == SqlTypes.AnyArray || type == SqlTypes.AnyNonArray
-        || type == SqlTypes.AnyEnum || type == SqlTypes.AnyRange || IsCompatible(type);
+        || type == SqlTypes.AnyEnum || type == SqlTypes.AnyRange || type == SqlTypes.AnyMultirange || IsCompatible(type);
 
     /// <summary>Returns whether a type is in the anycompatible family, whose arguments may differ and are cast to a common type.</summary>
     private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray
@@ -12,12 +12,15 @@ internal static class PolymorphicTypes
 
     private static bool IsRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyCompatibleRange;
 
+    private static bool IsExactRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyMultirange;
+
     /// <summary>Returns whether a type is in the anyelement family, whose arguments must agree exactly.</summary>
     public static bool IsExact(SqlType type) => Is(type) && !IsCompatible(type);
 
     /// <summary>Returns whether an argument of one polymorphic type determines a polymorphic result type.</summary>
     public static bool Determines(SqlType argument, SqlType result) =>
-        IsRange(result) ? argument == result : IsCompatible(argument) == IsCompatible(result);
+        IsExactRange(result) ? IsExactRange(argument)
+        : IsRange(result) ? argument == result : IsCompatible(argument) == IsCompatible(result);
 
     /// <summary>Returns the type of each argument of a variadic parameter. A type that is not an array is returned unchanged.</summary>
     public static SqlType ElementOf(SqlType type) =>
@@ -35,6 +38,8 @@ internal static class PolymorphicTypes
             return true;
         if (declared == SqlTypes.AnyArray || declared == SqlTypes.AnyCompatibleArray)
             return actual.IsArray;
+        if (declared == SqlTypes.AnyMultirange)
+            return actual.MemberRange is not null;
         if (IsRange(declared))
             return actual.RangeElement is not null;
         return declared == SqlTypes.AnyNonArray || declared == SqlTypes.AnyCompatibleNonArray ? !actual.IsArray
@@ -49,6 +54,7 @@ internal static class PolymorphicTypes
         result = declaredResult;
         SqlType? element = null;
         SqlType? compatible = null;
+        SqlType? range = null, compatibleRange = null;
         bool hasPolymorphic = false;
         for (int i = 0; i < declared.Count; i++)
         {
@@ -58,7 +64,10 @@ internal static class PolymorphicTypes
             if (actual[i] == SqlTypes.Unknown)
                 continue;
             bool isArray = declared[i] == SqlTypes.AnyArray || declared[i] == SqlTypes.AnyCompatibleArray;
-            SqlType own = (isArray ? actual[i].Element : IsRange(declared[i]) ? actual[i].RangeElement : null) ?? actual[i];
+            SqlType? ownRange = declared[i] == SqlTypes.AnyMultirange ? actual[i].MemberRange : IsRange(declared[i]) ? actual[i] : null;
+            if (ownRange is not null && (IsCompatible(declared[i]) ? compatibleRange ??= ownRange : range ??= ownRange) != ownRange)
+                return null;
+            SqlType own = (isArray ? actual[i].Element : ownRange?.RangeElement) ?? actual[i];
             if (IsCompatible(declared[i]))
                 compatible = compatible is null ? own : CommonType.Find([compatible, own]);
             else if (element is not null && element != own)
@@ -76,36 +85,38 @@ internal static class PolymorphicTypes
         if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyArray))
             || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleArray)))
             return null;
-        if (declared.Contains(SqlTypes.AnyRange) && (element is null || RangeOf(element) is null))
+        if (declared.Contains(SqlTypes.AnyRange) && (range ??= element is null ? null : RangeOf(element)) is null)
+            return null;
+        if ((declared.Contains(SqlTypes.AnyMultirange) || declaredResult == SqlTypes.AnyMultirange) && SqlTypes.MultirangeOf(range) is null)
             return null;
         if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyNonArray))
             || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleNonArray)))
             return null;
 
         // A range cannot be cast, so its subtype has to be the common type.
-        if (declared.Contains(SqlTypes.AnyCompatibleRange) && (compatible is null || RangeOf(compatible) is not { } range
-            || !actual.Where((type, i) => declared[i] == SqlTypes.AnyCompatibleRange && type != SqlTypes.Unknown).Distinct()
-                .SequenceEqual([range])))
+        if (declared.Contains(SqlTypes.AnyCompatibleRange) && (compatibleRange is null || compatibleRange.RangeElement != compatible))
             return null;
 
         // If all polymorphic arguments are untyped literals, they resolve to text.
         element ??= SqlTypes.Text;
         compatible ??= SqlTypes.Text;
-        result = Replace(declaredResult, element, compatible);
+        result = Replace(declaredResult, element, compatible, range, compatibleRange);
         SqlType[] resolved = new SqlType[declared.Count];
         for (int i = 0; i < resolved.Length; i++)
-            resolved[i] = Replace(declared[i], element, compatible);
+            resolved[i] = Replace(declared[i], element, compatible, range, compatibleRange);
         return resolved;
     }
 
     private static SqlType? RangeOf(SqlType element) => SqlTypes.All.FirstOrDefault(type => type.RangeElement == element);
 
-    private static SqlType Replace(SqlType declared, SqlType element, SqlType compatible)
+    private static SqlType Replace(SqlType declared, SqlType element, SqlType compatible, SqlType? range, SqlType? compatibleRange)
     {
         if (!Is(declared))
             return declared;
         if (IsRange(declared))
-            return RangeOf(IsCompatible(declared) ? compatible : element)!;
+            return IsCompatible(declared) ? compatibleRange ?? RangeOf(compatible)! : range ?? RangeOf(element)!;
+        if (declared == SqlTypes.AnyMultirange)
+            return SqlTypes.MultirangeOf(range)!;
         if (declared == SqlTypes.AnyArray)
             return element.Array;
         if (declared == SqlTypes.AnyCompatibleArray)

@@ -1,0 +1,24 @@
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Ddl.Objects;
+
+/// <summary>Runs CREATE TYPE … AS RANGE.</summary>
+internal static class RangeDefinitions
+{
+    // Ranges of integer, bigint and date are missing, because SqlRange gives them the canonical form of the built-in types.
+    private static readonly SqlType[] s_subtypes =
+    [
+        SqlTypes.Int2, SqlTypes.Float4, SqlTypes.Float8, SqlTypes.Numeric, SqlTypes.Money, SqlTypes.Text, SqlTypes.VarChar, SqlTypes.Bytea,
+        SqlTypes.Uuid, SqlTypes.Inet, SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval,
+    ];
+
+    public static void Create(DdlContext context, UserType type, TypeReference reference)
+    {
+        SqlType subtype = context.CreatePlan().Types.Resolve(reference);
+        if (!s_subtypes.Contains(subtype))
+            throw SqlException.NotSupported($"A range type over {subtype}", reference.Position);
+        context.Change.Put(type with { Parts = [new TypePart("", subtype.Oid, TypeModifier.None)] });
+    }
+}
