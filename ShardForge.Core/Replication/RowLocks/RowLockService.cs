@@ -134,7 +134,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         LeaderState leader, RowLockTable table, RowLockRequest request, CancellationToken cancellationToken)
     {
         RowLockResult[] results = new RowLockResult[request.Items.Count];
-        if (request.Step != RowLockStep.Wait && table.FindCommitsInTheWay(request) is { } released)
+        if (request.Step != RowLockStep.Wait && table.FindCommitsInTheWay(request) is { IsCompleted: false } released)
             await TryWaitAsync(released, s_releaseWait, cancellationToken).ConfigureAwait(false);
         table.TryLock(request, results);
         ShardResponse? refusal = request.Step == RowLockStep.Peek ? PeekStaged(table, request, results)

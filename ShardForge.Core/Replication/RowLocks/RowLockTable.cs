@@ -241,8 +241,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _owners.GetValueOrDefault(transaction)?.HasPrewritten = true;
     }
 
-    /// <summary>Returns the end of the transactions that may have committed and still block a request (R98), or null for none.</summary>
-    public Task? FindCommitsInTheWay(RowLockRequest request)
+    /// <summary>Returns the end of the transactions that may have committed and still block a request (R98).</summary>
+    public Task FindCommitsInTheWay(RowLockRequest request)
     {
         List<Task>? ends = null;
         lock (_gate)
@@ -259,7 +259,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             }
         }
 
-        return ends is null ? null : Task.WhenAll(ends);
+        return ends is null ? Task.CompletedTask : Task.WhenAll(ends);
     }
 
     /// <summary>Releases the locks of a transaction if its prewrite has taken over from each of them (R95).</summary>
