@@ -75,6 +75,9 @@ public sealed class MigrationFeatureTests
     [TestCase("create type r as range (subtype = int)", "0A000")]
     [TestCase("select '<!DOCTYPE a [<!ENTITY b \"c\">]><a>&b;</a>'::xml", "0A000")]
     [TestCase("select json_array(select 1)", "0A000")]
+    [TestCase("create table t (p point); update t set p[0] = 5", "0A000")]
+    [TestCase("do $$ declare p point = point(1, 2);\nbegin p[0] = 5;\nend $$", "0A000")]
+    [TestCase("do $$ declare m int4multirange = '{[1,2)}';\nbegin m[1] = int4range(5, 6);\nend $$", "42804")]
     [TestCase("select pg_describe_object('pg_am'::regclass, 2, 0)", "0A000")]
     public async Task The_last_statement_fails(string statements, string expected)
     {

@@ -60,6 +60,8 @@ internal sealed class SubfieldAssignment(BindContext plan, Scope scope)
                 [_subscripts.BindHstoreKey(subscripts, scope)], static (arguments, _) => HstoreFunctions.Assign(arguments));
         }
 
+        if (old.Type == SqlTypes.Point)
+            throw SqlException.NotSupported("An assignment to a coordinate of a point", position);
         if (old.Type.Element is not { } element)
             throw new SqlException(SqlState.DatatypeMismatch, $"cannot subscript type {old.Type} because it does not support subscripting",
                 position);

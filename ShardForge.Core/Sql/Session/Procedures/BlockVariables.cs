@@ -76,11 +76,13 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
 
     private bool TrySetElement(int slot, Datum subscript, Datum value)
     {
-        if (_values[slot].Reference is not SqlArray { Lengths: [int length] } array || Types[slot].IsDomain
+        // Points, cubes and multiranges are kept as arrays too, so the value alone does not tell.
+        if (_values[slot].Reference is not SqlArray { Lengths: [int length] } array
+            || Types[slot] is not { IsDomain: false, Element: { } elementType }
             || Converter.Convert(subscript, SqlTypes.Int4) is not { IsNull: false, Integer: < int.MaxValue and long index }
             || index < array.LowerBounds[0] || index - array.LowerBounds[0] > length)
             return false;
-        SqlValue element = Converter.Convert(value, Types[slot].Element!, declared.Modifiers[slot]);
+        SqlValue element = Converter.Convert(value, elementType, declared.Modifiers[slot]);
         if (index - array.LowerBounds[0] == length)
         {
             _values[slot] = SqlValue.From(array.Extend([element]));

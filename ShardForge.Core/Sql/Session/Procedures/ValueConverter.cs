@@ -143,6 +143,8 @@ internal readonly struct ValueConverter(BlockContext context)
         if (type == SqlTypes.Jsonb && !isSlice)
             return SubscriptAssignment.SetJson(
                 [old, SetPart(old, whole with { Type = type }, path, subscripts, value), .. uppers], [.. areNumbers]);
+        if (type == SqlTypes.Point)
+            throw SqlException.NotSupported("An assignment to a coordinate of a point");
         if (type.Element is not { } element)
             throw new SqlException(SqlState.DatatypeMismatch, $"cannot subscript type {type} because it does not support subscripting");
         SqlValue before = isSlice || path.IsEmpty ? old : new ArrayElementValue(
