@@ -26,17 +26,18 @@ public sealed class PostingMergeTests
 
         Assert.That(found, Is.EqualTo(Enumerable.Range(0, Rows)));
 
-        // Each row has two tokens.
+        // Each row has two tokens. Like a real scan, this reads only the requested range, and stops when the list is full.
         void Load(PostingList list)
         {
-            list.BeginBlock(merge.Row);
+            KeyRange range = list.BeginBlock(merge.Row);
             for (int token = 0; token < Tokens; token++)
             {
                 byte[] key = [.. column.Has([(byte)token]).Token, .. new byte[sizeof(int)]];
-                for (int row = token / 2; row < Rows; row += Tokens / 2)
+                for (int row = token / 2; row < Rows && !list.IsFull; row += Tokens / 2)
                 {
                     BinaryPrimitives.WriteInt32BigEndian(key.AsSpan(^sizeof(int)..), row);
-                    list.Add(key, []);
+                    if (range.Contains(key))
+                        list.Add(key, []);
                 }
             }
 
