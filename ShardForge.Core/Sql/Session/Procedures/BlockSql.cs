@@ -109,6 +109,7 @@ internal sealed class BlockSql
     // Not async, because most calls never wait, and so avoid the cost of a state machine.
     private ValueTask<Datum> CallAsync(BlockBinding binding, SqlValue[] row, int first)
     {
+        StackGuard.Check();
         for (int i = first; i < binding.Calls.Length; i++)
         {
             (Subquery call, StatementRun run) = (binding.Calls[i], Run);
