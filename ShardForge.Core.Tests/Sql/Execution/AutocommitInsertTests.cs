@@ -199,7 +199,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
 
         public override DateTimeOffset GetUtcNow()
         {
-            if (Next is { } action && Environment.StackTrace.Contains(nameof(SqlSession.CreateContext), StringComparison.Ordinal))
+            if (Next is { } action && Environment.StackTrace.Contains(nameof(SessionContexts), StringComparison.Ordinal))
             {
                 Next = null;
                 action();
