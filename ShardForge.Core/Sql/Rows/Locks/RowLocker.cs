@@ -240,12 +240,12 @@ internal sealed class RowLocker(TransactionStore store)
     {
         List<int> open = new(keys.Count);
         List<int>? unread = null;
-        (Table? table, bool locks) = (null, false);
+        (Table? table, RowLockLevel level, bool locks) = (null, default, false);
         for (int i = 0; i < keys.Count; i++)
         {
-            if (!ReferenceEquals(table, keys[i].Table))
-                (table, locks) = (keys[i].Table, IsLocked(keys[i].Table, keys[i].Item.Level));
             RowLockItem item = keys[i].Item;
+            if (!ReferenceEquals(table, keys[i].Table) || level != item.Level)
+                (table, level, locks) = (keys[i].Table, item.Level, IsLocked(keys[i].Table, item.Level));
 
             // No other transaction sees a row that this transaction has inserted, so its lock needs no upgrade.
             if (FindOwn(item.Key) is { } own && Locks.Find(item.Key).Level is var held
