@@ -69,6 +69,20 @@ public sealed class ClusterLockTests
         Assert.That(await CountRequestsToSkipAsync(1), Is.EqualTo(2));
 
     [Test]
+    public async Task A_cursor_with_skip_locked_returns_the_rows_that_were_released_since_its_last_fetch()
+    {
+        await _cluster[0].RunAsync("create table chore (id int primary key); insert into chore select generate_series(1, 40)");
+        await using ShardForgeConnection holder =
+            await _cluster[0].OpenAsync("begin; select from chore where id in (1, 5, 6, 7, 8, 9) for update");
+        await using ShardForgeConnection worker =
+            await _cluster[1].OpenAsync("begin; declare c cursor for select id from chore order by id for update skip locked");
+        Assert.That(await worker.RunAsync("fetch c"), Is.EqualTo("2"));
+        await holder.RunAsync("commit");
+
+        Assert.That(await worker.RunAsync("fetch 7 c"), Is.EqualTo("3 4 5 6 7 8 9"));
+    }
+
+    [Test]
     public async Task The_table_lock_of_a_data_change_sends_no_message()
     {
         await _cluster[0].RunAsync("create table quiet (id int primary key, n int)");
