@@ -55,6 +55,16 @@ public sealed class UnusedNumberTests(int nodes)
         }
     }
 
+    [TestCase("values (nextval('s'))", "1:2")]
+    [TestCase("values (nextval('s')), (nextval('s'))", "2:1 4:3")]
+    [TestCase("select nextval('s') from generate_series(1, 2)", "2:1 4:3")]
+    public async Task A_serial_column_and_a_call_of_its_sequence_draw_in_the_order_of_PostgreSQL(string source, string rows)
+    {
+        await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('s', 1, false); begin");
+
+        Assert.That(await session.RunAsync($"insert into t (n) {source} returning id || ':' || n"), Is.EqualTo(rows));
+    }
+
     [Test]
     public async Task A_failed_batch_gives_back_the_numbers_of_the_statements_that_did_not_run()
     {

@@ -13,6 +13,13 @@ internal sealed class SequenceUse
 
     public void NoteDraw(uint sequence) => (_drawn ??= []).Add(sequence);
 
+    /// <summary>If a column's sequence is also called explicitly, the order of the calls shows in the values, as with a read.</summary>
+    public void NoteColumnOf(uint sequence)
+    {
+        if (_drawn?.Contains(sequence) == true)
+            NoteRead(sequence);
+    }
+
     public void NoteRead(uint sequence)
     {
         (_read ??= []).Add(sequence);

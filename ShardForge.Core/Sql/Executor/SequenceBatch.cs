@@ -48,7 +48,10 @@ internal sealed class NumberedValuesNode(PlanNode values, uint[] calls) : PlanNo
 
     public override string Describe() => "Values Scan";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        run.IsRowByRow ? values.ReadAsync(run, seed) : NumberAllAsync(run, seed);
+
+    private async IAsyncEnumerable<List<SqlValue[]>> NumberAllAsync(StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
         List<SqlValue[]> rows;

@@ -39,6 +39,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             && !RowBinder.HasStar(body.Rows[0])
             ? BindValuesInOrder(columns, ordinals, body, insert, around, values, isGiven)
             : BindQuery(columns, ordinals, insert, around, values, isGiven);
+        NoteNumberedColumns(columns, isGiven);
         Scope defaults = new(outer: null);
         int[] missing = [.. Enumerable.Range(0, values.Length)
             .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && columns[i].Identity != IdentityKind.None))];
@@ -157,13 +158,23 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- VALUES: literals get the types of their columns, and DEFAULT is allowed
 
-    /// <summary>Binds the list. If it calls <c>currval</c>, the columns draw their numbers in PostgreSQL's order.</summary>
+    private void NoteNumberedColumns(IReadOnlyList<Column> columns, bool[] isGiven)
+    {
+        for (int i = 0; i < columns.Count; i++)
+        {
+            if (!isGiven[i] && columns[i].SequenceId is { } id)
+                plan.Sequences.NoteColumnOf(Oids.Of(id));
+        }
+    }
+
+    /// <summary>Binds the list. If it calls <c>currval</c> or a column's sequence, numbers are drawn in PostgreSQL's order.</summary>
     /// <remarks>A single row is computed in the order of the table's columns, and a row of a longer list from left to right.</remarks>
     private PlanNode BindValuesInOrder(IReadOnlyList<Column> columns, int[] ordinals, ValuesBody body, Insert insert, Scope around,
         BoundExpression?[] values, bool[] isGiven)
     {
         int readCount = plan.Sequences.ReadCount;
         PlanNode list = BindValues(columns, ordinals, body, insert, around, values, isGiven, drawsInList: false);
+        NoteNumberedColumns(columns, isGiven);
         if (plan.Sequences.ReadCount == readCount || !columns.Where((_, i) => !isGiven[i]).Any(static each => each.SequenceId > 0))
             return list;
         if (body.Rows is not [var row] || insert.Columns.Any(static target => target.Path is not ColumnReference))
