@@ -68,18 +68,19 @@ public sealed class ClusterLockTests
     public async Task Skip_locked_passes_one_locked_row_without_asking_the_other_shards() =>
         Assert.That(await CountRequestsToSkipAsync(1), Is.EqualTo(2));
 
+    // With few locks the statement passes those that a shard has listed, and with many it probes all shards.
     [Test]
-    public async Task A_cursor_with_skip_locked_returns_the_rows_that_were_released_since_its_last_fetch()
+    public async Task A_cursor_with_skip_locked_returns_the_rows_that_were_released_since_its_last_fetch([Values(9, 40)] int last)
     {
-        await _cluster[0].RunAsync("create table chore (id int primary key); insert into chore select generate_series(1, 40)");
-        await using ShardForgeConnection holder =
-            await _cluster[0].OpenAsync("begin; select from chore where id in (1, 5, 6, 7, 8, 9) for update");
+        string chore = $"chore{last}";
+        await _cluster[0].RunAsync($"create table {chore} (id int primary key); insert into {chore} select generate_series(1, {last})");
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"begin; select from {chore} where id <> 2 for update");
         await using ShardForgeConnection worker =
-            await _cluster[1].OpenAsync("begin; declare c cursor for select id from chore order by id for update skip locked");
+            await _cluster[1].OpenAsync($"begin; declare c cursor for select id from {chore} order by id limit 50 for update skip locked");
         Assert.That(await worker.RunAsync("fetch c"), Is.EqualTo("2"));
         await holder.RunAsync("commit");
 
-        Assert.That(await worker.RunAsync("fetch 7 c"), Is.EqualTo("3 4 5 6 7 8 9"));
+        Assert.That(await worker.RunAsync("fetch all c"), Is.EqualTo(string.Join(' ', Enumerable.Range(3, last - 2))));
     }
 
     [Test]

@@ -124,7 +124,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             probed = [.. probed.Where((_, i) => !isSkipped[i])];
         }
 
-        return new(probed.Concat(candidates.Skip(count)));
+        // A cursor reaches the rows after the first free one only with a later fetch, when they may have been released.
+        return (IsRowByRow || run.IsRowByRow) && probed is [var first, ..] ? new(candidates.SkipWhile(row => row != first))
+            : new(probed.Concat(candidates.Skip(count)));
     }
 
     private static RowToLock RowOf(LockingClause clause, SqlValue[] row) =>
