@@ -87,6 +87,16 @@ public sealed class ConstraintWaitTests(int nodes)
     }
 
     [Test]
+    public async Task R110_claims_end_with_their_rows([Values("commit", "rollback", "rollback to s")] string end)
+    {
+        await using ShardForgeConnection session = await OpenAsync(0, $"begin; savepoint s; {Early}");
+        Assert.That(_cluster[0].Node.Sql.Locks.Claims.IsEmpty, Is.False);
+        await session.RunAsync(end);
+
+        Assert.That(_cluster[0].Node.Sql.Locks.Claims.IsEmpty, Is.True);
+    }
+
+    [Test]
     public async Task Crossed_bookings_are_a_deadlock()
     {
         const string Begin = "set deadlock_timeout = '20ms'; begin; insert into b values";

@@ -30,6 +30,15 @@ internal sealed class NodeClaims
 
     private long _count;
 
+    public bool IsEmpty
+    {
+        get
+        {
+            lock (_gate)
+                return _claims.Count == 0;
+        }
+    }
+
     public Claim Add(Guid owner, byte[] lockKey, ExclusionRule rule, ExclusionProbe probe)
     {
         Claim claim = new(probe.Group, IntervalTokenizer.LevelOf(probe.Low, probe.High), probe.Low,
