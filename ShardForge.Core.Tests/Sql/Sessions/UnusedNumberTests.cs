@@ -24,7 +24,17 @@ public sealed class UnusedNumberTests(int nodes)
             create table p (id serial, n int primary key) partition by range (n); create table p1 partition of p default;
             create table seen (id serial, n int primary key);
             create function show() returns trigger language plpgsql as 'begin raise notice ''%'', new.id; return new; end';
-            create trigger showing before insert on seen for each row execute function show()
+            create trigger showing before insert on seen for each row execute function show();
+            create view checked as select * from t where n <> 3 with check option;
+            create table quiet (like t including all); create table reading (like t including all);
+            create function keep() returns trigger language plpgsql as 'begin return new; end';
+            create function read() returns trigger language plpgsql as 'begin new.id := currval(''s''); return new; end';
+            create trigger keeping before insert on quiet for each row execute function keep();
+            create trigger reading before insert on reading for each row execute function read();
+            create function loud(n int) returns int immutable language plpgsql as 'begin raise notice ''%'', n; return n; end';
+            create table first (id int); create table second (id int);
+            create trigger showing after insert on first for each row execute function show();
+            create trigger showing after insert on second for each row execute function show()
             """);
     }
 
@@ -42,6 +52,16 @@ public sealed class UnusedNumberTests(int nodes)
     [TestCase("s", "do 'begin for i in 1..9 loop insert into t (n) values (least(i, 2)); end loop; end'", 3)]
     [TestCase("s", "do 'begin for i in 1..9 loop insert into t (n) values (i - 4); end loop; end'", 4)]
     [TestCase("p_id_seq", $"insert into p (n) {Values}", 3)]
+    [TestCase("p_id_seq", "insert into p (n) values (1), (2), (3) returning 1 / (n - 2)", 2)]
+    [TestCase("s", "insert into t (n) select generate_series(1, 3000) returning 1 / (n - 1030)", 1030)]
+    [TestCase("s", "insert into d select nextval('s'), g from generate_series(1, 3000) g returning (select 1 / (n - 3))", 3)]
+    [TestCase("s", $"insert into t (n) {Values} returning 1 / (n - 1)", 1)]
+    [TestCase("s", $"insert into t (n) {Values} returning 1 / (n - 4)", 3)]
+    [TestCase("s", $"insert into t (n) {Values} on conflict do nothing returning 1 / (n - 4)", 4)]
+    [TestCase("s", $"insert into t (n) {Values} returning currval('s')", 3)]
+    [TestCase("s", $"insert into quiet (n) {Values}", 3)]
+    [TestCase("s", "insert into reading select nextval('s'), g % 2 + 1 from generate_series(1, 9) g", 3)]
+    [TestCase("s", $"merge into t using ({Values}) v (k) on false when not matched then insert (n) values (k)", 3)]
     public async Task R111_a_failed_insert_gives_back_the_numbers_of_rows_that_it_has_not_begun(string sequence, string insert, int last)
     {
         for (int node = 0; node < nodes; node++)
@@ -55,6 +75,52 @@ public sealed class UnusedNumberTests(int nodes)
         }
     }
 
+    [Test]
+    public async Task A_check_option_fails_before_the_duplicate_of_a_later_row()
+    {
+        await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('s', 1, false)");
+
+        Assert.That(await session.RunAsync("insert into checked (n) values (1), (3), (1), (4)").StateAsync(), Is.EqualTo("44000"));
+        Assert.That(await session.RunAsync("select nextval('s')"), Is.EqualTo("3"));
+    }
+
+    [Test]
+    public async Task A_failed_lock_wait_gives_back_the_numbers_of_later_rows(
+        [Values("", "on conflict do nothing")] string clause, [Values] bool isCancelled)
+    {
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync("begin; insert into t values (0, 2)");
+        await using ShardForgeConnection failing = await _cluster[nodes - 1].OpenAsync("select setval('s', 1, false)");
+        (int waiting, int holding) = (await failing.PidAsync(), await holder.PidAsync());
+        await failing.RunAsync($"set lock_timeout = {(isCancelled ? 0 : 100)}");
+        Task<string> insert = failing.RunAsync($"insert into t (n) values (1), (2), (3), (4) {clause}").StateAsync();
+        if (isCancelled)
+        {
+            await _cluster[0].UntilBlockedAsync(waiting, holding);
+            await holder.RunAsync($"select pg_cancel_backend({waiting})");
+        }
+
+        Assert.That(await insert, Is.EqualTo(isCancelled ? "57014" : "55P03"));
+        Assert.That(await holder.RunAsync("rollback; select nextval('s')"), Is.EqualTo("3"));
+    }
+
+    [TestCase($"insert into seen (n) {Values}", "1 2 3")]
+    [TestCase($"insert into t (n) select loud(k) from ({Values}) v (k)", "1 2 2")]
+    [TestCase("do 'begin for i in 1..5 loop insert into t (n) values (loud(least(i, 2))); end loop; end'", "1 2 2")]
+    [TestCase("do 'declare x int; begin for i in 1..5 loop insert into t (n) values (least(i, 2)); x := loud(i); end loop; end'", "1 2")]
+    [TestCase("with a as (insert into first values (1), (2) returning id) insert into second select -id from a", "1 -1 2 -2")]
+    public async Task Notices_come_as_if_each_row_were_finished_before_the_next(string insert, string notices)
+    {
+        await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('seen_id_seq', 1, false)");
+        List<string> shown = [];
+        session.Notice += (_, notice) => shown.Add(notice.Message);
+
+        await session.RunAsync(insert).StateAsync();
+        Assert.That(string.Join(' ', shown), Is.EqualTo(notices));
+    }
+
+    [TestCase("values (nextval('s'::text))", "1:2")]
+    [TestCase("values (nextval('s'::text)), (nextval('s'::text))", "2:1 4:3")]
+    [TestCase("select nextval(name) from (values ('s'), ('s')) v (name)", "2:1 4:3")]
     [TestCase("values (nextval('s'))", "1:2")]
     [TestCase("values (nextval('s')), (nextval('s'))", "2:1 4:3")]
     [TestCase("select nextval('s') from generate_series(1, 2)", "2:1 4:3")]

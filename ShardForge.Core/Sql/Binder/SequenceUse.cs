@@ -3,22 +3,29 @@ namespace ShardForge.Sql.Binder;
 /// <summary>The sequences from which a statement draws numbers, and those whose last number it reads. Zero stands for any.</summary>
 internal sealed class SequenceUse
 {
-    private HashSet<uint>? _drawn, _read;
+    private HashSet<uint>? _drawn, _read, _drawnEarlier;
 
-    /// <summary>The number of calls of <c>currval</c> and <c>lastval</c> that have been bound.</summary>
+    /// <summary>The number of calls that have been bound whose results depend on the order of draws, such as <c>currval</c>.</summary>
     public int ReadCount { get; private set; }
+
+    public bool Draws => _drawn is not null;
 
     public bool ReadsWhatItDraws =>
         _drawn is not null && _read is not null && (_drawn.Contains(0) || _read.Contains(0) || _read.Overlaps(_drawn));
 
-    public void NoteDraw(uint sequence) => (_drawn ??= []).Add(sequence);
+    /// <summary>Whether a trigger fires for each row before the next is begun, and may see its numbers or draw others.</summary>
+    public bool IsWatched { get; set; }
 
-    /// <summary>If a column's sequence is also called explicitly, the order of the calls shows in the values, as with a read.</summary>
-    public void NoteColumnOf(uint sequence)
+    public void NoteDraw(uint sequence)
     {
-        if (_drawn?.Contains(sequence) == true)
+        if (_drawnEarlier is not null && (sequence == 0 || _drawnEarlier.Contains(0) || _drawnEarlier.Contains(sequence)))
             NoteRead(sequence);
+        (_drawn ??= []).Add(sequence);
     }
+
+    /// <summary>Separates the stages of an insert: its source, its defaults, and the rest.</summary>
+    /// <remarks>Each stage runs for a whole batch. If two draw from one sequence, the order shows in the values, as with a read.</remarks>
+    public void EndStage() => _drawnEarlier = _drawn is null ? null : [.. _drawn];
 
     public void NoteRead(uint sequence)
     {

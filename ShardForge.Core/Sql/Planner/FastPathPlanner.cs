@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -88,7 +89,7 @@ internal static class FastPathPlanner
     /// </remarks>
     private static bool IsBatchedInsert(StatementPlan plan, PlanContext context) => context.Parameters.Variables?.Block is not null
         && plan is { IsReusable: true, ReadsWhileWriting: false, Rows: { Columns: [], Node: InsertNode { CanBeBatched: true } insert } }
-        && insert.Table.Storage.OutdatedUniqueIndexes.Length == 0
+        && insert.Table.Storage.OutdatedUniqueIndexes.Length == 0 && !RevealingRoutines.AreCalledBy(context)
         && plan.Catalog.GetReferences(insert.Table) is { Deferrable: [] } references
         && Array.TrueForAll(references.Outgoing, static link => link.IsToPrimaryKey)
         && !insert.Values.Concat(insert.Source.Reads!).OfType<BoundExpression>().Any(VolatilityCheck.MayChangeSettings);

@@ -16,10 +16,11 @@ internal sealed class InsertDraws
     // The sequences that each row calls in the operator itself, and in the last step of its source.
     private readonly uint[] _own, _ofSource;
     private long[] _beforeBatch = [], _afterSource = [];
+    private List<SqlValue[]> _batch = [];
     private long _unreached;
 
-    // PostgreSQL's COPY also numbers a batch of rows before it looks for duplicates.
-    private bool IsCopy { get; init; }
+    // PostgreSQL's COPY also numbers a batch of rows before it looks for duplicates, unless a BEFORE trigger fires.
+    private bool BeginsWholeBatch { get; init; }
 
     private InsertDraws(ISequences sequences, uint[] own, uint[] ofSource) => (_sequences, _own, _ofSource) = (sequences, own, ofSource);
 
@@ -27,8 +28,9 @@ internal sealed class InsertDraws
     public static InsertDraws? For(InsertNode insert, StatementRun run)
     {
         uint[] ofSource = (insert.Source as SubqueryNode)?.NextValues ?? (insert.Source as NumberedValuesNode)?.CallsOfEachRow ?? [];
+        bool isWhole = insert is { IsCopy: true, IsOfMerge: false } && insert.Triggers?.HasBeforeRow != true;
         return insert.IsSingleRow || insert.NextValues.Length + ofSource.Length == 0 || run.Sequences is null ? null
-            : new InsertDraws(run.Sequences, insert.NextValues, insert.IsCopy ? [] : ofSource) { IsCopy = insert.IsCopy };
+            : new InsertDraws(run.Sequences, insert.NextValues, isWhole ? [] : ofSource) { BeginsWholeBatch = isWhole };
     }
 
     public async IAsyncEnumerable<List<SqlValue[]>> CountAsync(IAsyncEnumerable<List<SqlValue[]>> source)
@@ -41,30 +43,29 @@ internal sealed class InsertDraws
         }
     }
 
-    public void BeginBatch(int rows)
+    public void BeginBatch(List<SqlValue[]> rows)
     {
-        _unreached -= rows;
+        _batch = rows;
+        _unreached -= rows.Count;
         _beforeBatch = Array.ConvertAll(_own, _sequences.CountCalls);
     }
 
-    /// <param name="batch">The source rows of the batch that has failed.</param>
-    /// <param name="failed">The row that has failed.</param>
-    /// <param name="wereSeen">Whether a trigger may have seen the rows that follow it in the batch.</param>
-    public Task GiveBackAsync(List<SqlValue[]> batch, SqlValue[]? failed, bool wereSeen)
+    /// <summary>Gives back the numbers of the rows after <paramref name="failed"/>, which is a source row of the current batch.</summary>
+    public Task GiveBackAsync(SqlValue[]? failed)
     {
-        int begun = !wereSeen && !IsCopy && batch.IndexOf(failed!) is >= 0 and var at ? at + 1 : batch.Count;
+        int count = _batch.Count, begun = !BeginsWholeBatch && _batch.IndexOf(failed!) is >= 0 and var at ? at + 1 : count;
         Dictionary<uint, long> undone = [];
         foreach ((int i, uint oid) in _own.Index())
         {
             long calls = _own.Count(each => each == oid), made = _sequences.CountCalls(oid) - _beforeBatch[i];
-            undone[oid] = Math.Clamp(made - (begun * calls), 0, (batch.Count - begun) * calls);
+            undone[oid] = made > count * calls ? 0 : Math.Max(made - (begun * calls), 0);
         }
 
         // The source's numbers are the session's last ones only if nothing has called the sequence since.
         foreach ((int i, uint oid) in _ofSource.Index())
         {
             if (_sequences.CountCalls(oid) == _afterSource[i])
-                undone[oid] = (_unreached + batch.Count - begun) * _ofSource.Count(each => each == oid);
+                undone[oid] = (_unreached + count - begun) * _ofSource.Count(each => each == oid);
         }
 
         return _sequences.GiveBackAsync(undone);

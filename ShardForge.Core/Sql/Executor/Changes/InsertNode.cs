@@ -52,6 +52,11 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>Whether the operator runs once for each batch of a COPY, with nothing reading the table in between.</summary>
     public bool IsCopy { get; init; }
 
+    public bool IsOfMerge { get; init; }
+
+    /// <summary>Whether there are several rows, and a check option or RETURNING may fail for one of them.</summary>
+    public bool OutputMayFail { get; set; }
+
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
     public override IEnumerable<PlanNode> Subplans => OnConflict?.Update?.Steps is { } steps ? [steps] : [];
@@ -208,7 +213,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     }
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
-        IsPlain && run.Transaction.Schema?.FindLoad(Table) is { } load
+        IsPlain && !OutputMayFail && run.Transaction.Schema?.FindLoad(Table) is { } load
             ? LoadAsync(load, run, seed) : InsertAsync(run, seed);
 
     /// <summary>Bulk loads any number of rows, a batch at a time, into a table that only this transaction can see.</summary>
@@ -223,36 +228,22 @@ internal sealed class InsertNode : PlanNode, IRowChange
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
         source = draws?.CountAsync(source) ?? source;
-        await foreach (List<SqlValue[]> some in source.ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in InsertLoop.RunAsync(this, source, draws, run.IsRowByRow ? 1 : BatchRowsMax,
+            (batch, _) => LoadBatchAsync(load, batch, run), run).ConfigureAwait(false))
         {
-            for (int first = 0; first < some.Count; first += BatchRowsMax)
-            {
-                List<SqlValue[]> shown = some.GetRange(first, Math.Min(BatchRowsMax, some.Count - first));
-                if (run.Transaction.Transaction.IsStagingDue)
-                    await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
-                draws?.BeginBatch(shown.Count);
-                try
-                {
-                    await LoadBatchAsync(load, shown, run).ConfigureAwait(false);
-                }
-                catch (SqlException) when (draws is not null)
-                {
-                    await draws.GiveBackAsync(shown, run.InsertedRow, wereSeen: false).ConfigureAwait(false);
-                    throw;
-                }
-
-                if (run.References is { HasTriggers: false } references)
-                    await references.CompleteAsync(run).ConfigureAwait(false);
-                yield return shown;
-            }
+            if (run.References is { HasTriggers: false } references)
+                await references.CompleteAsync(run).ConfigureAwait(false);
+            yield return rows;
         }
 
         if (!IsCopy)
             await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
     }
 
-    private async ValueTask LoadBatchAsync(ITableLoad load, List<SqlValue[]> shown, StatementRun run)
+    private async ValueTask<List<SqlValue[]>> LoadBatchAsync(ITableLoad load, List<SqlValue[]> shown, StatementRun run)
     {
+        if (run.Transaction.Transaction.IsStagingDue)
+            await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
         List<SqlValue[]> rows = new(shown.Count);
         using (new SequenceBatch(run, NextValues, shown.Count))
         {
@@ -266,9 +257,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
         await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
         run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
+        return shown;
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
+    private IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
     {
         // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
         // instead.
@@ -279,28 +271,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         Upsert? upsert = CreateUpsert(run);
         bool firesEarly = OnConflict is null ? Triggers?.IsRowByRow == true
             : Triggers?.HasBeforeRow == true || OnConflict.Update?.Triggers is { HasBeforeRow: true };
-        int batchRows = run.IsRowByRow || firesEarly ? 1 : BatchRowsMax;
-        await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
-        {
-            for (int first = 0; first < rows.Count; first += batchRows)
-            {
-                List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
-                List<SqlValue[]> written;
-                draws?.BeginBatch(shown.Count);
-                try
-                {
-                    written = await WriteAsync(shown, upsert, run).ConfigureAwait(false);
-                }
-                catch (SqlException) when (draws is not null)
-                {
-                    await draws.GiveBackAsync(shown, run.InsertedRow, wereSeen: Triggers?.HasBeforeRow == true).ConfigureAwait(false);
-                    throw;
-                }
-
-                if (written.Count > 0)
-                    yield return written;
-            }
-        }
+        return InsertLoop.RunAsync(this, source, draws, run.IsRowByRow || firesEarly ? 1 : BatchRowsMax,
+            (batch, beforeError) => WriteAsync(batch, upsert, run, beforeError), run);
     }
 
     private Upsert? CreateUpsert(StatementRun run)
@@ -312,7 +284,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         return upsert;
     }
 
-    private async ValueTask<List<SqlValue[]>> WriteAsync(List<SqlValue[]> shown, Upsert? upsert, StatementRun run)
+    private async ValueTask<List<SqlValue[]>> WriteAsync(
+        List<SqlValue[]> shown, Upsert? upsert, StatementRun run, List<SqlValue[]>? beforeError = null)
     {
         using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
@@ -357,15 +330,25 @@ internal sealed class InsertNode : PlanNode, IRowChange
         if (upsert is null && failure is null && Table.ForeignKeys.Count > 0 && rows is [var only] && run.Transaction.Rows.MayLockAhead)
             await LockWithParentsAsync(only.Values, run).ConfigureAwait(false);
         Triggers?.Watch(run);
-        if (upsert is null)
-            await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
-        else
-            shown = await upsert.WriteAsync(rows).ConfigureAwait(false);
-        if (upsert is null && Triggers is not null)
-            await Triggers.AfterRowsAsync(rows.ConvertAll(static row => new RowPair(null, row.Values)), run).ConfigureAwait(false);
-        run.InsertedRow = failed;
-        failure?.Throw();
-        return shown;
+        List<SqlValue[]> written = upsert is null ? shown : new(rows.Count);
+        try
+        {
+            if (upsert is null)
+                await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
+            else
+                await upsert.WriteAsync(rows, written).ConfigureAwait(false);
+            if (upsert is null && Triggers is not null)
+                await Triggers.AfterRowsAsync(rows.ConvertAll(static row => new RowPair(null, row.Values)), run).ConfigureAwait(false);
+            run.InsertedRow = failed;
+            failure?.Throw();
+        }
+        catch (SqlException) when (beforeError is not null)
+        {
+            beforeError.AddRange(written.TakeWhile(row => row != run.InsertedRow));
+            throw;
+        }
+
+        return written;
     }
 
     private ValueTask<SqlValue[]> BuildAsync(SqlValue[] source, StatementRun run)

@@ -49,10 +49,9 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
     private TransactionWrites Writes => run.Transaction.Transaction.Writes;
 
-    /// <summary>Writes a batch, and returns the statement's rows for those that were inserted or updated.</summary>
-    public async ValueTask<List<SqlValue[]>> WriteAsync(List<NewRow> rows)
+    /// <summary>Writes a batch, and adds the statement's rows to <paramref name="written"/> as they are inserted or updated.</summary>
+    public async ValueTask WriteAsync(List<NewRow> rows, List<SqlValue[]> written)
     {
-        List<SqlValue[]> written = new(rows.Count);
         if (Writes.Staged is { } staged && staged != _stagedBefore)
             _touchedAfter ??= staged.LastSequence;
         for (int next = 0; next < rows.Count;)
@@ -70,8 +69,6 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             if (blocked is { } key)
                 await LockAsync([key]).ConfigureAwait(false);
         }
-
-        return written;
     }
 
     private async ValueTask TryLockAsync(List<NewRow> rows)
@@ -133,8 +130,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
         if (Keys.FindConflict(row.Key, row.Values, ownKey: null) is { } other && AreKnownBefore(other, row))
         {
-            _writer.Exclusions?.End();
-            await Keys.RequireReleasedAsync(other, row.Values).ConfigureAwait(false);
+            await _writer.RequireReleasedAsync(other, row.Values, ownKey: null).ConfigureAwait(false);
             return Keys.ToLock(other.Key, RowLockKeep.Never);
         }
 

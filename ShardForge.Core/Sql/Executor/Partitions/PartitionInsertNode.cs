@@ -1,6 +1,5 @@
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Spilling;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -17,34 +16,17 @@ internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) 
 
     public override string Describe() => whole.Describe();
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         IAsyncEnumerable<List<SqlValue[]>> source = whole.Source.ReadAsync(run, seed);
         InsertDraws? draws = InsertDraws.For(whole, run);
         source = draws?.CountAsync(source) ?? source;
-        int batchRows = run.IsRowByRow ? 1 : BatchRowsMax;
-        await foreach (List<SqlValue[]> rows in (run.IsRowByRow ? source : RowBuffer.ReadAllFirstAsync(source, run)).ConfigureAwait(false))
+        source = run.IsRowByRow ? source : RowBuffer.ReadAllFirstAsync(source, run);
+        return InsertLoop.RunAsync(whole, source, draws, run.IsRowByRow ? 1 : BatchRowsMax, async (batch, _) =>
         {
-            for (int first = 0; first < rows.Count; first += batchRows)
-            {
-                List<SqlValue[]> shown = rows.GetRange(first, Math.Min(batchRows, rows.Count - first));
-                List<SqlValue[]> written;
-                draws?.BeginBatch(shown.Count);
-                try
-                {
-                    await RouteAsync(shown, run).ConfigureAwait(false);
-                    written = await routing.InsertAsync(shown, run, seed).ConfigureAwait(false);
-                }
-                catch (SqlException) when (draws is not null)
-                {
-                    await draws.GiveBackAsync(shown, run.InsertedRow, wereSeen: routing.KeepsOrder).ConfigureAwait(false);
-                    throw;
-                }
-
-                if (written.Count > 0)
-                    yield return written;
-            }
-        }
+            await RouteAsync(batch, run).ConfigureAwait(false);
+            return await routing.InsertAsync(batch, run, seed).ConfigureAwait(false);
+        }, run);
     }
 
     private async ValueTask RouteAsync(List<SqlValue[]> rows, StatementRun run)

@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -39,16 +40,12 @@ internal sealed class InsertPlanner(PlanContext plan)
             && !RowBinder.HasStar(body.Rows[0])
             ? BindValuesInOrder(columns, ordinals, body, insert, around, values, isGiven)
             : BindQuery(columns, ordinals, insert, around, values, isGiven);
-        NoteNumberedColumns(columns, isGiven);
+        bool isSingleRow = CopiedRows is null && insert.Source?.Body is null or ValuesBody { Rows.Count: 1 };
         Scope defaults = new(outer: null);
         int[] missing = [.. Enumerable.Range(0, values.Length)
             .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && columns[i].Identity != IdentityKind.None))];
         foreach (int i in missing)
-        {
-            values[i] = _changes.BindDefault(columns[i], defaults);
-            if (columns[i].SequenceId is { } drawn)
-                plan.Sequences.NoteDraw(Oids.Of(drawn));
-        }
+            values[i] = BindDefault(columns[i], defaults);
 
         // A default that calls a sequence function, such as currval('orders_id_seq'), must see the values that earlier columns drew.
         if (defaults.Subqueries.Count > 0 && missing.Any(i => columns[i].SequenceId is not null))
@@ -61,13 +58,15 @@ internal sealed class InsertPlanner(PlanContext plan)
         // Such a default must also run before the next VALUES row draws its number, so the numbers cannot be drawn in a batch.
         if (defaults.Subqueries.Count > 0 && source is NumberedValuesNode numbered)
             source = numbered.Inputs[0];
+        plan.Sequences.EndStage();
         Scope scope = new(around);
         scope.Tables.Add(target.Names);
         if (target.HasTriggersInstead)
         {
             return insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 } or { Assignments: not null }
                 ? throw ConflictBinder.NoArbiter(insert.OnConflict)
-                : _changes.PlanInstead(target, TriggerType.Insert, SubqueryBinder.Apply(source, defaults), values, insert.Returning, scope);
+                : Complete(_changes.PlanInstead(
+                    target, TriggerType.Insert, SubqueryBinder.Apply(source, defaults), values, insert.Returning, scope), isSingleRow);
         }
 
         (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
@@ -79,6 +78,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Table = table,
             SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
             IsCopy = CopiedRows is not null,
+            IsOfMerge = IsOfMerge,
             Values = values,
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
@@ -91,7 +91,25 @@ internal sealed class InsertPlanner(PlanContext plan)
         target.Names.Inserted = new InsertedRows(node.OnConflict?.Excluded);
         PlanNode change = new PartitionChangePlanner(plan, target.Item).Insert(node);
         change = IsOfMerge ? change : TriggerPlanner.Around(change, node.Triggers, node.OnConflict?.Update?.Triggers);
-        return _changes.AddReturning(target.Finish(change, hasNewRows: true), insert.Returning, scope);
+        QueryPlan result = _changes.AddReturning(target.Finish(change, hasNewRows: true), insert.Returning, scope);
+        plan.InsertOutputMayFail |= node.OutputMayFail = !isSingleRow
+            && (result.Node != change || result.Columns.Any(static each => each.Value is not (SlotValue or ConstantValue)));
+        return Complete(result, isSingleRow);
+    }
+
+    /// <summary>Makes the statement run row by row if a function or trigger could tell that its rows are begun in batches (R111).</summary>
+    private QueryPlan Complete(QueryPlan result, bool isSingleRow)
+    {
+        if (!isSingleRow && (plan.Sequences is { Draws: true, IsWatched: true } || RevealingRoutines.AreCalledBy(plan)))
+            plan.CallsVolatileRoutine = true;
+        return result;
+    }
+
+    private BoundExpression? BindDefault(Column column, Scope steps)
+    {
+        if (column.SequenceId is { } drawn)
+            plan.Sequences.NoteDraw(Oids.Of(drawn));
+        return _changes.BindDefault(column, steps);
     }
 
     private int[] BindColumns(ModifyTarget table, Insert insert)
@@ -158,15 +176,6 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- VALUES: literals get the types of their columns, and DEFAULT is allowed
 
-    private void NoteNumberedColumns(IReadOnlyList<Column> columns, bool[] isGiven)
-    {
-        for (int i = 0; i < columns.Count; i++)
-        {
-            if (!isGiven[i] && columns[i].SequenceId is { } id)
-                plan.Sequences.NoteColumnOf(Oids.Of(id));
-        }
-    }
-
     /// <summary>Binds the list. If it calls <c>currval</c> or a column's sequence, numbers are drawn in PostgreSQL's order.</summary>
     /// <remarks>A single row is computed in the order of the table's columns, and a row of a longer list from left to right.</remarks>
     private PlanNode BindValuesInOrder(IReadOnlyList<Column> columns, int[] ordinals, ValuesBody body, Insert insert, Scope around,
@@ -174,13 +183,22 @@ internal sealed class InsertPlanner(PlanContext plan)
     {
         int readCount = plan.Sequences.ReadCount;
         PlanNode list = BindValues(columns, ordinals, body, insert, around, values, isGiven, drawsInList: false);
-        NoteNumberedColumns(columns, isGiven);
-        if (plan.Sequences.ReadCount == readCount || !columns.Where((_, i) => !isGiven[i]).Any(static each => each.SequenceId > 0))
+        Column[] missing = [.. columns.Where((_, i) => !isGiven[i])];
+        plan.Sequences.EndStage();
+
+        // The defaults are bound on trial, to see whether they draw from a sequence that the list calls.
+        if (plan.Sequences.Draws)
+            Array.ForEach(missing, column => BindDefault(column, new Scope(outer: null)));
+        if (plan.Sequences.ReadCount == readCount || insert.OverridesSystemValue == false
+            || !Array.Exists(missing, static each => each.SequenceId > 0 || each.Default is not null))
+        {
             return list;
+        }
+
         if (body.Rows is not [var row] || insert.Columns.Any(static target => target.Path is not ColumnReference))
             return BindValues(columns, ordinals, body, insert, around, values, isGiven, drawsInList: true);
         Scope scope = new(around);
-        foreach ((int i, Column column) in columns.Index().Where(each => isGiven[each.Index] || each.Item.SequenceId is not null))
+        foreach ((int i, Column column) in columns.Index().Where(each => isGiven[each.Index] || !each.Item.IsHidden))
         {
             values[i] = isGiven[i] ? BindValue(column, row[Array.IndexOf(ordinals, i)], isGiven: true, scope)
                 : _changes.BindAnyDefault(column, scope);
@@ -202,7 +220,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             Column column = columns[ordinals[i]];
             bool isDefault = body.Rows.All(row => row.Count > i && row[i] is DefaultValue);
             slots[i] = plan.Layout.Allocate();
-            if (isDefault && !(drawsInList && column is { SequenceId: not null, Identity: IdentityKind.None }))
+            if (isDefault && !(drawsInList && column is { Identity: IdentityKind.None, Generated: null }))
                 continue;
             CheckIdentity(column, insert);
             isGiven[ordinals[i]] = true;
@@ -291,6 +309,7 @@ internal sealed class InsertPlanner(PlanContext plan)
                 ?? _changes.BindStored(columns[ordinals[i]], query.Columns[i].Value, position);
         }
 
+        plan.Sequences.EndStage();
         return SubqueryBinder.Apply(query.Node, scope);
     }
 }

@@ -33,14 +33,28 @@ internal sealed class TriggerPlanner(PlanContext plan)
                 IsUpdated = operation == TriggerType.Update ? IsUpdated : null,
             })];
         foreach (BoundTrigger trigger in triggers)
+        {
             trigger.IsSelfContained = trigger.IsBuiltIn || SelfContainedRoutines.Include(trigger.Call.Function, plan);
+            trigger.IsSilent = trigger.IsBuiltIn || (trigger.IsSelfContained && !RevealingRoutines.Include(trigger.Call.Function, plan));
+        }
+
         if (triggers.Length == 0)
             return null;
 
         // A trigger's effects outside the transaction, such as its notices, must not be repeated by an attempt without locks.
         plan.NeedsLocks = plan.FiresTriggers = true;
         plan.KeepsSnapshot |= Array.Exists(triggers, static each => !each.Definition.IsAfter || each.NeedsSnapshot);
-        return new TriggerSet(table.Id, operation, relation.Columns.Count, triggers);
+        TriggerSet set = new(table.Id, operation, relation.Columns.Count, triggers);
+        plan.Sequences.IsWatched |= set.IsRowByRow || (set.HasBeforeRow && relation.View is not null);
+
+        // A data-modifying CTE passes its rows on one by one, which shows if another part of the statement has row triggers too.
+        if (Array.Exists(triggers, static each => each.Definition.IsForEachRow)
+            && (plan.FirstPartWithRowTriggers ??= plan.ModifyingCtes.Count) < plan.ModifyingCtes.Count)
+        {
+            plan.CallsVolatileRoutine = true;
+        }
+
+        return set;
 
         bool IsUpdated(int ordinal) => isAssigned!(ordinal) || (table.Columns[ordinal].Generated is { } text
             && (mayChangeAny || table.Columns.Where((_, i) => isAssigned(i)).Any(each => ExpressionColumns.Mentions(text, each.Name))));

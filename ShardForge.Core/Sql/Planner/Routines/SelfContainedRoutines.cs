@@ -16,14 +16,17 @@ internal static class SelfContainedRoutines
 {
     private static readonly ConditionalWeakTable<Routine, StrongBox<ObjectName[]?>> s_calls = [];
 
-    public static bool Include(Routine routine, BindContext plan)
+    public static bool Include(Routine routine, BindContext plan) => KnowAllCalls(routine, plan, CallsOf);
+
+    /// <summary>Returns whether <paramref name="callsOf"/> lists the calls of a routine, and of every routine that it reaches.</summary>
+    public static bool KnowAllCalls(Routine routine, BindContext plan, Func<Routine, ObjectName[]?> callsOf)
     {
         HashSet<long> seen = [routine.Id];
         for (Stack<Routine> open = new([routine]); open.TryPop(out Routine? next);)
         {
             if (next.Extension is not null || next.IsAggregate)
                 continue;
-            if (CallsOf(next) is not { } calls)
+            if (callsOf(next) is not { } calls)
                 return false;
             IReadOnlyList<string> path = RoutinePlan.Enter(next, plan.Evaluation).SearchPath;
             foreach (Routine called in calls.SelectMany(

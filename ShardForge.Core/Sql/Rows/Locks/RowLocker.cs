@@ -38,6 +38,9 @@ internal sealed class RowLocker(TransactionStore store)
     /// <summary>The row that an autocommit statement has taken from <see cref="RowGuesses"/>, or null if it has guessed none.</summary>
     public KeyToLock? Guessed { get; private set; }
 
+    /// <summary>The key at which the last <see cref="LockAsync"/> had to wait, so that a failed wait can be blamed on its row.</summary>
+    public byte[]? Awaited { get; private set; }
+
     private TransactionRowLocks Locks => store.Transaction.Rows;
 
     /// <summary>Whether the keys of a table are locked, and not only validated at the commit.</summary>
@@ -90,6 +93,7 @@ internal sealed class RowLocker(TransactionStore store)
     public async ValueTask<RowLockResult[]> LockAsync(
         IReadOnlyList<KeyToLock> keys, Timestamp snapshot, bool knowsValues, bool stopsAtDuplicate, CancellationToken cancellationToken)
     {
+        Awaited = null;
         if (store.Transaction.Writes.Staged is not null)
             await store.Transaction.Staging.RecallAsync(keys.Select(static key => key.Item.Key), cancellationToken).ConfigureAwait(false);
 
@@ -122,6 +126,7 @@ internal sealed class RowLocker(TransactionStore store)
             if (blocked < 0 || (stopsAtDuplicate && Array.Exists(results[..open[blocked]], static result => result.IsPresent)))
                 break;
             KeyToLock key = keys[open[blocked]];
+            Awaited = key.Item.Key;
             if (key.Wait == LockWait.NoWait && !KeyShareLocks.MustWait(key, results[open[blocked]]))
                 throw new SqlException(SqlState.LockNotAvailable, $"could not obtain lock on row in relation \"{key.Table.Name}\"");
             key = key with { Item = key.Item with { ReportsNewer = hasSnapshot && key.Item.Keep == RowLockKeep.IfPresent } };

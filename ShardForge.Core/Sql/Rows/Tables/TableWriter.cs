@@ -56,15 +56,24 @@ internal sealed class TableWriter
         for (int next = 0; next < rows.Count;)
         {
             Action? releaseRest = Exclusions is null ? null : PrepareRelease(rows, next);
-            await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
-                .Select(key => Keys.ToLock(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
+            try
+            {
+                await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
+                    .Select(key => Keys.ToLock(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is SqlException or OperationCanceledException && _store.Rows.Awaited is { } awaited)
+            {
+                _run.InsertedRow = rows.Skip(next).FirstOrDefault(
+                    row => Keys.KeysOfNew(row.Key, row.Values).Any(key => UniqueKeys.IsSame(key, awaited)), rows[^1]).StatementRow;
+                throw;
+            }
+
             for (; next < rows.Count; next++)
             {
                 _run.InsertedRow = rows[next].StatementRow;
                 if (Keys.FindConflict(rows[next].Key, rows[next].Values, ownKey: null) is { } conflict)
                 {
-                    await CheckExclusionsBeforeAsync(conflict, rows[next].Values, ownKey: null).ConfigureAwait(false);
-                    await Keys.RequireReleasedAsync(conflict, rows[next].Values).ConfigureAwait(false);
+                    await RequireReleasedAsync(conflict, rows[next].Values, ownKey: null).ConfigureAwait(false);
                     break;
                 }
 
@@ -90,12 +99,19 @@ internal sealed class TableWriter
         return () => locks.Restore(before.Where(each => !_store.Transaction.Writes.Contains(each.Key)));
     }
 
-    /// <summary>Constraints are checked in the order of their indexes, so an exclusion constraint may come before a duplicate.</summary>
-    private async ValueTask CheckExclusionsBeforeAsync(RowConflict duplicate, SqlValue[] row, byte[]? ownKey)
+    /// <summary>Raises the first violation of a row that has a duplicate, unless a concurrent transaction frees the value.</summary>
+    /// <remarks>
+    /// Constraints are checked in the order in which they were created. So an exclusion constraint may come before the duplicate, and a
+    /// unique constraint before the primary key.
+    /// </remarks>
+    public async ValueTask RequireReleasedAsync(RowConflict duplicate, SqlValue[] row, byte[]? ownKey)
     {
         Exclusions?.End();
-        foreach (ExclusionRule rule in Storage.Exclusions.Where(each => each.Index.Oid < duplicate.Index.Oid))
+        TableIndex[] older = duplicate.Index.IsPrimary ? Array.FindAll(Storage.UniqueIndexes, each => each.Oid < duplicate.Index.Oid) : [];
+        RowConflict first = Keys.FindConflict(duplicate.Key, row, ownKey, older) ?? duplicate;
+        foreach (ExclusionRule rule in Storage.Exclusions.Where(each => each.Index.Oid < first.Index.Oid))
             await ExclusionRound.SettleAsync(rule, ownKey, row, earlier: [], _run).ConfigureAwait(false);
+        await Keys.RequireReleasedAsync(first, row).ConfigureAwait(false);
     }
 
     /// <summary>Writes a row whose keys are locked and free. The caller then has <see cref="Exclusions"/> check it.</summary>
@@ -161,10 +177,7 @@ internal sealed class TableWriter
             ChangedRow row = rows[at];
             byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);
             while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
-            {
-                await CheckExclusionsBeforeAsync(conflict, row.New, row.Key).ConfigureAwait(false);
-                await Keys.RequireReleasedAsync(conflict, row.New).ConfigureAwait(false);
-            }
+                await RequireReleasedAsync(conflict, row.New, row.Key).ConfigureAwait(false);
 
             bool updatesKeys = _store.SkipsLocks ? !keepsUniqueKeys && !RowVersions.KeepsKeys(_table, row.Old, row.New)
                 : _store.Transaction.Rows.Find(row.Key).Level.Mode == RowLockMode.Update;

@@ -108,14 +108,15 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         if (calls.Length < scope.Subqueries.Count || calls.DistinctBy(static call => call.IsVolatile).Skip(1).Any())
             return Complete();
         bool needsSnapshot = calls is [{ IsVolatile: false }, ..] || LooksUpNames(value);
+        bool isSilent = !RevealingRoutines.AreCalledBy(plan);
         return Complete() with
         {
             Value = value,
             Shape = RowShapes.Create([new TypeField(ColumnNames.Of(item), value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.Type)]),
             Width = plan.Layout.Count,
             Calls = [.. scope.Subqueries],
-            IsPlain = plan.Layout.Count == _types.Length && !needsSnapshot && !VolatilityCheck.IsVolatile(value),
-            IgnoresInserts = calls.Length == 0 && !needsSnapshot && !VolatilityCheck.MayChangeSettings(value),
+            IsPlain = plan.Layout.Count == _types.Length && !needsSnapshot && isSilent && !VolatilityCheck.IsVolatile(value),
+            IgnoresInserts = calls.Length == 0 && !needsSnapshot && isSilent && !VolatilityCheck.MayChangeSettings(value),
             NeedsSnapshot = needsSnapshot,
             ExtendedSlot = FindExtended(value),
             IsReusable = !plan.Types.HasReadClock,

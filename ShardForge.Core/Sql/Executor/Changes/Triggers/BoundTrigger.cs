@@ -79,6 +79,9 @@ internal sealed class BoundTrigger
     /// <summary>Whether the function reads or writes no table, so that it cannot tell whether earlier rows have been written.</summary>
     public bool IsSelfContained { get; set; }
 
+    /// <summary>Whether the function is self-contained and sends no notice, so that a call for a row too many leaves no trace.</summary>
+    public bool IsSilent { get; set; }
+
     /// <summary>For an update, whether it assigns the column with an ordinal. Null for other operations.</summary>
     public Func<int, bool>? IsUpdated { get; init; }
 

@@ -27,8 +27,8 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
     /// <summary>Whether a BEFORE ROW or INSTEAD OF trigger may fire.</summary>
     public bool HasBeforeRow => _beforeRow.Length > 0;
 
-    /// <summary>Whether a BEFORE ROW trigger may read or write tables, so that each row must be written before the next is begun.</summary>
-    public bool IsRowByRow => Array.Exists(_beforeRow, static each => !each.IsSelfContained || each.Condition?.Steps.Count > 0);
+    /// <summary>Whether a BEFORE ROW trigger may use tables or send notices, so that each row is written before the next is begun.</summary>
+    public bool IsRowByRow => Array.Exists(_beforeRow, static each => !each.IsSilent || each.Condition?.Steps.Count > 0);
 
     public bool HasAfterRow => _afterRow.Length > 0 || _keepsOld || _keepsNew || Whole is not null;
 
