@@ -25,6 +25,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             return BindWith([RangeFunctions.ConstructorOf(range)], call, scope);
         if (MissingFeatures.IsFunction(call.Name) && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
             throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
+        if (FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0 && plan.Types.FindMissingMultirange(call.Name) is { } missing)
+            throw missing;
         if (call.Name is { Schema: "information_schema", Name: ['_', 'p', 'g', '_', ..] })
             call = call with { Name = call.Name with { Schema = null } };
         if (call.Name.Schema is not (null or "pg_catalog") && !ExtensionResolver.HasAggregate(plan, call.Name))

@@ -22,7 +22,18 @@ internal sealed class TypeBinder(BindContext plan)
     /// <exception cref="SqlException">42704: the type does not exist.</exception>
     public SqlType Resolve(TypeReference reference) => Find(reference) ?? throw (MissingFeatures.IsType(reference.Name)
         ? SqlException.NotSupported($"Type {reference.Name.Name}", reference.Position)
-        : new ObjectFinder(plan).Missing(ObjectKind.Type, reference.Name).At(reference.Position));
+        : FindMissingMultirange(reference.Name) ?? new ObjectFinder(plan).Missing(ObjectKind.Type, reference.Name).At(reference.Position));
+
+    /// <summary>Returns the error for the name that PostgreSQL gives to the multirange of a user's range type, or else null.</summary>
+    public SqlException? FindMissingMultirange(ObjectName name)
+    {
+        int at = name.Name.IndexOf("multirange", StringComparison.Ordinal);
+        string[] ranges = at < 0 ? []
+            : [name.Name.Remove(at, "multi".Length), name.Name.Replace("_multirange", "", StringComparison.Ordinal)];
+        return ranges.Select(each => plan.Catalog.Types.Find(name with { Name = each }, plan.SchemasOf(name)))
+            .FirstOrDefault(static type => type is { IsUserDefined: true, RangeElement: not null }) is { } range
+            ? MissingFeatures.MultirangeOf(range, name.Position) : null;
+    }
 
     public SqlType? Find(TypeReference reference)
     {

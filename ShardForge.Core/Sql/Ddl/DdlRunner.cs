@@ -137,7 +137,7 @@ internal sealed class DdlRunner(DdlContext context)
         if (create.Persistence == TablePersistence.Unlogged && SchemaNames.IsTemporary(schema))
             throw new SqlException(SqlState.InvalidTableDefinition, "only temporary relations may be created in temporary schemas");
         TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
-        Table table = builder.Build(SelfReferencingDefaults.TakeOut(create, out AlterAction[] later));
+        Table table = builder.Build(SelfReferences.TakeOut(create, out AlterAction[] later));
         foreach (TableIndex index in table.Indexes)
         {
             if (!index.IsHidden && context.Catalog.IsTaken(schema, index.Name))

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Types;
@@ -34,4 +35,7 @@ internal static class MissingFeatures
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);
 
     public static bool IsFunction(ObjectName name) => IsType(name) || s_functions.Contains(name.Name);
+
+    public static SqlException MultirangeOf(SqlType range, int position) =>
+        SqlException.NotSupported($"The multirange type of {range.Name}", position);
 }

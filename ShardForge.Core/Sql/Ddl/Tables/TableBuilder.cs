@@ -24,7 +24,7 @@ internal sealed class TableBuilder
     private readonly List<ExtendedStatistics> _statistics = [];
     private readonly long _id;
     private int _nextPartId = TableIndex.PrimaryId + 1;
-    private readonly List<ExclusionConstraint> _exclusions = [];
+    private readonly List<(ExclusionConstraint Constraint, int Id)> _exclusions = [];
 
     public TableBuilder(DdlContext context, string schema, string table, long id)
     {
@@ -76,10 +76,10 @@ internal sealed class TableBuilder
             IsUnlogged = create.Persistence == TablePersistence.Unlogged,
             Catalog = _context.Catalog,
         };
-        foreach (ExclusionConstraint exclusion in _exclusions)
+        foreach ((ExclusionConstraint exclusion, int id) in _exclusions)
         {
-            TableIndex index = new IndexBuilder(_context).Build(table, exclusion, table.NextPartId);
-            table = table with { Indexes = [.. table.Indexes, index], NextPartId = index.Id + 1 };
+            TableIndex index = new IndexBuilder(_context).Build(table, exclusion, id);
+            table = table with { Indexes = [.. table.Indexes.Append(index).OrderBy(static each => each.Id)] };
         }
 
         table = StorageOptions.Place(AddForeignKeys(table, create), _context.Change.GetCurrent);
@@ -373,7 +373,7 @@ internal sealed class TableBuilder
                 AddKey(key, key.Columns.Count > 0 ? key.Columns : [columnName!]);
                 break;
             case ExclusionConstraint exclusion:
-                _exclusions.Add(exclusion);
+                _exclusions.Add((exclusion, _nextPartId++));
                 break;
             case CheckConstraint check:
                 string condition = ExpressionText.Write(check.Condition);

@@ -50,7 +50,8 @@ internal static class FormFunctions
                 _ => test.Item is "value" or "scalar",
             };
         }
-        catch (SqlException error) when (error.SqlState is SqlState.InvalidText or SqlState.DuplicateJsonKey)
+        catch (SqlException error)
+            when (error.SqlState is SqlState.InvalidText or SqlState.DuplicateJsonKey or SqlState.UntranslatableCharacter)
         {
             return false;
         }

@@ -19,6 +19,9 @@ internal ref struct JsonParser
     private JsonParser(string text, bool onlyChecks = false, bool refusesRepeatedKeys = false) =>
         (_text, _onlyChecks, _refusesRepeatedKeys) = (text, onlyChecks, refusesRepeatedKeys);
 
+    // To compare keys, PostgreSQL converts every string to text.
+    private readonly bool AcceptsAnyEscape => _onlyChecks && !_refusesRepeatedKeys;
+
     /// <exception cref="SqlException">22P02: the text is not valid JSON. The error's detail says why.</exception>
     public static JsonValue Parse(string text) => new JsonParser(text).ReadWhole();
 
@@ -173,7 +176,7 @@ internal ref struct JsonParser
             {
                 _at++;
                 string text = value.ToString();
-                return _onlyChecks || Utf8Text.DescribeInvalid(text) is null
+                return AcceptsAnyEscape || Utf8Text.DescribeInvalid(text) is null
                     ? text : throw Invalid("Unicode low surrogate must follow a high surrogate.");
             }
 
@@ -211,7 +214,7 @@ internal ref struct JsonParser
         }
 
         _at += 4;
-        return code != 0 || _onlyChecks
+        return code != 0 || AcceptsAnyEscape
             ? (char)code
             : throw new SqlException(SqlState.UntranslatableCharacter, "unsupported Unicode escape sequence")
             {

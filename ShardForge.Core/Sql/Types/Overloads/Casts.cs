@@ -158,6 +158,21 @@ internal static class Casts
 
     // ---- oids
 
+    // Unlike a literal, the cast blames the schema if that is missing.
+    private static SqlValue ToRegClass(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
+    {
+        try
+        {
+            return SqlTypes.RegClass.Format.Parse(arguments[0].Text, context);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.UndefinedTable)
+        {
+            if (Identifiers.Split(arguments[0].Text) is [.., not "pg_temp" and var schema, _])
+                SqlTypes.RegNamespace.Format.Parse(Identifiers.Quote(schema), context);
+            throw;
+        }
+    }
+
     private static IEnumerable<SqlCast> Objects()
     {
         SqlType[] names =
@@ -174,10 +189,7 @@ internal static class Casts
         yield return Cast(SqlTypes.RegProc, SqlTypes.RegProcedure, Implicit, null);
         yield return Cast(SqlTypes.RegProcedure, SqlTypes.RegProc, Implicit, null);
         foreach (SqlType text in (SqlType[])[SqlTypes.Text, SqlTypes.VarChar])
-        {
-            yield return new SqlCast(text, SqlTypes.RegClass, Implicit,
-                static (arguments, context) => SqlTypes.RegClass.Format.Parse(arguments[0].Text, context), Volatility.Stable);
-        }
+            yield return new SqlCast(text, SqlTypes.RegClass, Implicit, ToRegClass, Volatility.Stable);
 
         foreach (SqlType type in names.Append(SqlTypes.Oid))
         {

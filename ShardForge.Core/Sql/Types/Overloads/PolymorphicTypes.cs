@@ -88,7 +88,7 @@ internal static class PolymorphicTypes
         if (declared.Contains(SqlTypes.AnyRange) && (range ??= element is null ? null : RangeOf(element)) is null)
             return null;
         if ((declared.Contains(SqlTypes.AnyMultirange) || declaredResult == SqlTypes.AnyMultirange) && SqlTypes.MultirangeOf(range) is null)
-            return null;
+            return range is null || declared.Contains(SqlTypes.AnyMultirange) ? null : throw MissingFeatures.MultirangeOf(range, 0);
         if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyNonArray))
             || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleNonArray)))
             return null;

@@ -9,9 +9,6 @@ namespace ShardForge.Sql.Types.Xml;
 /// <summary>Evaluates an XPath 1.0 expression on a document, and writes the results as XML.</summary>
 internal static class XPathQuery
 {
-    // .NET's compiler of XPath recurses without looking at the stack.
-    private const int BracketsMax = 32, SeparatorsMax = 200;
-
     /// <summary>Returns the nodes that a path selects, or its one number, string or boolean.</summary>
     /// <remarks><paramref name="namespaces"/> is a two-dimensional array of prefixes with their URIs, or null.</remarks>
     public static IEnumerable<string> Evaluate(string path, string document, SqlArray? namespaces)
@@ -19,8 +16,7 @@ internal static class XPathQuery
         StackGuard.Check();
         if (path.Length == 0)
             throw new SqlException(SqlState.DataException, "empty XPath expression");
-        if (path.Count(static each => each is '(' or '[') > BracketsMax || path.Count(static each => !char.IsLetter(each)) > SeparatorsMax)
-            throw StackGuard.TooDeep();
+        XPathDepth.Check(path);
         XPathNavigator root = new CancellableNavigator(XmlFormat.Load(document));
         try
         {
