@@ -80,6 +80,13 @@ internal sealed class MvccCursor : IDisposable
     /// <summary>The current user key, valid until the next move.</summary>
     public ReadOnlySpan<byte> Key => _userKeyBytes >= 0 ? _userKey.AsSpan(0, _userKeyBytes) : ReadUserKey();
 
+    /// <summary>The engine key of one of the current key's versions, valid until the next move.</summary>
+    public ReadOnlySpan<byte> EngineKey
+    {
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        get => _ahead.IsOnVersion ? _ahead.Current.Key : _key.AsSpan(0, _prefixBytes + MvccKey.SuffixBytes);
+    }
+
     /// <summary>The current value, valid until the next move.</summary>
     public ReadOnlySpan<byte> Value => Version[_headerBytes..];
 
@@ -328,7 +335,7 @@ internal sealed class MvccCursor : IDisposable
 
     private ReadOnlySpan<byte> ReadUserKey()
     {
-        ReadOnlySpan<byte> key = _ahead.IsOnVersion ? _ahead.Current.Key : _key.AsSpan(0, _prefixBytes + MvccKey.SuffixBytes);
+        ReadOnlySpan<byte> key = EngineKey;
         if (_userKey.Length < key.Length)
             _userKey = new byte[Math.Max(key.Length, 2 * _userKey.Length)];
         if (!MvccKey.TryReadVersion(key, _userKey, out int length, out _))

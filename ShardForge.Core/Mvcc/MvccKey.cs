@@ -86,6 +86,29 @@ internal static class MvccKey
         return length + TerminatorBytes;
     }
 
+    /// <summary>Writes the bytes with which the versions of exactly those user keys start that start with a prefix.</summary>
+    /// <returns>Bytes written.</returns>
+    public static int WriteStart(Span<byte> target, ReadOnlySpan<byte> userPrefix) =>
+        WritePrefix(target, KeySpace.Version, userPrefix) - TerminatorBytes;
+
+    /// <summary>Decodes the end of a user key from the bytes of a version's key that follow <see cref="WriteStart"/>.</summary>
+    /// <returns>False if they are malformed.</returns>
+    public static bool TryReadRest(ReadOnlySpan<byte> encoded, Span<byte> rest, out int restBytes)
+    {
+        restBytes = 0;
+        int end = encoded.Length - SuffixBytes - TerminatorBytes, length = 0;
+        if (end < 0 || encoded[end] != Escape || encoded[end + 1] != Terminator)
+            return false;
+        for (int at = 0; at < end; at++)
+        {
+            if ((rest[length++] = encoded[at]) == Escape && encoded[++at] != EscapedZero)
+                return false;
+        }
+
+        restBytes = length;
+        return true;
+    }
+
     /// <summary>Writes the suffix by which versions of one key are ordered newest first.</summary>
     public static void WriteSuffix(Span<byte> target, Timestamp timestamp) =>
         BinaryPrimitives.WriteUInt64BigEndian(target, ~timestamp.Value);

@@ -48,14 +48,42 @@ public sealed class InvertedIndexTests
         await node.RunAsync("""
             create table d (id int primary key, v tsvector);
             insert into d select g, case when g % 10 = 0 then 'x' else 'ab' || g % 3 || ' abc' || g % 2 end::tsvector
-                from generate_series(1, 60000) g;
+                from generate_series(1, 80000) g;
             create index on d using gin (v)
             """);
 
         Assert.That(await node.RunAsync($"explain {Search}"), Does.Contain("d_v_idx"));
-        Assert.That(await node.RunAsync(Search), Is.EqualTo("54000|1620000000"));
+        Assert.That(await node.RunAsync(Search), Is.EqualTo("72000|2880000000"));
         Assert.That(await node.RunAsync($"begin isolation level serializable; insert into d values (0, 'ab1'); {Search}"),
-            Is.EqualTo("54001|1620000000"));
+            Is.EqualTo("72001|2880000000"));
+    }
+
+    [Test]
+    public async Task A_prefix_search_reads_its_entries_once_for_a_result_of_many_pages()
+    {
+        const int Rows = 400;
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection session = await node.OpenAsync($"""
+            create table d (id int primary key, v tsvector, body text);
+            insert into d select g, (select string_agg('ab' || md5(g || '.' || i), ' ') from generate_series(1, 20) i)::tsvector,
+                repeat('x', 40000) from generate_series(1, {Rows}) g;
+            create index on d using gin (v)
+            """);
+        IStorageEngine engine = node.Node.Replicas.Single().Engine;
+        await engine.FlushAsync();
+
+        long once = await CountBlocksAsync("select count(*) from d where v @@ 'ab:*'", $"{Rows}");
+        long paged = await CountBlocksAsync("select id from d where v @@ 'ab:*'", string.Join(' ', Enumerable.Range(1, Rows)));
+        Assert.That(paged, Is.LessThan(2 * once));
+
+        async Task<long> CountBlocksAsync(string text, string answer)
+        {
+            Assert.That(await session.RunAsync($"explain {text}"), Does.Contain("d_v_idx"));
+            StorageStatistics before = engine.GetStatistics();
+            Assert.That(await session.RunAsync(text), Is.EqualTo(answer));
+            StorageStatistics after = engine.GetStatistics();
+            return after.BlockCacheHits + after.BlockCacheMisses - before.BlockCacheHits - before.BlockCacheMisses;
+        }
     }
 
     [Test]

@@ -9,7 +9,7 @@ public sealed class PostingMergeTests
     [Test]
     public void A_range_of_tokens_with_more_rows_than_a_block_gives_each_row_once()
     {
-        const int Rows = 50_000, Tokens = 6;
+        const int Rows = 100_000, Tokens = 6;
         TokenColumn column = new(0, SqlTypes.Int4, new ScalarTokenizer());
         PostingMerge merge = new(column.HasBetween(low: null, high: null), head: [], rowHeadBytes: 0, start: [], blockMin: 1, default);
         List<int> found = [];

@@ -8,7 +8,9 @@ internal interface ISearchPushdown : IScanPushdown
     KeyRange Reach { get; }
 
     /// <summary>Starts a page at a key of the scanned range.</summary>
-    IShardSearch BeginAt(ReadOnlySpan<byte> start);
+    /// <param name="shard">An object that is the same for two pages only if they read the same slots.</param>
+    /// <param name="start">The key.</param>
+    IShardSearch BeginAt(object shard, ReadOnlySpan<byte> start);
 }
 
 internal enum SearchProgress
@@ -36,6 +38,15 @@ internal interface IShardSearch
     ReadOnlySpan<byte> Position { get; }
 
     SearchProgress Step(IShardReader shard);
+}
+
+/// <summary>The result of a scan that runs to the end of a prefix, and needs only the bytes of each key that follow it.</summary>
+internal interface IPrefixResult : IScanResult
+{
+    ReadOnlySpan<byte> Prefix { get; }
+
+    /// <summary>Adds the next entry, whose key is given without the prefix. Returns false if the result is full now.</summary>
+    bool AddRest(ReadOnlySpan<byte> rest, ReadOnlySpan<byte> value);
 }
 
 /// <summary>Reads one shard at a search's timestamp. A method returns false if it meets the lock of an undecided transaction.</summary>

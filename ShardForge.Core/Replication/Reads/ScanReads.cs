@@ -202,7 +202,7 @@ internal sealed class ScanReads(
     private async ValueTask<ShardResponse> SearchAsync(
         ShardShape shape, ScanRequest request, ISearchPushdown program, CancellationToken cancellationToken)
     {
-        IShardSearch search = program.BeginAt(request.Range.Start.Span);
+        IShardSearch search = program.BeginAt(shape, request.Range.Start.Span);
         while (true)
         {
             using (ColdWaits.Watch(cancellationToken))

@@ -10,6 +10,7 @@ internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, Shard
     : IShardReader, IDisposable
 {
     private MvccCursor? _cursor;
+    private byte[] _head = [], _rest = [];
 
     public required KeyRange Reach { get; init; }
 
@@ -31,6 +32,12 @@ internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, Shard
             return TryScanThroughLocks(range, result);
         _cursor ??= new MvccCursor(engine, Reach, request.ReadAt, reverse: false, Snapshot, Vacant);
         _cursor.Seek(range.Start.Span);
+        if (result is IPrefixResult rests && !shape.MayHoldForeign)
+        {
+            ReadRests(_cursor, rests);
+            return true;
+        }
+
         ReadOnlySpan<byte> end = range.End.Span;
         while (!result.IsFull && _cursor.MoveNext(out ReadOnlySpan<byte> value) && _cursor.Key.SequenceCompareTo(end) < 0)
         {
@@ -56,6 +63,25 @@ internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, Shard
     }
 
     public void Dispose() => _cursor?.Dispose();
+
+    // Decoding whole keys would be a quarter of the work, and all keys of a posting list start alike.
+    private void ReadRests(MvccCursor cursor, IPrefixResult result)
+    {
+        if (_head.Length < MvccKey.BytesMax(result.Prefix.Length))
+            _head = new byte[2 * MvccKey.BytesMax(result.Prefix.Length)];
+        ReadOnlySpan<byte> head = _head.AsSpan(0, MvccKey.WriteStart(_head, result.Prefix));
+        for (bool isWanted = !result.IsFull; isWanted && cursor.MoveNext(out ReadOnlySpan<byte> value);)
+        {
+            ReadOnlySpan<byte> key = cursor.EngineKey;
+            if (!key.StartsWith(head))
+                return;
+            if (_rest.Length < key.Length)
+                _rest = new byte[2 * key.Length];
+            if (!MvccKey.TryReadRest(key[head.Length..], _rest, out int length))
+                MvccCursor.ThrowMalformed(key);
+            isWanted = result.AddRest(_rest.AsSpan(0, length), value);
+        }
+    }
 
     private StagedTransaction[] StagedIn(KeyRange range) => Array.FindAll(Locks.Staged, each => each.Overlaps(range));
 

@@ -26,10 +26,12 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
     private const byte Mark = 128;
 
     // A reader that takes rows as they come may want only a few, so the first page is short.
-    private const int FirstPageRows = 32, BlockMin = 16;
+    private const int FirstPageRows = 32, BlockMin = 24;
 
-    // Fetching a row costs about as much as 16 steps of the _merge.
+    // Fetching a row costs about as much as 16 steps of the merge.
     private const int PageStepsMax = 256 * 1024, StepsOfRow = 16;
+
+    private readonly PausedMerges _paused = new();
 
     /// <summary>The program with all conditions, for a leader that sends the table's rows instead of searching.</summary>
     public PushdownProgram? Scan { get; init; }
@@ -68,7 +70,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
     public IScanResult Begin() => Scan?.Begin() ?? throw new InvalidDataException("A search from another node cannot run as a scan.");
 
-    public IShardSearch BeginAt(ReadOnlySpan<byte> start) => new Page(this, start);
+    public IShardSearch BeginAt(object shard, ReadOnlySpan<byte> start) => new Page(this, shard, start);
 
     public IScanResult Decode(ReadOnlySpan<byte> result)
     {
@@ -99,17 +101,22 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
     private sealed class Page : IShardSearch
     {
+        private readonly PausedMerges _paused;
+        private readonly object _shard;
         private readonly PostingMerge _merge;
         private readonly Func<SqlValue>? _preview;
         private readonly bool _givesKeys;
         private readonly CancellationToken _cancellation;
         private readonly int _rowsMax;
+        private byte[]? _end;
         private int _rows, _work;
 
-        public Page(SearchProgram program, ReadOnlySpan<byte> start)
+        public Page(SearchProgram program, object shard, ReadOnlySpan<byte> start)
         {
             (Result, _cancellation) = (program.Recheck.Begin(), program.Recheck.Run.Cancellation);
-            _merge = new PostingMerge(program.Query, program.Head, program.RowHead.Length, start, BlockMin, _cancellation);
+            (_paused, _shard) = (program._paused, shard);
+            _merge = _paused.Take(shard, start)
+                ?? new PostingMerge(program.Query, program.Head, program.RowHead.Length, start, BlockMin, _cancellation);
             (_preview, _givesKeys) = (program.Preview?.Begin(_merge, Result), program.GivesKeys);
             _rowsMax = start.Length == program.RowHead.Length && program.Recheck.Stage is null ? FirstPageRows : int.MaxValue;
         }
@@ -118,7 +125,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
         public bool HasResult => _rows > 0;
 
-        public ReadOnlySpan<byte> Position => _merge.RowKey;
+        public ReadOnlySpan<byte> Position => _end ?? _merge.RowKey;
 
         public SearchProgress Step(IShardReader shard)
         {
@@ -141,7 +148,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
             }
 
             if (_rows >= _rowsMax || (_rows > 0 && Result.IsFull))
-                return SearchProgress.PageFull;
+                return Pause();
             byte[]? value = _givesKeys ? RankedKeys.Encode(vector.GetValueOrDefault(), _merge.RowKey) : null;
             if (value is null && !shard.TryGet(_merge.RowKey, out value))
                 return SearchProgress.Blocked;
@@ -152,7 +159,15 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
             return GoOn(StepsOfRow);
         }
 
-        private SearchProgress GoOn(int steps) => (_work += steps) < PageStepsMax ? SearchProgress.Running : SearchProgress.PageFull;
+        private SearchProgress GoOn(int steps) => (_work += steps) < PageStepsMax ? SearchProgress.Running : Pause();
+
+        private SearchProgress Pause()
+        {
+            // Another request for the next page may take the merge at once, so the position is copied first.
+            _end = _merge.RowKey.ToArray();
+            _paused.Keep(_shard, _merge);
+            return SearchProgress.PageFull;
+        }
 
         private bool TryLoad(IShardReader shard)
         {

@@ -1,5 +1,3 @@
-using System.Runtime.InteropServices;
-using ShardForge.Common;
 using ShardForge.Replication.Reads;
 
 namespace ShardForge.Sql.Rows.Inverted;
@@ -14,38 +12,41 @@ internal abstract class Postings
     public abstract ReadOnlySpan<byte> Advance(ReadOnlySpan<byte> row);
 }
 
-/// <summary>The rows that have one token, of which a block is in memory. The owner scans the next block into it when it runs out.</summary>
-/// <param name="range">The keys of all entries.</param>
+/// <summary>A list of rows of which a block is in memory. The owner scans the next block into it when it runs out.</summary>
 /// <param name="starved">Where the list enters itself when it is asked for a row beyond its block.</param>
-/// <param name="blockMin">The number of entries that cost as much as starting a scan.</param>
-internal class PostingList(KeyRange range, List<PostingList> starved, int blockMin) : Postings, IScanResult
+internal abstract class PostingList(List<PostingList> starved) : Postings, IScanResult
 {
-    private const int BlockMax = 2_048, KeptBytesMax = 64 * 1024;
+    private int _at;
+    private bool _isLoaded, _isComplete, _isStarved;
 
-    private readonly ByteList _rows = new(), _values = new();
-    private int _at, _visited, _wanted;
-    private bool _isComplete, _isStarved;
-
-    public virtual bool IsFull => _rows.Count >= _wanted;
+    public abstract bool IsFull { get; }
 
     /// <summary>The number of entries that the next scan is to read, or null for all.</summary>
-    public virtual int? Wanted => _wanted;
+    public abstract int? Wanted { get; }
 
     /// <summary>The value of the entry that <see cref="Advance"/> has returned last.</summary>
-    public ReadOnlySpan<byte> Value => _values[_at];
+    public ReadOnlySpan<byte> Value => Block.ValueAt(_at);
 
-    protected KeyRange Range => range;
+    public PostingBlock Block { get; } = new();
+
+    /// <summary>How often <see cref="Advance"/> has moved on to another entry of the block.</summary>
+    protected int Visited { get; private set; }
 
     public sealed override ReadOnlySpan<byte> Advance(ReadOnlySpan<byte> row)
     {
-        int from = _at;
-        while (_at < _rows.Count && _rows[_at].SequenceCompareTo(row) < 0)
-            _at++;
-        _visited += _at > from ? 1 : 0;
-        if (_at < _rows.Count)
-            return _rows[_at];
-        if (_isComplete)
-            return [];
+        if (_isLoaded)
+        {
+            (int from, _at) = (_at, Block.Find(_at, row));
+            if (_at < Block.Count)
+            {
+                Visited += _at > from ? 1 : 0;
+                return Block.RowAt(_at);
+            }
+
+            if (_isComplete)
+                return [];
+        }
+
         if (!_isStarved)
             starved.Add(this);
         _isStarved = true;
@@ -55,30 +56,58 @@ internal class PostingList(KeyRange range, List<PostingList> starved, int blockM
     /// <summary>Notes that the owner has taken the list out of the starved ones.</summary>
     public void Dismiss() => _isStarved = false;
 
-    /// <summary>Empties the block, and returns the range to scan for the rows from <paramref name="row"/> on.</summary>
-    public virtual KeyRange BeginBlock(ReadOnlySpan<byte> row)
+    /// <summary>Returns the range to scan for the rows from <paramref name="row"/> on.</summary>
+    public abstract KeyRange BeginBlock(ReadOnlySpan<byte> row);
+
+    public abstract void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value);
+
+    public abstract void EndBlock();
+
+    protected void Clear(int expectedCount)
     {
-        // A list that is read row by row gets longer blocks. One that a rarer token jumps through gets shorter ones.
-        _wanted = Math.Clamp(_visited * blockMin >= 2 * _rows.Count ? 4 * _wanted : _wanted / 4, blockMin, BlockMax);
-        _rows.Clear(KeptBytesMax);
-        _values.Clear(KeptBytesMax);
-        _at = _visited = 0;
+        Block.Clear(expectedCount);
+        (_at, Visited, _isLoaded) = (0, 0, false);
+    }
+
+    protected void EndBlock(bool isLast) => (_isLoaded, _isComplete) = (true, isLast);
+}
+
+/// <summary>The rows that have one token.</summary>
+/// <param name="range">The keys of all entries.</param>
+/// <param name="starved">See <see cref="PostingList"/>.</param>
+/// <param name="entriesOfScan">The number of entries that cost as much as starting a scan.</param>
+internal sealed class TokenPostingList(KeyRange range, List<PostingList> starved, int entriesOfScan) : PostingList(starved), IPrefixResult
+{
+    private const int BlockMin = 4, BlockMax = 2_048, ScansOfBlockMax = 32;
+
+    private int _wanted;
+
+    public override bool IsFull => Block.Count >= _wanted;
+
+    public override int? Wanted => _wanted;
+
+    public ReadOnlySpan<byte> Prefix => range.Start.Span;
+
+    public override KeyRange BeginBlock(ReadOnlySpan<byte> row)
+    {
+        // A list gets longer blocks while a scan for each visited entry would cost more, and otherwise shorter ones.
+        int next = _wanted == 0 ? entriesOfScan : Visited * entriesOfScan >= Block.Count ? 4 * _wanted : _wanted / 4;
+        _wanted = Math.Clamp(next, Math.Max(entriesOfScan / 4, BlockMin), Math.Min(ScansOfBlockMax * entriesOfScan, BlockMax));
+        Clear(_wanted);
 
         // The range must not start at a key: a validated range counts as the transaction's own if it has written its start.
-        return KeyRange.Between((byte[])[.. range.Start.Span, .. row[..Math.Max(row.Length - NamespaceKey.SlotBytes, 0)]], range.End);
+        return KeyRange.Between((byte[])[.. Prefix, .. row[..Math.Max(row.Length - NamespaceKey.SlotBytes, 0)]], range.End);
     }
 
-    public virtual void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Keep(key[range.Start.Length..], value);
+    public override void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Block.Add(key[range.Start.Length..], value);
 
-    public virtual void EndBlock() => EndBlock(isLast: !IsFull);
-
-    protected void EndBlock(bool isLast) => _isComplete = isLast;
-
-    protected void Keep(ReadOnlySpan<byte> row, ReadOnlySpan<byte> value)
+    public bool AddRest(ReadOnlySpan<byte> rest, ReadOnlySpan<byte> value)
     {
-        _rows.Add(row);
-        _values.Add(value);
+        Block.Add(rest, value);
+        return !IsFull;
     }
+
+    public override void EndBlock() => EndBlock(isLast: !IsFull);
 }
 
 /// <summary>The rows that have any token of a range. The entries are not in row order, so each block takes a pass over them.</summary>
@@ -88,11 +117,10 @@ internal class PostingList(KeyRange range, List<PostingList> starved, int blockM
 /// </remarks>
 internal sealed class RangePostingList(
     KeyRange range, int headBytes, List<PostingList> starved, int entriesOfScan, CancellationToken cancellationToken)
-    : PostingList(range, starved, blockMin: 1)
+    : PostingList(starved)
 {
-    private const int BlockRowsMax = 32_768;
+    private const int BlockRowsMax = 131_072, BlockBytesMax = 4 * 1024 * 1024;
 
-    private readonly List<byte[]> _found = [];
     private byte[] _first = [], _token = [];
     private byte[]? _last, _jump;
     private int _unwanted;
@@ -105,11 +133,10 @@ internal sealed class RangePostingList(
     {
         (byte[]? start, _jump, _unwanted) = (_jump, null, 0);
         if (start is not null)
-            return KeyRange.Between(start, Range.End);
-        base.BeginBlock(row);
-        _found.Clear();
+            return KeyRange.Between(start, range.End);
+        Clear(expectedCount: 0);
         (_first, _last) = (row.ToArray(), null);
-        return Range;
+        return range;
     }
 
     public override void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
@@ -125,12 +152,12 @@ internal sealed class RangePostingList(
             return;
         }
 
-        _found.Add(row.ToArray());
-        if (_found.Count < 2 * BlockRowsMax)
+        Block.Add(row, []);
+        if (Block.Count < BlockRowsMax && Block.Bytes < BlockBytesMax)
             return;
-        Sort();
-        _found.RemoveRange(BlockRowsMax, _found.Count - BlockRowsMax);
-        _last = _found[^1];
+        Block.Sort();
+        Block.Truncate(Block.Count / 2);
+        _last = Block.RowAt(Block.Count - 1).ToArray();
     }
 
     // A jump costs a new scan, so it is made only in a token that has already wasted as much.
@@ -150,15 +177,10 @@ internal sealed class RangePostingList(
 
     public override void EndBlock()
     {
-        if (_jump is not null && _jump.AsSpan().SequenceCompareTo(Range.End.Span) < 0)
+        if (_jump is not null && _jump.AsSpan().SequenceCompareTo(range.End.Span) < 0)
             return;
         _jump = null;
-        Sort();
-        foreach (byte[] row in _found)
-            Keep(row, []);
-        _found.Clear();
+        Block.Sort();
         EndBlock(isLast: _last is null);
     }
-
-    private void Sort() => CollectionsMarshal.AsSpan(_found).Sort(static (x, y) => x.AsSpan().SequenceCompareTo(y));
 }

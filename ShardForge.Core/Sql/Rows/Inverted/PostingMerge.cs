@@ -28,6 +28,7 @@ internal sealed class PostingMerge
     private readonly int _rowHeadBytes, _blockMin;
     private readonly CancellationToken _cancellation;
     private readonly Dictionary<byte[], PostingList> _lists = new(ByteOrder.Instance);
+    private readonly List<PostingList> _ranges = [];
     private readonly Postings _root;
     private byte[] _key;
     private int _keyBytes;
@@ -36,7 +37,7 @@ internal sealed class PostingMerge
     /// <param name="head">See <see cref="InvertedLayout.Head"/>.</param>
     /// <param name="rowHeadBytes">The length of <see cref="InvertedLayout.RowHead"/>.</param>
     /// <param name="start">A lower bound for the keys of the rows, which starts with their head.</param>
-    /// <param name="blockMin">See <see cref="PostingList"/>.</param>
+    /// <param name="blockMin">The number of entries that cost as much as starting a scan.</param>
     /// <param name="cancellationToken">Ends a pass over a range of tokens.</param>
     public PostingMerge(
         TokenQuery query, byte[] head, int rowHeadBytes, ReadOnlySpan<byte> start, int blockMin, CancellationToken cancellationToken)
@@ -58,8 +59,11 @@ internal sealed class PostingMerge
     /// <summary>Lists that must be loaded at each match, because the caller reads their values.</summary>
     public PostingList[] Watched { get; set; } = [];
 
+    /// <summary>The memory of the blocks.</summary>
+    public long MemoryBytes => _lists.Values.Concat(_ranges).Sum(static list => list.Block.MemoryBytes);
+
     public PostingList ListOf(byte[] token) => _lists.TryGetValue(token, out PostingList? known) ? known
-        : _lists[token] = new PostingList(KeyRange.Prefix((byte[])[.. _head, .. token]), Starved, _blockMin);
+        : _lists[token] = new TokenPostingList(KeyRange.Prefix((byte[])[.. _head, .. token]), Starved, _blockMin);
 
     public MergeOutcome Step()
     {
@@ -89,12 +93,17 @@ internal sealed class PostingMerge
     private Postings Build(TokenQuery query) => StackGuard.Descend(query) switch
     {
         OneToken one => ListOf(one.Token),
-        TokenRange range => new RangePostingList(
-            KeyRange.Between((byte[])[.. _head, .. range.Start], (byte[])[.. _head, .. range.End]), _head.Length, Starved, _blockMin,
-            _cancellation),
+        TokenRange range => ListOf(range),
         TokenGroup all when all.Needed == all.Parts.Length => new AllOf(Array.ConvertAll(all.Parts, Build)),
         _ => new SomeOf(((TokenGroup)query).Needed, Array.ConvertAll(((TokenGroup)query).Parts, Build)),
     };
+
+    private PostingList ListOf(TokenRange range)
+    {
+        KeyRange keys = KeyRange.Between((byte[])[.. _head, .. range.Start], (byte[])[.. _head, .. range.End]);
+        _ranges.Add(new RangePostingList(keys, _head.Length, Starved, _blockMin, _cancellation));
+        return _ranges[^1];
+    }
 
     private sealed class AllOf(Postings[] parts) : Postings
     {
