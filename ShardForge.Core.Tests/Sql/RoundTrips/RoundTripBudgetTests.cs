@@ -32,7 +32,7 @@ public sealed class RoundTripBudgetTests
     {
         _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
         await _cluster[0].RunAsync("""
-            create table customer (id int primary key, name text);
+            create table customer (id int primary key, name text, email text unique);
             create table product (id int primary key, price int);
             create table sale (id int generated always as identity primary key, customer int references customer,
                 product int references product);
@@ -41,7 +41,7 @@ public sealed class RoundTripBudgetTests
             create table note (id int generated always as identity primary key, body text);
             create table job (id int primary key, state text);
             create table large (id int primary key, n int); insert into large select i, i from generate_series(1, 3000) i;
-            insert into customer select i, 'c' || i from generate_series(1, 20) i;
+            insert into customer select i, 'c' || i, 'e' || i from generate_series(1, 20) i;
             insert into product select i, i from generate_series(1, 20) i;
             insert into sale (customer, product) select 1 + i % 20, 1 + i % 7 from generate_series(1, 100) i;
             insert into item select i, 0 from generate_series(1, 20) i
@@ -57,6 +57,7 @@ public sealed class RoundTripBudgetTests
 
     [TestCase("select 1", 0)]
     [TestCase("select name from customer where id = 7", 0.7)]
+    [TestCase("select name from customer where email = 'e7'", 1.4)]
     [TestCase("select id from sale where customer = 3", 1.7)]
     [TestCase("select name, (select count(*) from sale where customer = c.id) from customer c order by id limit 10", 1.7)]
     [TestCase("select name, price from sale s join customer c on c.id = s.customer join product p on p.id = s.product", 1.7)]

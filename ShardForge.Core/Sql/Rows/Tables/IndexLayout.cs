@@ -163,6 +163,10 @@ internal sealed class IndexLayout
     public StoredEntry? EntryOf(SqlValue[] row) => TryMakeEntry(row, rowKey: [], out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
         ? new StoredEntry(key.ToArray(), value.ToArray()) : null;
 
+    /// <summary>Returns whether a stored row has an entry with the given key.</summary>
+    public bool HasEntry(byte[] rowKey, byte[] rowValue, byte[] key) =>
+        TryMakeEntry(_table.Storage.Read(rowKey, rowValue), rowKey, out ReadOnlySpan<byte> own, out _) && own.SequenceEqual(key);
+
     /// <summary>Builds a row's index entry in a thread-local buffer, which is valid until this thread next calls any layout.</summary>
     /// <remarks>
     /// If <paramref name="rowKey"/> is not empty, the primary key is copied from it, and the row needs only the index's columns.

@@ -3,6 +3,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -18,6 +19,7 @@ namespace ShardForge.Sql.Session.FastPath;
 /// newer schema, so the catalog version is requested once more.</para>
 /// <para>A short scan needs this node to lead the shards and to host the timestamp oracle. It reads all rows at a fresh timestamp before it
 /// returns, so no snapshot has to stay open.</para>
+/// <para>On any other node, a lookup in a unique index gets the newest entry and then the newest row, without a timestamp (R99).</para>
 /// <para>With a lease on the table, both read this node's replicas at the lease's snapshot (R96).</para>
 /// <para>In every other case the methods return null, and the statement takes the general path.</para>
 /// </remarks>
@@ -31,7 +33,7 @@ internal sealed class KeyQuery
     private readonly ShortScan _range;
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
-    private readonly bool _isOneRow, _mayReadClock;
+    private readonly bool _isOneRow, _isUnique, _mayReadClock;
     private int _callsToSkip, _lastSkip;        // Races are harmless, because an approximate count is enough.
     private ulong _seenWritten;     // The commit timestamp of a row that an earlier call read, so it precedes the current call.
 
@@ -42,6 +44,7 @@ internal sealed class KeyQuery
         _range = new ShortScan(_scan);
         (Columns, Scanned) = (ResultRows.Describe(plan), _scan.Scanned);
         _isOneRow = (plan.FastPaths & FastPaths.PointRead) != FastPaths.None;
+        _isUnique = FastPathPlanner.IsUniqueRead(plan);
         _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
     }
 
@@ -68,7 +71,8 @@ internal sealed class KeyQuery
         {
             if (!_isOneRow)
                 return own?.Count > 0 ? null : TryReadRange(session, parameters);
-            return !session.Engine.Catalogs.Version.SeemsElsewhere && TryBegin(session, parameters) is ({ } run, { } row, { } key)
+            return !session.Engine.Catalogs.Version.SeemsElsewhere
+                && TryBegin(session, parameters, wantsKey: true) is ({ } run, { } row, { } key)
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value)
                     || (LeasedSnapshot.Find(session, _plan) is { IsZero: false } leased && context.Reads.TryGet(key, leased, out value)))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
@@ -89,18 +93,29 @@ internal sealed class KeyQuery
         List<SqlValue[]> room = [];
         if (TryRunNow(session, parameters, store, room) is { } rows)
             return ResultOf(session, rows);
-        if (!_isOneRow)
+        if (!_isOneRow && (!_isUnique || own?.Count > 0))
             return null;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
         try
         {
-            if (TryBegin(session, parameters) is not ({ } run, { } row, { } key))
+            if (TryBegin(session, parameters, wantsKey: true) is not ({ } run, { } row, { } wanted))
                 return null;
+            byte[] key = wanted;
             Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
             SharedKey.Newest version = catalogs.Version.AskNewest(context);
             (byte[]? value, Timestamp at) = own is not null && own.TryGet(key, out byte[]? written)
                 ? (written, default) : await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
+            IndexLayout? index = _scan.SecondaryIndex;
+            if (index is not null && value is not null)
+            {
+                key = index.RowKeyOf(key, value);
+                (value, Timestamp rowAt) = await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
+                if (value is null)
+                    return null;
+                at = Timestamp.Later(at, rowAt);
+            }
+
             if (at > beforeCall)
             {
                 Volatile.Write(ref _seenWritten, at.Value);
@@ -108,6 +123,7 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
+                && (value is null || index?.HasEntry(key, value, wanted) != false)
                 ? ResultOf(session, Finish(session, run, row, key, value, room)) : null;
         }
         catch (Exception error) when (FastPathRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
@@ -124,7 +140,7 @@ internal sealed class KeyQuery
             return null;
         }
 
-        if (TryBegin(session, parameters) is not ({ } run, { } seed, _))
+        if (TryBegin(session, parameters, wantsKey: false) is not ({ } run, { } seed, _))
             return null;
         TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
@@ -138,16 +154,17 @@ internal sealed class KeyQuery
             return rows;
         }
 
-        (_callsToSkip, _lastSkip) = (_lastSkip, Math.Clamp(2 * _lastSkip, 1, CallsSkippedMax));
+        if (!_isUnique)
+            (_callsToSkip, _lastSkip) = (_lastSkip, Math.Clamp(2 * _lastSkip, 1, CallsSkippedMax));
         return null;
     }
 
-    private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, StatementParameter[] parameters)
+    private (StatementRun? Run, SqlValue[]? Row, byte[]? Key) TryBegin(SqlSession session, StatementParameter[] parameters, bool wantsKey)
     {
         if (session.Settings.View.Key != _settings || !PreparedText.HasTypes(_givenTypes, parameters))
             return default;
         FastPathRun run = FastPathRun.Begin(session, _plan, parameters, _mayReadClock);
-        return (run.Statement, run.Row, _isOneRow ? _scan.SingleKeyOf(run.Statement, run.Row) : null);
+        return (run.Statement, run.Row, wantsKey ? _scan.SingleKeyOf(run.Statement, run.Row) : null);
     }
 
     private List<SqlValue[]> Finish(
@@ -157,7 +174,7 @@ internal sealed class KeyQuery
         if (value is not null && _scan.Project(key, value, row, run) is { } shown)
             room.Add(shown);
         session.FastPathRowsRead = value is null ? 0 : 1;
-        session.Engine.Client.Context.Instruments.Count(FastPaths.PointRead);
+        session.Engine.Client.Context.Instruments.Count(_isOneRow ? FastPaths.PointRead : FastPaths.ShortScan);
         return room;
     }
 
