@@ -36,6 +36,18 @@ public sealed class BoundedMemoryTests
     }
 
     [Test]
+    public async Task R61_An_autocommit_statement_stages_the_traces_of_its_moves_but_no_origins()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        cluster[0].PausePublishing();
+        await cluster[0].RunAsync("update t set id = id + 100");
+
+        // A row has its old and new key, its trace, its unique entry, and its old and new entry in the other index.
+        Assert.That(cluster[0].CountStaged(), Is.EqualTo(40 * 6));
+        Assert.That(await cluster[0].RunAsync("select id from t where code = 5"), Is.EqualTo("105"));
+    }
+
+    [Test]
     public async Task The_result_of_a_statement_with_a_data_modifying_CTE_spills()
     {
         const string Text = "with u as (update t set v = v + 1) update other set n = n + 1";

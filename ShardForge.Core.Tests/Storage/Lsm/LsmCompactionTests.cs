@@ -15,6 +15,25 @@ internal sealed class LsmCompactionTests
     private const long SlowBytesPerSecond = 2000;
 
     [Test]
+    [Category("Slow")]
+    public async Task A_compaction_of_tiny_entries_ends_an_SSTable_at_a_number_of_keys()
+    {
+        using StorageResources resources = new(new StorageResourceOptions());
+        await using IStorageEngine engine = await OpenAsync(resources, new LsmOptions());
+        StorageBatch batch = new();
+        for (int first = 0; first < 2_200; first++)
+        {
+            batch.Clear();
+            for (int last = 0; last < 1_000; last++)
+                batch.Put([.. Key(last), .. Key(first)], []);
+            await engine.WriteAsync(batch, StorageDurability.Buffered);
+        }
+
+        await engine.CompactAsync();
+        Assert.That(engine.GetStatistics().Levels.Sum(static level => level.Files), Is.GreaterThan(1));
+    }
+
+    [Test]
     public async Task A_flush_does_not_wait_behind_a_compaction_on_the_only_thread()
     {
         using StorageResources resources = new(

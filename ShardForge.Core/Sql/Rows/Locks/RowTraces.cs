@@ -37,6 +37,10 @@ internal readonly record struct RowTraces(ImmutableDictionary<byte[], byte[]>? O
         if (origin is not null && Origins?.ContainsKey(from) != true)
             transaction.PutOwned(RowTrace.OriginKeyOf(from), value: null);
         Put(transaction, origin ??= from, to);
+
+        // A statement that skips row locks (R52) is its whole transaction and changes no row twice, so nothing asks for an origin.
+        if (transaction.SkipsRowLocks)
+            return this;
         ImmutableDictionary<byte[], byte[]> origins =
             (Origins ?? ImmutableDictionary.Create<byte[], byte[]>(ByteOrder.Instance)).Remove(from);
         return new RowTraces(to is null ? origins : origins.SetItem(to, origin));

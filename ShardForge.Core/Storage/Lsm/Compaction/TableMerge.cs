@@ -19,6 +19,9 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter W
 {
     private readonly List<RangeTombstone> _kept = [];
     private readonly int[] _deeperAt = new int[task.Deeper.Length];
+
+    // An SSTable of tiny entries ends at this many keys, because the writer's hashes would take nearly as much memory as the file.
+    private readonly long _keysMax = Math.Max(task.TableBytes / 32, 2 * 1024 * 1024);
     private byte[] _lastKey = new byte[64];
     private int _lastKeyBytes;
     private ulong _lastStripe;
@@ -103,7 +106,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter W
 
     private void Write(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value)
     {
-        if (_writer is not null && _writer.EstimatedBytes >= task.TableBytes
+        if (_writer is not null && (_writer.EstimatedBytes >= task.TableBytes || _writer.HashCount >= _keysMax)
             && !KeyGroup.Same(_writer.LastKey, key, task.VersionSuffixBytes))
         {
             byte[] cut = KeyGroup.Start(key, task.VersionSuffixBytes);

@@ -34,6 +34,9 @@ internal sealed class SstWriter(
     public long EstimatedBytes => _offset + _buffers.Pending.Count + _buffers.Data.EstimatedBytes + _buffers.Index.EstimatedBytes
         + (_buffers.Hashes.Count * options.BloomBitsPerKey / 8);
 
+    /// <summary>The number of keys whose hashes the writer holds for the Bloom filter, in eight bytes each.</summary>
+    public int HashCount => _buffers.Hashes.Count;
+
     public bool IsEmpty => _entries == 0 && _tombstones == 0;
 
     public long Entries => _entries;
