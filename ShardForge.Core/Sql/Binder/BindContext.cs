@@ -165,6 +165,16 @@ internal abstract class BindContext
 
     public bool IsInStoredText => _storedDepth > 0;
 
+    /// <summary>Binds a rule's text, or with null the statement's own. Unlike views, they alternate and do not nest.</summary>
+    public T BindAs<T>(View? rule, Func<T> bind)
+    {
+        StackGuard.Check();
+        (View? outer, View) = (View, rule);
+        T bound = bind();
+        View = outer;
+        return bound;
+    }
+
     public T BindInside<T>(View view, Func<T> bind)
     {
         if (!(_openViews ??= []).Add(view.Id))

@@ -83,8 +83,8 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch
     {
-        ColumnReference column => BindName(column, scope) ?? AttributeNotation.TryBind(_plan, column, scope)
-            ?? throw scope.Missing(column.Parts, column.Position),
+        ColumnReference column => RuleRow.TryBind(_plan, column, scope) ?? BindName(column, scope)
+            ?? AttributeNotation.TryBind(_plan, column, scope) ?? throw scope.Missing(column.Parts, column.Position),
         AllColumns all => new RowBinder(_plan).TryBindWhole(all.Qualifier, all.Position, scope, hasStar: true)
             ?? BindVariable(all.Qualifier, all.Position)
             ?? throw scope.Missing([.. all.Qualifier, "*"], all.Position),

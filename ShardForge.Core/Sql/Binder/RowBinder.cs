@@ -27,8 +27,14 @@ internal sealed class RowBinder(BindContext plan)
 
     public BoundExpression[] BindList(IReadOnlyList<Expression> list, Scope scope) =>
         [.. list.SelectMany(field => field is AllColumns or AllFields
-        ? BindAllFields(plan.Expressions.Bind(field, scope), field.Position).Select(static column => column.Value)
-        : [plan.Expressions.Bind(field, scope)])];
+        ? BindStar(field, scope).Select(static column => column.Value) : [plan.Expressions.Bind(field, scope)])];
+
+    /// <summary>Binds <c>t.*</c> or <c>(value).*</c> as an item of a list.</summary>
+    public IEnumerable<OutputColumn> BindStar(Expression star, Scope scope)
+    {
+        RuleRow.NoteStar(plan, star, scope);
+        return BindAllFields(plan.Expressions.Bind(star, scope), star.Position);
+    }
 
     /// <summary>Binds a whole-row reference, or returns null if no table in scope has that name.</summary>
     public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope, bool hasStar = false)
@@ -37,6 +43,8 @@ internal sealed class RowBinder(BindContext plan)
             return null;
         ScopeTable table = owner.FindTable(name)!;
         plan.Names?.Columns.Add(new UsedColumn(position, name.Count, table, Column: null));
+        if (table.Substitute is { } substitute)
+            return substitute.BindWhole(plan, scope, owner);
         ScopeColumn[] columns = [.. table.Columns.Where(static column => column.IsVisible || column.IsNewerThanView)];
         if (table.IsScalar && !hasStar)
             return Read(columns[0]);

@@ -189,6 +189,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     /// <summary>Whether this is the row that the condition of a policy or trigger is about.</summary>
     public bool IsOfCondition { get; init; }
 
+    /// <summary>What replaces the references to this table if it is OLD or NEW of a rule, and otherwise null.</summary>
+    public RuleRow? Substitute { get; init; }
+
     /// <summary>Whether this is a function that returns a scalar, so that the table's name refers to that value.</summary>
     public bool IsScalar { get; set; }
 

@@ -2,7 +2,7 @@ using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>The triggers and the row-level security of a table or view. A relation that has neither has no instance.</summary>
+/// <summary>The triggers, rules and row-level security of a table or view. A relation without any has no instance.</summary>
 internal sealed record RowRules(long Relation)
 {
     /// <summary>The triggers in the order of their names, in which they fire.</summary>
@@ -10,6 +10,9 @@ internal sealed record RowRules(long Relation)
 
     /// <summary>The policies in the order of their names. They apply only if <see cref="HasRowSecurity"/>.</summary>
     public IReadOnlyList<Policy> Policies { get; init; } = [];
+
+    /// <summary>The rules of CREATE RULE in the order of their names, in which they apply.</summary>
+    public IReadOnlyList<RewriteRule> Rewrites { get; init; } = [];
 
     public bool HasRowSecurity { get; init; }
 
@@ -21,13 +24,14 @@ internal sealed record RowRules(long Relation)
     /// </summary>
     public IReadOnlyList<long> DisabledConstraints { get; init; } = [];
 
-    public bool IsEmpty => this is { Triggers: [], Policies: [], HasRowSecurity: false, ForcesRowSecurity: false, DisabledConstraints: [] };
+    public bool IsEmpty =>
+        this is { Triggers: [], Policies: [], Rewrites: [], HasRowSecurity: false, ForcesRowSecurity: false, DisabledConstraints: [] };
 
-    public IEnumerable<RowRule> All => Triggers.Concat<RowRule>(Policies);
+    public IEnumerable<RowRule> All => Triggers.Concat<RowRule>(Policies).Concat(Rewrites);
 
     public RowRule? Find(ObjectKind kind, string name) => All.FirstOrDefault(each => each.Kind == kind && each.Name == name);
 
-    /// <summary>Adds a trigger or policy, or replaces the one with its id.</summary>
+    /// <summary>Adds a trigger, rule or policy, or replaces the one with its id.</summary>
     public RowRules With(RowRule rule) => With(All.Where(each => each.Id != rule.Id).Append(rule));
 
     public RowRules Without(RowRule rule) => With(All.Where(each => each.Id != rule.Id));
@@ -35,18 +39,29 @@ internal sealed record RowRules(long Relation)
     public RowRules With(IEnumerable<RowRule> rules)
     {
         RowRule[] sorted = [.. rules.OrderBy(static each => each.Name, StringComparer.Ordinal)];
-        return this with { Triggers = [.. sorted.OfType<Trigger>()], Policies = [.. sorted.OfType<Policy>()] };
+        return this with
+        {
+            Triggers = [.. sorted.OfType<Trigger>()],
+            Policies = [.. sorted.OfType<Policy>()],
+            Rewrites = [.. sorted.OfType<RewriteRule>()],
+        };
     }
 }
 
-/// <summary>The stored condition of a trigger or policy, with schema-qualified names.</summary>
+/// <summary>The stored condition of a trigger, rule or policy, or the action of a rule, with schema-qualified names.</summary>
 /// <remarks>
 /// <paramref name="Alias"/> is the name by which a policy's text knows its table, which may have been renamed since. It is empty for a
-/// trigger, whose condition has OLD and NEW instead.
+/// trigger or rule, whose text has OLD and NEW instead.
 /// </remarks>
-internal sealed record RuleCondition(string Text, string Alias);
+internal sealed record RuleCondition(string Text, string Alias)
+{
+    public bool IsAction { get; init; }
 
-/// <summary>A trigger or a policy.</summary>
+    /// <summary>Whether the text of a rule refers to OLD or NEW.</summary>
+    public bool ReadsRow { get; init; }
+}
+
+/// <summary>A trigger, a rule or a policy.</summary>
 internal abstract record RowRule(long Id, string Name)
 {
     public abstract ObjectKind Kind { get; }
@@ -54,7 +69,7 @@ internal abstract record RowRule(long Id, string Name)
     public abstract IEnumerable<RuleCondition> Conditions { get; }
 
     /// <summary>The name of the <c>pg_catalog</c> table that lists such objects.</summary>
-    public string Class => Kind == ObjectKind.Trigger ? "pg_trigger" : "pg_policy";
+    public string Class => Kind == ObjectKind.Trigger ? "pg_trigger" : Kind == ObjectKind.Rule ? "pg_rewrite" : "pg_policy";
 
     public abstract RowRule WithTexts(Func<RuleCondition, string> change);
 
@@ -118,6 +133,29 @@ internal sealed record Trigger(long Id, string Name, TriggerType Type) : RowRule
     public bool Has(TriggerType anyOf) => (Type & anyOf) != TriggerType.None;
 
     public override RowRule WithTexts(Func<RuleCondition, string> change) => this with { When = Change(When, change) };
+}
+
+internal sealed record RewriteRule(long Id, string Name, TriggerType Event, bool IsInstead) : RowRule(Id, Name)
+{
+    public TriggerMode Mode { get; init; } = TriggerMode.Origin;
+
+    public RuleCondition? Where { get; init; }
+
+    public IReadOnlyList<RuleCondition> Actions { get; init; } = [];
+
+    public override ObjectKind Kind => ObjectKind.Rule;
+
+    public override IEnumerable<RuleCondition> Conditions => Where is null ? Actions : [Where, .. Actions];
+
+    /// <summary>Whether the rule takes the place of the whole statement.</summary>
+    public bool IsAlwaysInstead => IsInstead && Where is null;
+
+    // An unchanged rule keeps its list, so that it stays equal to itself.
+    public override RowRule WithTexts(Func<RuleCondition, string> change)
+    {
+        RuleCondition[] actions = [.. Actions.Select(action => Change(action, change)!)];
+        return this with { Where = Change(Where, change), Actions = actions.SequenceEqual(Actions) ? Actions : actions };
+    }
 }
 
 internal sealed record Policy(long Id, string Name, PolicyCommand Command, bool IsRestrictive) : RowRule(Id, Name)

@@ -167,7 +167,8 @@ internal sealed class DdlLocks(DdlContext context)
         ClusterTable { Table: { } name } => [(Find(name), TableLockMode.AccessExclusive)],
         RowRuleStatement rule =>
             [(Find(rule.Table), rule is CreateTrigger ? TableLockMode.ShareRowExclusive : TableLockMode.AccessExclusive)],
-        Comment { Kind: ObjectKind.Trigger or ObjectKind.Policy } comment => [(Find(comment.Name), TableLockMode.AccessShare)],
+        Comment { Kind: ObjectKind.Trigger or ObjectKind.Policy or ObjectKind.Rule } comment =>
+            [(Find(comment.Name), TableLockMode.AccessShare)],
         Drop drop when IsRelation(drop.Kind) =>
             drop.Names.Select(name => (Find(name), drop.IsConcurrent ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive)),
         Truncate truncate => truncate.Tables.Select(table => (Find(table.Name), TableLockMode.AccessExclusive)),

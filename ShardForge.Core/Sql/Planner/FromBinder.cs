@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Ctes;
 using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Planner.Rules;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
@@ -47,6 +48,8 @@ internal sealed class FromBinder(PlanContext plan)
                 return [BindNamedJoin(join, alias, scope)];
             case Join join:
                 return BindJoin(join, scope, conditions);
+            case RuleRows rows:
+                return rows.Bind(plan, scope, conditions);
             default:
                 throw SqlException.NotSupported(source.GetType().Name, source.Position);
         }

@@ -27,8 +27,12 @@ internal sealed class PlanContext : BindContext
 
     public QueryPlanner Queries { get; }
 
-    public Estimates Estimates => field ??= Evaluation.Server?.SessionAs<IPlannerSession>() is { } session
-        ? new Estimates(session.Statistics, session.Engine.Locality) : new Estimates(cache: null);
+    public Estimates Estimates
+    {
+        get => field ??= Evaluation.Server?.SessionAs<IPlannerSession>() is { } session
+            ? new Estimates(session.Statistics, session.Engine.Locality) : new Estimates(cache: null);
+        init;
+    }
 
     /// <summary>Whether a subquery has become a semi-join or an anti-join, which may leave columns of its select list unread.</summary>
     public bool HasSemiJoins { get; set; }

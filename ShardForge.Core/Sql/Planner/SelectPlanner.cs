@@ -128,9 +128,11 @@ internal sealed class SelectPlanner(PlanContext plan)
         {
             if (item is { Value: ColumnReference, Alias: null })
                 plan.Names?.OutputNames.Add(item.Value.Position);
-            if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is not null))
+            if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is { Substitute: null }))
                 columns.AddRange(Expand(all, scope));
-            else if (item.Value is AllColumns or AllFields)
+            else if (item.Value is AllColumns)
+                columns.AddRange(new RowBinder(plan).BindStar(item.Value, scope));
+            else if (item.Value is AllFields)
                 columns.AddRange(new RowBinder(plan).BindAllFields(Bind(item.Value), item.Position));
             else
                 columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)));

@@ -8,6 +8,7 @@ using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Planner.Rules;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
@@ -99,16 +100,36 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     public static StatementPlan Create(Statement statement, PlanContext plan)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
-        (string tag, QueryPlan query) = statement switch
-        {
-            Query select => (select.IsCall ? "CALL" : "SELECT", plan.Queries.Plan(select, outer: null)),
-            Insert insert => ("INSERT", new InsertPlanner(plan).Plan(insert)),
-            Update update => ("UPDATE", new ModifyPlanner(plan).PlanUpdate(update)),
-            Delete delete => ("DELETE", new ModifyPlanner(plan).PlanDelete(delete)),
-            Merge merge => ("MERGE", new MergePlanner(plan, merge).Plan()),
-            _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
-        };
+        return Rewriter.HasRules(statement, plan) ? new Rewriter(plan).Plan(statement)
+            : Complete(statement, PlanRows(statement, plan, new ModifyPlanner(plan)), plan);
+    }
 
+    /// <summary>Plans a statement as it stands, without applying rules.</summary>
+    public static QueryPlan PlanRows(Statement statement, PlanContext plan, ModifyPlanner changes) => statement switch
+    {
+        Query select => plan.Queries.Plan(select, outer: null),
+        Insert insert => new InsertPlanner(plan).Plan(insert),
+        Update update => changes.PlanUpdate(update),
+        Delete delete => changes.PlanDelete(delete),
+        Merge merge => new MergePlanner(plan, merge).Plan(),
+        _ => throw SqlException.NotSupported(statement.GetType().Name, statement.Position),
+    };
+
+    public static string TagOf(Statement statement) => statement switch
+    {
+        Query select => select.IsCall ? "CALL" : "SELECT",
+        Insert => "INSERT",
+        Update => "UPDATE",
+        Delete => "DELETE",
+        _ => "MERGE",
+    };
+
+    private static SqlType[] TypesOf(ParameterTable parameters) =>
+        [.. parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
+
+    public static StatementPlan Complete(Statement statement, QueryPlan query, PlanContext plan)
+    {
+        string tag = TagOf(statement);
         if (plan.ModifyingCtes.Count > 0)
             query = query with { Node = new ModifyingCtesNode(query.Node, plan.ModifyingCtes) };
         if (statement is Query && ColumnPruning.Of(query, plan.HasSemiJoins) is { } read)
@@ -116,7 +137,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         PlanVerifier.VerifyStatement(plan.Layout, query, plan.Parameters.Variables?.AreInRow == true ? plan.Parameters.Types.Count : 0);
 
         // A parameter whose type could not be inferred is text.
-        SqlType[] types = [.. plan.Parameters.Types.Select(static type => type == SqlTypes.Unknown ? SqlTypes.Text : type)];
+        SqlType[] types = TypesOf(plan.Parameters);
         ConstantFoldingEffects constants = new(plan.Layout.Count, types.Length);
         foreach (OutputColumn column in query.Columns)
             constants.ModifierOf(column.Value);
@@ -153,6 +174,35 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         }
 
         return planned;
+    }
+
+    /// <summary>Creates the plan of a statement that rules have rewritten. It takes no fast path, and all its locks at the start.</summary>
+    public static StatementPlan OfRules(Statement statement, RewrittenNode node, PlanContext plan)
+    {
+        OutputColumn[] columns = [.. (node.Main?.Rows.Columns ?? []).Select(static (column, i) => column with
+        {
+            Value = new SlotValue(column.Value.DeclaredType, column.Value.Modifier, i)
+            {
+                Origin = (column.Value as SlotValue)?.Origin ?? default,
+            },
+        })];
+        return new(TagOf(statement), new QueryPlan(node, columns, IsCorrelated: false), columns.Length, TypesOf(plan.Parameters),
+            plan.Catalog)
+        {
+            Modifiers = node.Main?.Modifiers ?? [],
+            ConstantError = node.Main?.ConstantError,
+            ReturnsTid = node.Main?.ReturnsTid == true,
+            Targets = [.. plan.Targets.Union(node.Queries.SelectMany(static query => query.Targets))],
+            IsReusable = node.Queries.All(static query => query.IsReusable),
+            Writes = true,
+            CallsVolatileRoutine = node.Queries.Any(static query => query.CallsVolatileRoutine),
+            MayWait = node.Queries.Any(static query => query.MayWait),
+            FiresTriggers = node.Queries.Any(static query => query.FiresTriggers),
+            KeepsSnapshot = true,
+            TableLocks = [.. plan.TableLocks.Concat(node.Queries.SelectMany(static query => query.TableLocks))
+                .GroupBy(static each => each.Id, static (_, modes) => modes.MaxBy(static each => each.Mode))],
+            Estimates = plan.Estimates,
+        };
     }
 
     /// <summary>Creates the plan of COPY FROM, whose rows come from the client.</summary>

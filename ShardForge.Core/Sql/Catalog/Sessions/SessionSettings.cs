@@ -366,7 +366,8 @@ internal sealed record SettingsView(
             .Aggregate(FastPaths.None, static (all, each) => all | each);
         int digits = (int)Math.Min(SettingParser.ParseFloatDigits(values["extra_float_digits"]), 1);
         return new SettingsView(
-            $"{values["timezone"]}|{order}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["search_path"]}",
+            $"{values["timezone"]}|{order}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["session_replication_role"]}"
+                + $"|{values["search_path"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {

@@ -14,7 +14,8 @@ internal sealed class CommentRunner(DdlContext context)
 {
     public void Run(Comment comment)
     {
-        bool isPart = comment.Kind is ObjectKind.Column or ObjectKind.Constraint or ObjectKind.Trigger or ObjectKind.Policy;
+        bool isPart = comment.Kind is ObjectKind.Column or ObjectKind.Constraint or ObjectKind.Trigger or ObjectKind.Policy
+            or ObjectKind.Rule;
         NamedObject target = context.Finder.GetOwn(isPart ? ObjectKind.Table : comment.Kind, comment.Name);
         if (comment.Kind == ObjectKind.Table && target.Kind != ObjectKind.Table)
             throw ObjectFinder.WrongKind(comment.Kind, comment.Name);
@@ -22,7 +23,7 @@ internal sealed class CommentRunner(DdlContext context)
         {
             { Column: null } => new CommentKey(target.Class, target.Oid),
             { Kind: ObjectKind.Column } => new CommentKey("pg_class", target.Oid, target.Relation!.GetColumn(comment.Column).Id),
-            { Kind: ObjectKind.Trigger or ObjectKind.Policy }
+            { Kind: ObjectKind.Trigger or ObjectKind.Policy or ObjectKind.Rule }
                 when RowRuleRunner.Get(context.Catalog.FindRules(Oids.IdOf(target.Oid)), comment.Kind, comment.Column, target.Relation!)
                     is var rule => new CommentKey(rule.Class, Oids.Of(rule.Id)),
             _ => new CommentKey("pg_constraint", FindConstraint(target, comment.Column)

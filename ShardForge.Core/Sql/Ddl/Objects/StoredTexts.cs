@@ -7,6 +7,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Planner.Rules;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
@@ -57,6 +58,12 @@ internal sealed class StoredTexts(DdlContext context)
     public BoundText Bind(RuleCondition condition, RelationEntry relation)
     {
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
+        if (condition.IsAction)
+        {
+            return Collect(condition.Text, plan,
+                () => plan.BindAs(RuleRows.ContextOf(relation), () => new TrialRows(relation).Plan(plan, condition)));
+        }
+
         return Collect(condition.Text, plan,
             () => RuleBinder.Bind(plan, relation, condition, RuleBinder.CreateScope(plan, relation, condition.Alias)));
     }

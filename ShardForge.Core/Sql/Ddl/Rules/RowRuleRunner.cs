@@ -9,7 +9,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.Rules;
 
-/// <summary>Runs the DDL for triggers and row-level security.</summary>
+/// <summary>Runs the DDL for triggers, rules and row-level security.</summary>
 internal sealed class RowRuleRunner(DdlContext context)
 {
     /// <returns>The command tag for the client.</returns>
@@ -23,6 +23,14 @@ internal sealed class RowRuleRunner(DdlContext context)
         }
 
         RowRules rules = context.Change.RulesOf(Oids.IdOf(relation.Oid));
+        if (statement is { Kind: ObjectKind.Rule, Name: RewriteRuleBuilder.OfView } and not CreateRule && relation.View is not null)
+        {
+            throw statement is DropRowRule
+                ? new SqlException(SqlState.DependentObjectsStillExist,
+                    $"cannot drop rule _RETURN on {target} because {target} requires it")
+                : new SqlException(SqlState.InvalidObjectDefinition, "renaming an ON SELECT rule is not allowed");
+        }
+
         if (statement is DropRowRule drop && rules.Find(drop.Kind, drop.Name) is null)
         {
             context.Notice(drop.IfExists ? $"{word} \"{drop.Name}\" for relation \"{drop.Table}\" does not exist, skipping"
@@ -34,10 +42,17 @@ internal sealed class RowRuleRunner(DdlContext context)
             Authorization.CheckOwner(context.Evaluation, target);
         if (CatalogObjects.IsSystem(relation.Schema))
             throw AccessErrors.Denied($"permission denied: \"{relation.Name}\" is a system catalog");
+        if (statement is CreateRule { Event: TriggerType.None } ofView)
+        {
+            new RewriteRuleBuilder(context, relation, ofView).ReplaceView();
+            return "CREATE RULE";
+        }
+
         new TriggerCopies(context).Check(statement, relation, rules);
         await PutAsync(statement switch
         {
             CreateTrigger create => rules.With(new TriggerBuilder(context, relation).Build(create, rules)),
+            CreateRule create => rules.With(new RewriteRuleBuilder(context, relation, create).Build(rules)),
             DefinePolicy define => rules.With(Define(define, relation, rules)),
             RenameRowRule rename => rules.With(Rename(Get(rules, rename.Kind, rename.Name, relation), rename.NewName, relation, rules)),
             _ => rules.Without(Get(rules, statement.Kind, statement.Name, relation)),
@@ -45,7 +60,8 @@ internal sealed class RowRuleRunner(DdlContext context)
         if (relation.Table is { IsPartitioned: true } table && statement.Kind == ObjectKind.Trigger)
             new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), statement as CreateTrigger);
         context.Change.Finish();
-        string verb = statement is DropRowRule ? "DROP" : statement is CreateTrigger or DefinePolicy { IsNew: true } ? "CREATE" : "ALTER";
+        string verb = statement is DropRowRule ? "DROP"
+            : statement is CreateTrigger or CreateRule or DefinePolicy { IsNew: true } ? "CREATE" : "ALTER";
         return $"{verb} {word.ToUpperInvariant()}";
     }
 
@@ -59,6 +75,8 @@ internal sealed class RowRuleRunner(DdlContext context)
         {
             SetRowSecurity { IsForce: true } set => rules with { ForcesRowSecurity = set.IsOn },
             SetRowSecurity set => rules with { HasRowSecurity = set.IsOn },
+            SetRuleMode set => rules.With(
+                (RewriteRule)Get(rules, ObjectKind.Rule, set.Name, context.Catalog.Objects.GetRelation(table.Id)) with { Mode = set.Mode }),
             _ => SetMode(table, rules, (SetTriggerMode)action),
         });
     }
@@ -67,7 +85,7 @@ internal sealed class RowRuleRunner(DdlContext context)
         rules?.Find(kind, name) ?? throw Missing(kind, name, relation);
 
     public static SqlException Duplicate(ObjectKind kind, string name, RelationEntry relation) => new(SqlState.DuplicateObject,
-        $"{NamedObject.WordOf(kind)} \"{name}\" for {(kind == ObjectKind.Trigger ? "relation" : "table")} \"{relation.Name}\""
+        $"{NamedObject.WordOf(kind)} \"{name}\" for {(kind == ObjectKind.Policy ? "table" : "relation")} \"{relation.Name}\""
         + " already exists");
 
     /// <summary>Takes roles out of all policies, for DROP OWNED. A policy that has no other role is dropped.</summary>
@@ -89,21 +107,24 @@ internal sealed class RowRuleRunner(DdlContext context)
     private static SqlException Missing(ObjectKind kind, string name, RelationEntry relation) =>
         kind == ObjectKind.Trigger && name.Contains("_ConstraintTrigger_", StringComparison.Ordinal)
             ? SqlException.NotSupported("Changing a single internal trigger")
-            : new(SqlState.UndefinedObject, $"{NamedObject.WordOf(kind)} \"{name}\" for table \"{relation.Name}\" does not exist");
+            : new(SqlState.UndefinedObject,
+                $"{NamedObject.WordOf(kind)} \"{name}\" for {(kind == ObjectKind.Rule ? "relation" : "table")} \"{relation.Name}\""
+                + " does not exist");
 
     private async ValueTask PutAsync(RowRules rules)
     {
         if (!rules.IsEmpty)
         {
             await context.Store.Client.Context.Features
-                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "Triggers and row-level security").ConfigureAwait(false);
+                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "Triggers, rules and row-level security").ConfigureAwait(false);
         }
 
         context.Change.Put(rules);
     }
 
     private static RowRule Rename(RowRule rule, string name, RelationEntry relation, RowRules rules) =>
-        rules.Find(rule.Kind, name) is { } other && (other != rule || rule is Policy)
+        (rules.Find(rule.Kind, name) is { } other && (other != rule || rule is not Trigger))
+            || (rule is RewriteRule && name == RewriteRuleBuilder.OfView && relation.View is not null)
             ? throw Duplicate(rule.Kind, name, relation) : rule with { Name = name };
 
     private RowRules SetMode(Table table, RowRules rules, SetTriggerMode set)

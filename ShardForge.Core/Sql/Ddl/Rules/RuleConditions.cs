@@ -12,7 +12,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.Rules;
 
-/// <summary>Stores the conditions of triggers and policies, and keeps them right while the objects that they use change.</summary>
+/// <summary>Stores the texts of triggers, rules and policies, and keeps them right while the objects that they use change.</summary>
 internal sealed class RuleConditions(DdlContext context)
 {
     private readonly StoredTexts _texts = new(context);
@@ -86,7 +86,7 @@ internal sealed class RuleConditions(DdlContext context)
             foreach (RowRule rule in context.Change.RulesOf(id).All)
             {
                 RelationEntry owner = context.Catalog.Objects.GetRelation(id);
-                if (!rule.Conditions.Any(each => UsesOf(column, _texts.Bind(each, owner)).Any())
+                if (!rule.Conditions.Any(each => Uses(column, _texts.Bind(each, owner)))
                     && !(id == relation && rule is Trigger trigger && trigger.Columns.Contains(column.Id)))
                 {
                     continue;
@@ -98,8 +98,9 @@ internal sealed class RuleConditions(DdlContext context)
                     RenameColumn rename =>
                         context.Change.RulesOf(id).With(rule.WithTexts(each => Rename(each, owner, column, rename.NewName))),
                     DropColumn => context.Change.RulesOf(id).Without(rule),
-                    _ => throw new SqlException(SqlState.FeatureNotSupported,
-                        $"cannot alter type of a column used in a {NamedObject.WordOf(rule.Kind)} definition")
+                    _ => throw new SqlException(SqlState.FeatureNotSupported, rule is RewriteRule
+                        ? "cannot alter type of a column used by a view or rule"
+                        : $"cannot alter type of a column used in a {NamedObject.WordOf(rule.Kind)} definition")
                     {
                         Detail = $"{users[^1][..^what.Length]}column \"{name}\"",
                     },
@@ -112,6 +113,11 @@ internal sealed class RuleConditions(DdlContext context)
         context.Notice(!drop.IsCascade ? throw Dependents.StillNeeded(what, users)
             : $"drop cascades to {(users is [var one] ? one[..^$" depends on {what}".Length] : $"{users.Count} other objects")}");
     }
+
+    // An INSERT without a column list assigns columns that it does not name.
+    private static bool Uses(ColumnEntry column, BoundText text) => UsesOf(column, text).Any()
+        || text.Relations.Where(used => Oids.Of(used.Id) == column.Relation.Oid).SelectMany(static used => used.Columns)
+            .Any(used => used.Column.Name == column.Name && text.Names.Assigned.Contains(used.Column));
 
     private static IEnumerable<UsedColumn> UsesOf(ColumnEntry column, BoundText text) =>
         text.Names.Columns.Where(used => used.Table.RelationOid == column.Relation.Oid && used.Column?.Name == column.Name);
@@ -129,12 +135,15 @@ internal sealed class RuleConditions(DdlContext context)
         return edits.ToString();
     }
 
+    private BoundText Bind(RuleCondition condition, RelationEntry relation) =>
+        Bind(condition.Text, plan => RuleBinder.BindText(plan, condition, RuleBinder.CreateScope(plan, relation, condition.Alias)));
+
     // Privileges on the relations in a condition are checked each time that it is used, not now.
-    private BoundText Bind(RuleCondition condition, RelationEntry relation)
+    public BoundText Bind(string text, Action<PlanContext> bind)
     {
         PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator) with { OnlyDescribes = true });
         plan.Names = new UsedNames();
-        RuleBinder.BindText(plan, condition, RuleBinder.CreateScope(plan, relation, condition.Alias));
+        bind(plan);
         DdlContext.RequireNoParameters(plan);
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
             .Concat(plan.Objects.Where(static used => used.LiteralType is null).Select(static used => used.Schema)))
@@ -142,6 +151,6 @@ internal sealed class RuleConditions(DdlContext context)
             Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
         }
 
-        return new BoundText(condition.Text, plan);
+        return new BoundText(text, plan);
     }
 }

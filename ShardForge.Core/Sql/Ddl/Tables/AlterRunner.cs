@@ -76,8 +76,9 @@ internal sealed class AlterRunner(DdlContext context)
         if (Array.Exists(actions, static action => action is AddColumn or RenameColumn))
             await expressions.VerifyAsync().ConfigureAwait(false);
 
-        // Reject the rename if a routine could not be rewritten for it, for example because the column is in a USING clause.
-        if (actions is [RenameColumn] && routines.HasUsers)
+        // Reject the rename if a routine or rule could not follow it, for example because the column is in a USING clause.
+        if (actions is [RenameColumn]
+            && (routines.HasUsers || context.Catalog.Contents.Rules.Values.Any(static rules => rules.Rewrites.Count > 0)))
             StoredTexts.Verify(
                 context, await context.ReloadAsync().ConfigureAwait(false), TextUsers.Reaching(context.Catalog, table.Id, table.Name));
     }
@@ -114,7 +115,7 @@ internal sealed class AlterRunner(DdlContext context)
                 return await new ColumnTypeChange(context, _change).RunAsync(table, steps.TypeChanges).ConfigureAwait(false);
             case DropExpression drop:
                 return DropGenerated(table, drop);
-            case SetTriggerMode or SetRowSecurity:
+            case SetTriggerMode or SetRuleMode or SetRowSecurity:
                 await new RowRuleRunner(context).AlterAsync(table, action).ConfigureAwait(false);
                 return table;
             case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex:

@@ -11,8 +11,7 @@ internal static class NullFunctions
         // Files, which tables share with all other tables of their shards.
         "pg_tablespace_location(oid) text", "pg_relation_filenode(regclass) oid", "pg_relation_filepath(regclass) text",
 
-        // Definitions of objects that cannot be created here.
-        "pg_get_ruledef(oid) text", "pg_get_ruledef(oid, bool) text",
+        // Times that are not recorded.
         "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",
     ];

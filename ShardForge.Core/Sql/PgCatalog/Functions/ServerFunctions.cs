@@ -25,6 +25,7 @@ internal static class ServerFunctions
         CollationRelations.AddTo(catalog);
         ExtendedStatisticsRelations.AddTo(catalog);
         RowRuleRelations.AddTo(catalog);
+        RewriteRelations.AddTo(catalog);
         PartitionRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         InformationFunctions.AddTo(catalog);

@@ -21,8 +21,8 @@ internal static class DefinitionViews
             ["schemaname"] = static table => Text(table.Schema.Name),
             ["tablename"] = static table => Text(table.Name),
             ["hasindexes"] = static table => Flag(table.Table?.Indexes.Count > 0),
-            ["hasrules"] = static _ => Flag(false),
         }.With("hastriggers", RowRuleRelations.HasTriggers).With("rowsecurity", RowRuleRelations.HasRowSecurity)
+            .With("hasrules", RewriteRelations.HasRules)
             .With("tableowner", static (table, context) => OwnerOf(table, context)),
         ["pg_indexes"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static relation => relation.Index is not null))

@@ -27,7 +27,7 @@ internal static class InformationTables
             ["table_type"] = static table =>
                 Text(table.Kind == 'v' ? "VIEW" : SchemaNames.IsTemporary(table.Schema.Name) ? "LOCAL TEMPORARY" : "BASE TABLE"),
             ["is_typed"] = static _ => Word(false),
-        }.InDatabase("table_catalog").With("is_insertable_into", IsUpdatable),
+        }.InDatabase("table_catalog").With("is_insertable_into", IsInsertable),
         ["information_schema.columns"] =
             UserTypeRelations.WithTypeFacts(Columns(), TypeOf, static column => column.Type.ModifierOr(column.Modifier)),
         ["information_schema.element_types"] = new SystemRows<ColumnEntry>(
@@ -70,7 +70,7 @@ internal static class InformationTables
         }.With("is_trigger_updatable", RowRuleRelations.HasInsteadOf(TriggerType.Update))
             .With("is_trigger_deletable", RowRuleRelations.HasInsteadOf(TriggerType.Delete))
             .With("is_trigger_insertable_into", RowRuleRelations.HasInsteadOf(TriggerType.Insert))
-            .InDatabase("table_catalog").With("is_updatable", IsUpdatable).With("is_insertable_into", IsUpdatable),
+            .InDatabase("table_catalog").With("is_updatable", IsUpdatable).With("is_insertable_into", IsInsertable),
     };
 
     public static bool HasRows(RelationEntry relation) => relation.Kind is 'r' or 'v';
@@ -110,6 +110,7 @@ internal static class InformationTables
         }.InDatabase("table_catalog", "udt_catalog")
             .With("is_updatable", static (column, context) =>
                 Word(column.Relation.View is { } view ? ModifyTarget.IsUpdatable(view, context, column.Number - 1)
+                        || RewriteRelations.Replace(column.Relation, context, TriggerType.Update, TriggerType.Delete)
                     : column.Relation.Kind == 'r'))
             .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text
                 ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
@@ -122,6 +123,13 @@ internal static class InformationTables
 
     private static SqlType TypeOf(ColumnEntry column) => column.Type.IsDomain ? column.Type.Parent! : column.Type;
 
+    private static SqlValue IsInsertable(RelationEntry relation, EvaluationContext context) =>
+        Allows(relation, context, TriggerType.Insert);
+
     private static SqlValue IsUpdatable(RelationEntry relation, EvaluationContext context) =>
-        Word(relation.View is { } view ? ModifyTarget.IsUpdatable(view, context) : relation.Kind == 'r');
+        Allows(relation, context, TriggerType.Update, TriggerType.Delete);
+
+    private static SqlValue Allows(RelationEntry relation, EvaluationContext context, params TriggerType[] operations) =>
+        Word(relation.View is { } view
+            ? ModifyTarget.IsUpdatable(view, context) || RewriteRelations.Replace(relation, context, operations) : relation.Kind == 'r');
 }

@@ -59,6 +59,7 @@ internal static class ObjectRelations
             ["relreplident"] = static relation => Letter(relation is { Index: null, Table: { } table } ? (char)table.ReplicaIdentity : 'n'),
         }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages)
             .With("relhastriggers", RowRuleRelations.HasTriggers).With("relrowsecurity", RowRuleRelations.HasRowSecurity)
+            .With("relhasrules", RewriteRelations.HasRules)
             .With("relforcerowsecurity",
                 static (relation, context) => Flag(RowRuleRelations.Has(relation, context, static rules => rules.ForcesRowSecurity))),
         ["pg_attribute"] = new SystemRows<ColumnEntry>(

@@ -5,7 +5,9 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
@@ -34,13 +36,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         plan.AddTarget(table.Id, TableLockMode.RowExclusive);
         IReadOnlyList<Column> columns = target.GetColumnsToInsert();
         int[] ordinals = BindColumns(target, insert);
-        BoundExpression?[] values = new BoundExpression?[columns.Count];
-        bool[] isGiven = new bool[values.Length];
-        PlanNode source = insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null }
-            && !RowBinder.HasStar(body.Rows[0])
-            ? BindValuesInOrder(columns, ordinals, body, insert, around, values, isGiven)
-            : BindQuery(columns, ordinals, insert, around, values, isGiven);
-        bool isSingleRow = CopiedRows is null && insert.Source?.Body is null or ValuesBody { Rows.Count: 1 };
+        (PlanNode source, BoundExpression?[] values, bool[] isGiven) = BindSource(columns, ordinals, insert, around);
+        bool isSingleRow = CopiedRows is null && insert.From is null && insert.Source?.Body is null or ValuesBody { Rows.Count: 1 };
         Scope defaults = new(outer: null);
         int[] missing = [.. Enumerable.Range(0, values.Length)
             .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && columns[i].Identity != IdentityKind.None))];
@@ -112,7 +109,33 @@ internal sealed class InsertPlanner(PlanContext plan)
         return _changes.BindDefault(column, steps);
     }
 
-    private int[] BindColumns(ModifyTarget table, Insert insert)
+    /// <summary>Returns the statement's VALUES list, or null if it has another source or the list has a star.</summary>
+    public static ValuesBody? FindValues(Insert insert) =>
+        insert.Source is { Body: ValuesBody body, OrderBy: [], Limit: null, Offset: null, With: null } && !RowBinder.HasStar(body.Rows[0])
+            ? body : null;
+
+    /// <summary>Plans the rows to insert, and returns the value that they give to each column.</summary>
+    public (PlanNode Rows, BoundExpression?[] Values, bool[] IsGiven) BindSource(
+        IReadOnlyList<Column> columns, int[] ordinals, Insert insert, Scope around)
+    {
+        BoundExpression?[] values = new BoundExpression?[columns.Count];
+        bool[] isGiven = new bool[values.Length];
+        if (insert.From is not { } from)
+            return (Bind(around), values, isGiven);
+        (Scope scope, List<BoundExpression> conditions) = (new(around), []);
+        List<JoinItem> items = new FromBinder(plan).Bind([from], scope, conditions);
+        PlanNode each = Bind(scope);
+        new Unnesting(plan, items, conditions, locksRows: false).Apply(scope);
+        return (new NestedLoopNode(JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node,
+            each is NumberedValuesNode ? each.Inputs[0] : each, isOuter: false), values, isGiven);
+
+        PlanNode Bind(Scope outer) => FindValues(insert) is { } body
+            ? BindValuesInOrder(columns, ordinals, body, insert, outer, values, isGiven)
+            : BindQuery(columns, ordinals, insert, outer, values, isGiven);
+    }
+
+    /// <summary>Returns the ordinal in the table of each column that the statement lists or implies.</summary>
+    public int[] BindColumns(ModifyTarget table, Insert insert)
     {
         if (insert.Columns.Count == 0)
         {

@@ -28,6 +28,14 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         (Scope unmatched, Scope matched) = (new(around), new(around));
         if (!merge.Target.IsOnly && plan.FindTable(merge.Target.Name) is { } parent && plan.Catalog.HeirsOf(parent).Any())
             throw SqlException.NotSupported("MERGE into a table with children, unless it has ONLY,", merge.Position);
+        if (plan.FindTable(merge.Target.Name) is { } ruled && plan.Catalog.FindRules(ruled.Id)?.Rewrites.Count > 0)
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, $"cannot execute MERGE on relation \"{ruled.Name}\"")
+            {
+                Detail = "MERGE is not supported for relations with rules.",
+            };
+        }
+
         ModifyTarget target = _changes.BindTarget(merge.Target, matched, merge.Branches.Aggregate(Privileges.None,
             static (needed, branch) => needed | branch.Action switch
             {

@@ -23,6 +23,9 @@ namespace ShardForge.Sql.Planner.Changes;
 /// </summary>
 internal sealed class ModifyPlanner(PlanContext plan)
 {
+    /// <summary>Binds further conditions for the target's rows, which leave out those that conditional INSTEAD rules take.</summary>
+    public Func<ModifyTarget, Scope, List<JoinItem>, IEnumerable<BoundExpression>>? Filter { get; init; }
+
     public QueryPlan PlanUpdate(Update update, Scope? around = null)
     {
         Scope scope = CreateScope(update.With, around);
@@ -109,6 +112,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             conditions.AddRange(BindCurrentRow(target, current));
         else if (where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
+        conditions.AddRange(Filter?.Invoke(target, scope, items) ?? []);
         new Unnesting(plan, items, conditions, locksRows: true).Apply(scope);
         return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
     }

@@ -29,7 +29,8 @@ internal sealed class ModifyTarget
     private readonly ModifyTarget? _inner;
     private readonly DerivedItem? _rows;
 
-    public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed)
+    /// <remarks><paramref name="lastView"/> is the id of a view that is not looked into, because its rules are being applied.</remarks>
+    public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed, long lastView = 0)
     {
         _plan = plan;
         new TriggerPlanner(plan).RefuseTransition(source.Name);
@@ -43,7 +44,8 @@ internal sealed class ModifyTarget
         }
 
         Names = ViewExpander.BindNames(plan, _view, source, needed);
-        if (new TriggerPlanner(plan).FindStandIn(_view, needed) is { } standIn)
+        TriggerPlanner triggers = new(plan);
+        if ((_view.Id == lastView ? triggers.CreateStandIn(_view) : triggers.FindStandIn(_view, needed)) is { } standIn)
         {
             (Item, HasTriggersInstead) = (new TableItem(standIn, Names), true);
             _rows = needed.HasFlag(Privileges.Insert) ? null : ReadAll(_view);
@@ -52,7 +54,7 @@ internal sealed class ModifyTarget
         }
 
         SelectBody select = FindSimple(_view) ?? throw NotUpdatable(_view);
-        _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed));
+        _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed, lastView));
         (Item, HasTriggersInstead, _rows, Security) = (_inner.Item, _inner.HasTriggersInstead, _inner._rows, _inner.Security);
         foreach ((ScopeColumn column, OutputColumn shown) in Names.Columns.Zip(Inside(() => BindItems(select))))
             column.Original = shown.Value is SlotValue slot

@@ -86,8 +86,11 @@ internal sealed class TriggerPlanner(PlanContext plan)
             : needed.HasFlag(Privileges.Update) ? TriggerType.Update : TriggerType.Delete;
         if (plan.Catalog.FindRules(view.Id)?.Triggers.Any(each => each.Has(TriggerType.InsteadOf) && each.Has(operation)) != true)
             return null;
-        return new() { Id = view.Id, Schema = view.Schema, Name = view.Name, Columns = ViewExpander.ColumnsOf(plan, view), Indexes = [] };
+        return CreateStandIn(view);
     }
+
+    public Table CreateStandIn(View view) =>
+        new() { Id = view.Id, Schema = view.Schema, Name = view.Name, Columns = ViewExpander.ColumnsOf(plan, view), Indexes = [] };
 
     // ---- transition tables
 

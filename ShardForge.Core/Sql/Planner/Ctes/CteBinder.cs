@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Planner.Rules;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
@@ -48,6 +49,8 @@ internal sealed class CteBinder(PlanContext plan, Scope scope)
                 "WITH clause containing a data-modifying statement must be at the top level", table.Position);
         }
 
+        if (Rewriter.HasRules(table.Body, plan))
+            throw SqlException.NotSupported("A data-modifying statement in WITH whose table has rules", table.Position);
         QueryPlan change = table.Body switch
         {
             Insert insert => new InsertPlanner(plan).Plan(insert, scope),

@@ -40,7 +40,8 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
             context.ExtraFloatDigits,
             context.DisabledFastPaths, context.TemporarySchema, context.Server?.Session.Settings.View.RefusesRowSecurity,
-            context.IsReferentialAction, .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
+            context.Server?.Session.Settings.View.IsReplica, context.IsReferentialAction,
+            .. instance.Inputs.Append(instance.Result).Select(ShapeOf),
             Collation.Store(instance.Inputs.FirstOrDefault(static type => type.Collation is not null)?.Collation).Reference,
             .. context.SearchPath]);
 

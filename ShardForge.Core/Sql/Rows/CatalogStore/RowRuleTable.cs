@@ -8,12 +8,13 @@ using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.Rows.CatalogStore;
 
-/// <summary>The system table that stores triggers and policies, and the conversion to and from its rows.</summary>
+/// <summary>The system table that stores triggers, rules and policies, and the conversion to and from its rows.</summary>
 /// <remarks><code>
-/// 65 row rules   (relation)   triggers, policies, has row security, forces it, disabled constraints
+/// 65 row rules   (relation)   triggers, policies, has row security, forces it, disabled constraints, rules
 ///    a trigger:  id, name, type, function, mode, columns, arguments, condition, old table, new table, constraint, from, timing,
 ///                parent
 ///    a policy:   id, name, command, is restrictive, roles, USING and its alias, WITH CHECK and its alias
+///    a rule:     id, name, event, is INSTEAD, mode, condition, actions, whether each of those reads OLD or NEW
 /// </code></remarks>
 internal static class RowRuleTable
 {
@@ -22,7 +23,9 @@ internal static class RowRuleTable
             SqlTypes.Text.Array, SqlTypes.Text, SqlTypes.Text, SqlTypes.Text, SqlTypes.Int8, SqlTypes.Int8, SqlTypes.Int2, SqlTypes.Int8)),
         ("policies", ListOf(SqlTypes.Int8, SqlTypes.Text, SqlTypes.Int2, SqlTypes.Boolean, SqlTypes.Oid.Array, SqlTypes.Text,
             SqlTypes.Text, SqlTypes.Text, SqlTypes.Text)),
-        ("has_row_security", SqlTypes.Boolean), ("forces_row_security", SqlTypes.Boolean), ("disabled", SqlTypes.Int8.Array));
+        ("has_row_security", SqlTypes.Boolean), ("forces_row_security", SqlTypes.Boolean), ("disabled", SqlTypes.Int8.Array),
+        ("rewrites", ListOf(SqlTypes.Int8, SqlTypes.Text, SqlTypes.Int4, SqlTypes.Boolean, SqlTypes.Int2, SqlTypes.Text,
+            SqlTypes.Text.Array, SqlTypes.Boolean.Array)));
 
     public static StoredEntry RowOf(RowRules rules) => SecurityTables.Row(Table, Number(rules.Relation),
         Pack(rules.Triggers, static each =>
@@ -38,7 +41,13 @@ internal static class RowRuleTable
             Cell.Array(SqlTypes.Oid, each.Roles.Select(static oid => Number(oid))), Text(each.Using?.Text), Text(each.Using?.Alias),
             Text(each.Check?.Text), Text(each.Check?.Alias),
         ]),
-        Flag(rules.HasRowSecurity), Flag(rules.ForcesRowSecurity), Cell.Array(SqlTypes.Int8, rules.DisabledConstraints.Select(Number)));
+        Flag(rules.HasRowSecurity), Flag(rules.ForcesRowSecurity), Cell.Array(SqlTypes.Int8, rules.DisabledConstraints.Select(Number)),
+        Pack(rules.Rewrites, static each =>
+        [
+            Number(each.Id), Text(each.Name), Number((long)each.Event), Flag(each.IsInstead), Number((long)each.Mode),
+            Text(each.Where?.Text), Cell.Array(SqlTypes.Text, each.Actions.Select(static action => Text(action.Text))),
+            Cell.Array(SqlTypes.Boolean, each.Conditions.Select(static text => Flag(text.ReadsRow))),
+        ]));
 
     public static RowRules FromRow(SqlValue[] row) => new(row[0].Integer)
     {
@@ -65,7 +74,20 @@ internal static class RowRuleTable
         HasRowSecurity = row[3].Boolean,
         ForcesRowSecurity = row[4].Boolean,
         DisabledConstraints = [.. row[5].Array.Elements.Select(static oid => oid.Integer)],
+        Rewrites = row[6].IsNull ? [] : Unpack(row[6], ToRewrite),
     };
+
+    private static RewriteRule ToRewrite(SqlValue[] fields)
+    {
+        (SqlValue[] actions, SqlValue[] reads) = (fields[6].Array.Elements, fields[7].Array.Elements);
+        return new RewriteRule(fields[0].Integer, fields[1].Text, (TriggerType)fields[2].Integer, fields[3].Boolean)
+        {
+            Mode = (TriggerMode)fields[4].Integer,
+            Where = fields[5].IsNull ? null : new RuleCondition(fields[5].Text, Alias: "") { ReadsRow = reads[0].Boolean },
+            Actions = [.. actions.Zip(reads[^actions.Length..],
+                static (text, read) => new RuleCondition(text.Text, Alias: "") { IsAction = true, ReadsRow = read.Boolean })],
+        };
+    }
 
     private static RuleCondition? ToCondition(SqlValue text, SqlValue alias) => text.IsNull ? null : new(text.Text, alias.Text);
 }

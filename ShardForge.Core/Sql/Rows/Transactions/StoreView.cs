@@ -71,6 +71,14 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     /// <summary>Returns the same snapshot unfrozen, so that it includes all past and future writes of the transaction.</summary>
     public StoreView Thaw() => IsFrozen ? Copy(frozen: null) : this;
 
+    /// <summary>Returns the same snapshot for the next of the queries into which rules have rewritten a statement.</summary>
+    public StoreView AfterOwnWrites()
+    {
+        StoreView view = Copy(frozen: null);
+        view.PrivateAt = Timestamp.Later(PrivateAt, Owner.PrivateAt);
+        return view;
+    }
+
     /// <summary>Returns a view at another timestamp, whose reads are not validated.</summary>
     public StoreView At(Timestamp moment, bool seesOwnWrites = true) =>
         new(Owner)

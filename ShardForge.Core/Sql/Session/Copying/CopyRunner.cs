@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Planner.Rules;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -105,6 +106,8 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
         Statement source = copy.Source ?? CreateQuery(table!);
         StatementPlan query = StatementPlan.Create(source, plan.Catalog, plan.Evaluation, plan.Parameters);
         IReadOnlyList<ResultColumn> columns = ResultRows.Describe(query);
+        if (query.Rows.Node is RewrittenNode { Queries.Count: not 1 })
+            throw SqlException.NotSupported("COPY of a statement that rules rewrite into none or several");
         if (query.IsChange && columns.Count == 0)
             throw new SqlException(SqlState.FeatureNotSupported, "COPY query must have a RETURNING clause");
         string[] names = [.. columns.Select(static column => column.Name)];

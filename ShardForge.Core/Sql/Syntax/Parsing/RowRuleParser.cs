@@ -2,24 +2,26 @@ using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Syntax.Parsing;
 
-/// <summary>Parses the statements and ALTER TABLE actions about triggers and row-level security.</summary>
+/// <summary>Parses the statements and ALTER TABLE actions about triggers, rules and row-level security.</summary>
 internal sealed class RowRuleParser(Grammar grammar)
 {
     private readonly TokenReader _tokens = grammar.Tokens;
 
-    /// <summary>Whether the CREATE, ALTER or DROP statement that begins here is about a trigger or a policy.</summary>
+    /// <summary>Whether the CREATE, ALTER or DROP statement that begins here is about a trigger, a rule or a policy.</summary>
     public static bool IsNext(TokenReader tokens)
     {
         int at = tokens.Is("create", "or") ? 3 : 1;
-        return tokens.Peek(at).Is("trigger") || tokens.Peek().Is("policy") || (tokens.Is("create") && tokens.Peek(at).Is("constraint"));
+        return tokens.Peek(at).Is("trigger") || tokens.Peek(at).Is("rule") || tokens.Peek().Is("policy")
+            || (tokens.Is("create") && tokens.Peek(at).Is("constraint"));
     }
 
     public RowRuleStatement Parse()
     {
         Token verb = _tokens.Take();
         if (verb.Is("create") && !_tokens.Is("policy"))
-            return ParseTrigger(verb.Position);
-        ObjectKind kind = _tokens.Take().Is("policy") ? ObjectKind.Policy : ObjectKind.Trigger;
+            return _tokens.Is("rule") || (_tokens.Is("or") && _tokens.Peek(2).Is("rule"))
+                ? ParseRule(verb.Position) : ParseTrigger(verb.Position);
+        ObjectKind kind = Enum.Parse<ObjectKind>(_tokens.Take().Text, ignoreCase: true);
         bool ifExists = verb.Is("drop") && grammar.Options.AcceptIfExists();
         string name = _tokens.Name();
         _tokens.Expect("on");
@@ -52,12 +54,56 @@ internal sealed class RowRuleParser(Grammar grammar)
 
         TriggerMode mode = !isOn ? TriggerMode.Disabled
             : _tokens.Accept("always") ? TriggerMode.Always : _tokens.Accept("replica") ? TriggerMode.Replica : TriggerMode.Origin;
-        if (_tokens.Is("rule"))
-            throw SqlException.NotSupported("A rule", position);
+        if (_tokens.Accept("rule"))
+            return new SetRuleMode(position, mode, _tokens.Name());
         _tokens.Expect("trigger");
         return mode is TriggerMode.Origin or TriggerMode.Disabled && _tokens.IsAny("all", "user")
             ? new SetTriggerMode(position, mode, Name: null, _tokens.Take().Is("all"))
             : new SetTriggerMode(position, mode, _tokens.Name(), IsAll: false);
+    }
+
+    private CreateRule ParseRule(int position)
+    {
+        bool isReplaced = _tokens.AcceptPhrase("or", "replace");
+        _tokens.Expect("rule");
+        string name = _tokens.Name();
+        _tokens.Expect("as", "on");
+        TriggerType operation = _tokens.Accept("select") ? TriggerType.None : _tokens.IsAny("insert", "update", "delete")
+            ? Enum.Parse<TriggerType>(_tokens.Take().Text, ignoreCase: true) : throw _tokens.Unexpected();
+        _tokens.Expect("to");
+        ObjectName table = _tokens.ObjectName();
+        string? condition = _tokens.Accept("where") ? ParseText() : null;
+        _tokens.Expect("do");
+        bool isInstead = !_tokens.Accept("also") && _tokens.Accept("instead");
+        List<string> actions = [];
+        if (_tokens.Accept("("))
+        {
+            do
+            {
+                if (!_tokens.IsAny(";", ")"))
+                    actions.Add(ParseRuleAction());
+            }
+            while (_tokens.Accept(";"));
+            _tokens.Expect(")");
+        }
+        else if (!_tokens.Accept("nothing"))
+        {
+            actions.Add(ParseRuleAction());
+        }
+
+        return new CreateRule(position, name, table, operation, isReplaced)
+        {
+            Condition = condition,
+            IsInstead = isInstead,
+            Actions = actions,
+        };
+    }
+
+    private string ParseRuleAction()
+    {
+        Token first = _tokens.Current;
+        Statement action = first.Is("notify") ? grammar.Sessions.ParseNotify() : grammar.Statements.ParsePreparable();
+        return action is Merge ? throw _tokens.Unexpected(first) : _tokens.Text[first.Start.._tokens.EndOfPrevious];
     }
 
     private CreateTrigger ParseTrigger(int position)
@@ -181,10 +227,15 @@ internal sealed class RowRuleParser(Grammar grammar)
     private string ParseCondition()
     {
         _tokens.Expect("(");
-        int start = _tokens.Current.Start;
-        grammar.Expressions.Parse();
-        string text = _tokens.Text[start.._tokens.EndOfPrevious];
+        string text = ParseText();
         _tokens.Expect(")");
         return text;
+    }
+
+    private string ParseText()
+    {
+        int start = _tokens.Current.Start;
+        grammar.Expressions.Parse();
+        return _tokens.Text[start.._tokens.EndOfPrevious];
     }
 }

@@ -208,9 +208,9 @@ internal sealed class StatementParser(Grammar grammar)
                 ? throw new SqlException(SqlState.SyntaxError, "column name must be qualified", path.Position)
                 : new ObjectName(path.Position, path.Catalog, path.Schema) { Catalog = database };
         }
-        else if (_tokens.IsAny("trigger", "policy"))
+        else if (_tokens.IsAny("trigger", "policy", "rule"))
         {
-            kind = _tokens.Take().Is("trigger") ? ObjectKind.Trigger : ObjectKind.Policy;
+            kind = Enum.Parse<ObjectKind>(_tokens.Take().Text, ignoreCase: true);
             column = _tokens.Name();
             _tokens.Expect("on");
             name = _tokens.ObjectName();

@@ -10,6 +10,9 @@ internal sealed record Insert(int Position, NamedTable Table, IReadOnlyList<Assi
 
     public ConflictClause? OnConflict { get; init; }
 
+    /// <summary>In the action of a rule: the rows for each of which VALUES is inserted.</summary>
+    public TableSource? From { get; init; }
+
     /// <summary>The RETURNING list, which is empty if there is no such clause.</summary>
     public IReadOnlyList<SelectItem> Returning { get; init; } = [];
 }

@@ -33,6 +33,7 @@ internal enum ObjectKind
     Aggregate,
     Operator,
     Cast,
+    Rule,
 }
 
 internal sealed record CreateTable(int Position, ObjectName Name, TablePersistence Persistence, bool IfNotExists) : Statement(Position)

@@ -34,7 +34,7 @@ internal enum PolicyCommand
     Update = 'w',
 }
 
-/// <summary>The base class of statements about the trigger or policy <paramref name="Name"/> of a relation.</summary>
+/// <summary>The base class of statements about the trigger, rule or policy <paramref name="Name"/> of a relation.</summary>
 internal abstract record RowRuleStatement(int Position, ObjectKind Kind, string Name, ObjectName Table) : ObjectStatement(Position);
 
 internal sealed record CreateTrigger(int Position, string Name, ObjectName Table, TriggerType Type, ObjectName Function)
@@ -76,6 +76,20 @@ internal sealed record DefinePolicy(int Position, string Name, ObjectName Table,
 
     public string? Check { get; init; }
 }
+
+/// <summary>CREATE RULE. <paramref name="Event"/> is none for ON SELECT. The condition and the actions are texts.</summary>
+internal sealed record CreateRule(int Position, string Name, ObjectName Table, TriggerType Event, bool IsReplaced)
+    : RowRuleStatement(Position, ObjectKind.Rule, Name, Table)
+{
+    public string? Condition { get; init; }
+
+    public bool IsInstead { get; init; }
+
+    public IReadOnlyList<string> Actions { get; init; } = [];
+}
+
+/// <summary>ENABLE or DISABLE RULE.</summary>
+internal sealed record SetRuleMode(int Position, TriggerMode Mode, string Name) : AlterAction(Position);
 
 internal sealed record RenameRowRule(int Position, ObjectKind Kind, string Name, ObjectName Table, string NewName)
     : RowRuleStatement(Position, Kind, Name, Table);
