@@ -38,7 +38,7 @@ public sealed class ObjectTests
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
             "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "Functions", "InternalTriggers", "Operators",
-            "Plpgsql", "Rights", "Temporary", "Triggers", "Values", "Views")]
+            "Plpgsql", "Rights", "Rules", "Temporary", "Triggers", "Values", "Views")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

@@ -111,12 +111,13 @@ internal sealed class FromBinder(PlanContext plan)
 
     private DerivedItem BindQuery(QueryTable source, Scope scope)
     {
-        // Only a LATERAL subquery sees the preceding FROM items.
+        // Only a LATERAL subquery sees the preceding FROM items, but any sees OLD and NEW of a rule.
         Scope outer = source.IsLateral ? scope : scope.WithoutTables();
-        int firstReference = scope.InnerReferences.Count;
+        outer.Tables.AddRange(source.IsLateral ? [] : scope.Tables.FindAll(static table => table.Substitute is not null));
+        int firstReference = outer.InnerReferences.Count;
         QueryPlan query = plan.Queries.Plan(LockingClauses.PushInto(source.Query, source.Alias?.Name, Locks), outer);
         DerivedItem item = CreateDerived(query, source.Alias?.Name ?? "unnamed_subquery", source.Alias);
-        item.LateralSlots = [.. SlotFinder.All(scope.InnerReferences.Skip(firstReference))];
+        item.LateralSlots = [.. SlotFinder.All(outer.InnerReferences.Skip(firstReference))];
         return item;
     }
 

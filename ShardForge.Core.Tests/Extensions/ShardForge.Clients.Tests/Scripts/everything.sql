@@ -162,6 +162,12 @@ create trigger instead instead of insert on joined for each row execute function
 create trigger off after truncate on people execute function note();
 alter table people disable trigger off, enable always trigger on_statement;
 comment on trigger on_row on people is 'A trigger';
+create table entries (id int primary key, entry text);
+create rule once as on insert to entries where exists (select from entries e where e.id = new.id) do instead nothing;
+create rule logged as on update to entries do also (insert into journal values (old.entry); notify entries, 'changed');
+create rule kept as on delete to joined do instead nothing;
+alter table entries disable rule logged;
+comment on rule once on entries is 'A rule';
 insert into people values ('Bob');
 alter table people enable row level security, force row level security;
 create policy own on people to dump_reader, dump_owner using (name = current_user) with check (code is not null);

@@ -34,7 +34,7 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
         {
             Mode = old?.Mode ?? TriggerMode.Origin,
             Where = create.Condition is null ? null : Store(new RuleCondition(create.Condition, Alias: "")),
-            Actions = [.. create.Actions.Select(text => Store(new RuleCondition(text, Alias: "") { IsAction = true }))],
+            Actions = [.. create.Actions.Select(text => Store(new RuleCondition(SpellOutValues(text), Alias: "") { IsAction = true }))],
         };
         if (rule.Actions.Count(static action => new RuleQuery(RuleRows.Parse(action), Origin: null).Returning.Count > 0) > 1)
             throw new SqlException(SqlState.FeatureNotSupported, "cannot have multiple RETURNING lists in a rule");
@@ -127,6 +127,20 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
                     $"RETURNING list's entry {column.Number} has different {(isOfType ? "size" : "type")} from column \"{column.Name}\"");
             }
         }
+    }
+
+    /// <summary>Lists the columns of <c>old.*</c> and <c>new.*</c> in VALUES, which is bound value by value.</summary>
+    private string SpellOutValues(string action)
+    {
+        TokenEdits edits = new(action);
+        foreach (Expression value in SqlParser.Parse(action)[0].Statement is Insert { Source.Body: ValuesBody values }
+            ? values.Rows.SelectMany(static row => row) : [])
+        {
+            if (value is AllColumns { Qualifier: [("old" or "new") and var row] } && edits.Find(value.Position) is { } at)
+                edits.ReplaceName(at, string.Join(", ", relation.Columns.Select(column => $"{row}.{Identifiers.Quote(column.Name)}")));
+        }
+
+        return edits.ToString();
     }
 
     /// <summary>Lists the columns of each star, and qualifies all columns, so that a column that a table gains changes nothing.</summary>

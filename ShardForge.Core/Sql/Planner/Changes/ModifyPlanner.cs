@@ -80,7 +80,10 @@ internal sealed class ModifyPlanner(PlanContext plan)
     public QueryPlan PlanInstead(ModifyTarget target, TriggerType operation, PlanNode source, IReadOnlyList<BoundExpression?> values,
         IReadOnlyList<SelectItem> returning, Scope scope)
     {
-        TriggerSet triggers = new TriggerPlanner(plan).Bind(target.Item.Table, operation, ordinal => values[ordinal] is not null)!;
+        // A view that has no such triggers is only being bound.
+        plan.NeedsLocks = true;
+        TriggerSet triggers = new TriggerPlanner(plan).Bind(target.Item.Table, operation, ordinal => values[ordinal] is not null)
+            ?? new TriggerSet(target.Item.Table.Id, operation, target.Item.Table.Columns.Count, []);
         PlanNode node = TriggerPlanner.Around(new InsteadOfNode(source, triggers, operation, target.Item.Names, values), triggers);
         return AddReturning(target.Finish(node, hasNewRows: operation != TriggerType.Delete), returning, scope);
     }

@@ -44,8 +44,12 @@ internal sealed class ModifyTarget
         }
 
         Names = ViewExpander.BindNames(plan, _view, source, needed);
+
+        // A stored text may change a view whose rules or triggers are created later, as when a dump is restored.
+        bool isLast = _view.Id == lastView
+            || (plan.OnlyBinds && (FindSimple(_view) is null || plan.Catalog.FindRules(_view.Id)?.Rewrites.Count > 0));
         TriggerPlanner triggers = new(plan);
-        if ((_view.Id == lastView ? triggers.CreateStandIn(_view) : triggers.FindStandIn(_view, needed)) is { } standIn)
+        if ((isLast ? triggers.CreateStandIn(_view) : triggers.FindStandIn(_view, needed)) is { } standIn)
         {
             (Item, HasTriggersInstead) = (new TableItem(standIn, Names), true);
             _rows = needed.HasFlag(Privileges.Insert) ? null : ReadAll(_view);

@@ -1,0 +1,94 @@
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Concurrency;
+
+/// <summary>Rules beside other sessions, on three nodes. Each test has a schema of its own.</summary>
+public sealed class ClusterRuleTests
+{
+    private ShardForgeTestCluster _cluster = null!;
+    private int _schemaCount;
+
+    [OneTimeSetUp]
+    public async Task StartAsync() => _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+
+    [OneTimeTearDown]
+    public async Task StopAsync() => await _cluster.DisposeAsync();
+
+    [SetUp]
+    public async Task CreateSchemaAsync()
+    {
+        await TestContext.Out.WriteLineAsync($"seed {_cluster.Seed}");
+        await _cluster[0].RunAsync($"""
+            create schema s{++_schemaCount}; set search_path = s{_schemaCount};
+            create table t (id serial primary key, n int); create table log (n int); create view v as select * from t;
+            insert into t (n) values (0);
+            create function add() returns void language plpgsql as $$ begin insert into t (n) values (1); end $$
+            """);
+    }
+
+    [TestCase("insert", "insert into t (n) values (1)")]
+    [TestCase("insert", "insert into v (n) values (1)")]
+    [TestCase("insert", "select add()")]
+    [TestCase("update", "update t set n = n + 1 where id = 1")]
+    [TestCase("delete", "delete from t where id = 0")]
+    public async Task A_cached_plan_on_another_node_follows_a_new_and_a_dropped_rule(string operation, string change)
+    {
+        await using ShardForgeConnection writer = await OpenAsync(1);
+        await using ShardForgeConnection owner = await OpenAsync(2);
+        await RepeatAsync();
+        await owner.RunAsync("insert into t values (0, 0)");
+        await owner.RunAsync($"create rule logged as on {operation} to t do instead insert into log values (1)");
+        await RepeatAsync();
+        await owner.RunAsync("drop rule logged on t");
+        await RepeatAsync();
+
+        Assert.That(await owner.RunAsync("select count(*) from log"), Is.EqualTo("3"));
+
+        async Task RepeatAsync()
+        {
+            for (int i = 0; i < 3; i++)
+                await writer.RunAsync(change);
+        }
+    }
+
+    [Test]
+    public async Task A_statement_that_waited_for_a_new_rule_obeys_it([Values("t", "v")] string relation)
+    {
+        await using ShardForgeConnection writer = await OpenAsync(1);
+        await using ShardForgeConnection owner = await OpenAsync(2);
+        await owner.RunAsync($"begin; create rule kept as on delete to {relation} do instead nothing");
+        (int waiting, int holding) = (await writer.PidAsync(), await owner.PidAsync());
+        Task<string> deleting = writer.RunAsync("delete from v where id = 1");
+        await _cluster[0].UntilBlockedAsync(waiting, holding);
+        await owner.RunAsync("commit");
+        await deleting;
+
+        Assert.That(await owner.RunAsync("select count(*) from t"), Is.EqualTo("1"));
+    }
+
+    // As in PostgreSQL, the action has logged the row of the snapshot before the statement waits for the newer one.
+    [Test]
+    public async Task An_action_runs_once_although_its_statement_waits_for_a_row()
+    {
+        await using ShardForgeConnection writer = await OpenAsync(1);
+        await using ShardForgeConnection holder = await OpenAsync(2);
+        await holder.RunAsync("create rule logged as on update to t where new.n < 10 do insert into log values (new.n)");
+        await holder.RunAsync("begin; update t set n = 10 where id = 1");
+        (int waiting, int holding) = (await writer.PidAsync(), await holder.PidAsync());
+        Task<string> changing = writer.RunAsync("update t set n = n + 1 where id = 1");
+        await _cluster[0].UntilBlockedAsync(waiting, holding);
+        await holder.RunAsync("commit");
+        await changing;
+
+        Assert.That(await holder.RunAsync("select string_agg(t.n || ' ' || log.n, ',') from t, log"), Is.EqualTo("11 1"));
+    }
+
+    private async Task<ShardForgeConnection> OpenAsync(int node)
+    {
+        ShardForgeConnection connection = await _cluster[node].Sql.OpenConnectionAsync();
+        await connection.RunAsync($"set search_path = s{_schemaCount}");
+        return connection;
+    }
+}
