@@ -34,7 +34,8 @@ public sealed class UnusedNumberTests(int nodes)
             create function loud(n int) returns int immutable language plpgsql as 'begin raise notice ''%'', n; return n; end';
             create table first (id int); create table second (id int);
             create trigger showing after insert on first for each row execute function show();
-            create trigger showing after insert on second for each row execute function show()
+            create trigger showing after insert on second for each row execute function show();
+            create table whole (id int); create trigger showing after insert on whole execute function show()
             """);
     }
 
@@ -52,6 +53,10 @@ public sealed class UnusedNumberTests(int nodes)
     [TestCase("s", "do 'begin for i in 1..9 loop insert into t (n) values (least(i, 2)); end loop; end'", 3)]
     [TestCase("s", "do 'begin for i in 1..9 loop insert into t (n) values (i - 4); end loop; end'", 4)]
     [TestCase("p_id_seq", $"insert into p (n) {Values}", 3)]
+    [TestCase("s", "insert into t values (default, 1), (7, 2), (default, 2), (8, 4), (default, 5)", 2)]
+    [TestCase("s", "insert into t select coalesce(nullif(g % 2, 1), nextval('s')), least(g, 1030) from generate_series(1, 3000) g", 516)]
+    [TestCase("s", "insert into t select nextval('s'), 1 union all select 9, 1 union all select nextval('s'), 3", 1)]
+    [TestCase("s", "insert into t select nextval('s'), 1 from generate_series(1, 9) order by 1 desc", 9)]
     [TestCase("p_id_seq", "insert into p (n) values (1), (2), (3) returning 1 / (n - 2)", 2)]
     [TestCase("s", "insert into t (n) select generate_series(1, 3000) returning 1 / (n - 1030)", 1030)]
     [TestCase("s", "insert into d select nextval('s'), g from generate_series(1, 3000) g returning (select 1 / (n - 3))", 3)]
@@ -108,6 +113,7 @@ public sealed class UnusedNumberTests(int nodes)
     [TestCase("do 'begin for i in 1..5 loop insert into t (n) values (loud(least(i, 2))); end loop; end'", "1 2 2")]
     [TestCase("do 'declare x int; begin for i in 1..5 loop insert into t (n) values (least(i, 2)); x := loud(i); end loop; end'", "1 2")]
     [TestCase("with a as (insert into first values (1), (2) returning id) insert into second select -id from a", "1 -1 2 -2")]
+    [TestCase("with a as (insert into whole values (1), (2) returning id) insert into second select id from a", "1 2 <NULL>")]
     public async Task Notices_come_as_if_each_row_were_finished_before_the_next(string insert, string notices)
     {
         await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('seen_id_seq', 1, false)");

@@ -28,10 +28,12 @@ internal readonly struct SequenceBatch : IDisposable
     /// <summary>Returns the sequence of each step, or none unless all steps are unconditional calls of <c>nextval</c>.</summary>
     public static uint[] FindCalls(IEnumerable<Subquery> steps)
     {
-        uint?[] calls = [.. steps.Select(static step => step.Guards.Count > 0 ? null
-            : (step.Query.Node as NextValueNode)?.Oid ?? (step.Query.Node as SequenceNode)?.NextOf)];
+        uint?[] calls = [.. steps.Select(static step => step.Guards.Count > 0 ? null : SequenceOf(step))];
         return calls.Contains(null) ? [] : Array.ConvertAll(calls, static oid => oid!.Value);
     }
+
+    /// <summary>Returns the sequence if the step is a call of <c>nextval</c> with a constant name, and otherwise null.</summary>
+    public static uint? SequenceOf(Subquery step) => (step.Query.Node as NextValueNode)?.Oid ?? (step.Query.Node as SequenceNode)?.NextOf;
 
     public void Dispose() => _sequences?.EndBatch();
 }
@@ -42,9 +44,6 @@ internal readonly struct SequenceBatch : IDisposable
 internal sealed class NumberedValuesNode(PlanNode values, uint[] calls) : PlanNode
 {
     public override IReadOnlyList<PlanNode> Inputs => [values];
-
-    /// <summary>The calls that each row makes, or none if the rows differ in that.</summary>
-    public uint[] CallsOfEachRow { get; init; } = [];
 
     public override string Describe() => "Values Scan";
 

@@ -98,8 +98,8 @@ internal sealed class PlanContext : BindContext
     /// <inheritdoc cref="StatementPlan.InsertOutputMayFail"/>
     public bool InsertOutputMayFail { get; set; }
 
-    /// <summary>How many data-modifying CTEs come before the first part of the statement that fires row triggers.</summary>
-    public int? FirstPartWithRowTriggers { get; set; }
+    /// <summary>How many data-modifying CTEs come before the first part of the statement that fires triggers.</summary>
+    public int? FirstPartWithTriggers { get; set; }
 
     public override PlanContext CreateInner(EvaluationContext? evaluation = null, ParameterTable? parameters = null) =>
         new(Catalog, evaluation ?? Evaluation, parameters ?? new ParameterTable([], names: null))

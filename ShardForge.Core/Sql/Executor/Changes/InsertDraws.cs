@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Types;
@@ -13,32 +14,86 @@ internal sealed class InsertDraws
 {
     private readonly ISequences _sequences;
 
-    // The sequences that each row calls in the operator itself, and in the last step of its source.
-    private readonly uint[] _own, _ofSource;
-    private long[] _beforeBatch = [], _afterSource = [];
+    // The sequences that each row calls in the operator itself, and those that its source calls.
+    private readonly uint[] _own;
+    private readonly SourceCalls[] _ofSource;
+    private long[] _beforeBatch = [];
     private List<SqlValue[]> _batch = [];
-    private long _unreached;
+
+    private InsertDraws(ISequences sequences, uint[] own, SourceCalls[] ofSource) =>
+        (_sequences, _own, _ofSource) = (sequences, own, ofSource);
+
+    /// <summary>The source's calls of one sequence. A row holds each result in a slot, or NULL if it has not made that call.</summary>
+    private sealed class SourceCalls(uint oid, IEnumerable<int> slots, long countBefore)
+    {
+        private readonly int[] _slots = [.. slots];
+
+        public uint Oid => oid;
+
+        /// <summary>The session's count of calls before the statement.</summary>
+        public long CountBefore => countBefore;
+
+        /// <summary>That count after the last row that the source has returned.</summary>
+        public long CountAfter { get; set; }
+
+        /// <summary>The calls of the rows after the current batch.</summary>
+        public long Unreached { get; set; }
+
+        public long CountIn(List<SqlValue[]> rows)
+        {
+            long count = 0;
+            foreach (SqlValue[] row in rows)
+            {
+                foreach (int slot in _slots)
+                    count += row[slot].IsNull ? 0 : 1;
+            }
+
+            return count;
+        }
+    }
 
     // PostgreSQL's COPY also numbers a batch of rows before it looks for duplicates, unless a BEFORE trigger fires.
     private bool BeginsWholeBatch { get; init; }
 
-    private InsertDraws(ISequences sequences, uint[] own, uint[] ofSource) => (_sequences, _own, _ofSource) = (sequences, own, ofSource);
+    /// <summary>Finds the slots of the <c>nextval</c> calls whose rows reach the insert one for one and in their order.</summary>
+    public static ILookup<uint, int> FindCalls(PlanNode source)
+    {
+        List<(uint Oid, int Slot)> calls = [];
+        for (Stack<PlanNode> open = new([source]); open.TryPop(out PlanNode? node);)
+        {
+            foreach (Subquery step in (node as SubqueryNode)?.Queries ?? [])
+            {
+                if (SequenceBatch.SequenceOf(step) is { } oid)
+                    calls.Add((oid, step.Slot));
+            }
+
+            foreach (PlanNode input in node is AppendNode ? node.Inputs
+                : node is SubqueryNode or ProjectNode or NumberedValuesNode ? [node.Inputs[0]] : [])
+            {
+                open.Push(input);
+            }
+        }
+
+        return calls.ToLookup(static call => call.Oid, static call => call.Slot);
+    }
 
     /// <returns>Null if the statement draws no numbers ahead.</returns>
     public static InsertDraws? For(InsertNode insert, StatementRun run)
     {
-        uint[] ofSource = (insert.Source as SubqueryNode)?.NextValues ?? (insert.Source as NumberedValuesNode)?.CallsOfEachRow ?? [];
+        if (insert.IsSingleRow || insert.NextValues.Length + insert.CallsOfSource.Count == 0 || run.Sequences is not { } sequences)
+            return null;
         bool isWhole = insert is { IsCopy: true, IsOfMerge: false } && insert.Triggers?.HasBeforeRow != true;
-        return insert.IsSingleRow || insert.NextValues.Length + ofSource.Length == 0 || run.Sequences is null ? null
-            : new InsertDraws(run.Sequences, insert.NextValues, isWhole ? [] : ofSource) { BeginsWholeBatch = isWhole };
+        SourceCalls[] ofSource =
+            isWhole ? [] : [.. insert.CallsOfSource.Select(slots => new SourceCalls(slots.Key, slots, sequences.CountCalls(slots.Key)))];
+        return new InsertDraws(sequences, insert.NextValues, ofSource) { BeginsWholeBatch = isWhole };
     }
 
     public async IAsyncEnumerable<List<SqlValue[]>> CountAsync(IAsyncEnumerable<List<SqlValue[]>> source)
     {
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
-            _unreached += rows.Count;
-            _afterSource = Array.ConvertAll(_ofSource, _sequences.CountCalls);
+            foreach (SourceCalls calls in _ofSource)
+                (calls.Unreached, calls.CountAfter) = (calls.Unreached + calls.CountIn(rows), _sequences.CountCalls(calls.Oid));
             yield return rows;
         }
     }
@@ -46,7 +101,8 @@ internal sealed class InsertDraws
     public void BeginBatch(List<SqlValue[]> rows)
     {
         _batch = rows;
-        _unreached -= rows.Count;
+        foreach (SourceCalls calls in _ofSource)
+            calls.Unreached -= calls.CountIn(rows);
         _beforeBatch = Array.ConvertAll(_own, _sequences.CountCalls);
     }
 
@@ -61,13 +117,10 @@ internal sealed class InsertDraws
             undone[oid] = made > count * calls ? 0 : Math.Max(made - (begun * calls), 0);
         }
 
-        // The source's numbers are the session's last ones only if nothing has called the sequence since.
-        foreach ((int i, uint oid) in _ofSource.Index())
-        {
-            if (_sequences.CountCalls(oid) == _afterSource[i])
-                undone[oid] = (_unreached + count - begun) * _ofSource.Count(each => each == oid);
-        }
-
+        // The source's numbers are the session's last ones only if nothing has called the sequence since. Those of an earlier statement
+        // are never undone.
+        foreach (SourceCalls calls in _ofSource.Where(each => _sequences.CountCalls(each.Oid) == each.CountAfter))
+            undone[calls.Oid] = Math.Min(calls.Unreached + calls.CountIn(_batch[begun..]), calls.CountAfter - calls.CountBefore);
         return _sequences.GiveBackAsync(undone);
     }
 }

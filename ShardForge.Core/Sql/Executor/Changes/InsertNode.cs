@@ -91,6 +91,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
 
+    /// <inheritdoc cref="InsertDraws.FindCalls"/>
+    public ILookup<uint, int> CallsOfSource => field ??= InsertDraws.FindCalls(Source);
+
     // The referencing columns whose values are known before the row has its numbers. A foreign key that has another one finds NULL there.
     private int[] EarlyReferences => field ??= [.. Table.ForeignKeys.SelectMany(static key => key.Columns).Select(Table.IndexOfColumn)
         .Where(i => Table.Columns[i].Generated is null && Values[i] is { } value && PureExpressions.AreStable([value]))];

@@ -260,7 +260,6 @@ internal sealed class InsertPlanner(PlanContext plan)
         BoundExpression[][] rows = new BoundExpression[body.Rows.Count][];
         PlanNode?[] inner = new PlanNode?[rows.Length];
         List<Subquery> steps = [];
-        uint[]? ofEachRow = null;
         for (int r = 0; r < rows.Length; r++)
         {
             IReadOnlyList<Expression> given = body.Rows[r];
@@ -271,8 +270,6 @@ internal sealed class InsertPlanner(PlanContext plan)
             for (int i = 0; i < count; i++)
                 rows[r][i] = parts?[i] ?? BindValue(columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
             steps.AddRange(scope.Subqueries);
-            uint[] ofRow = ofEachRow is [] ? [] : SequenceBatch.FindCalls(scope.Subqueries);
-            ofEachRow = (ofEachRow ?? ofRow).AsSpan().SequenceEqual(ofRow) ? ofRow : [];
             if (scope.Subqueries.Count > 0)
                 inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
         }
@@ -280,8 +277,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         if (steps.Count == 0)
             return new ValuesNode(rows, slots);
         AppendNode list = new([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
-        return SequenceBatch.FindCalls(steps) is { Length: > 1 } calls
-            ? new NumberedValuesNode(list, calls) { CallsOfEachRow = ofEachRow! } : list;
+        return SequenceBatch.FindCalls(steps) is { Length: > 1 } calls ? new NumberedValuesNode(list, calls) : list;
     }
 
     private Func<int, BoundExpression> BinderOf(IReadOnlyList<Expression> row, Scope scope) => i => row[i] is DefaultValue

@@ -47,13 +47,10 @@ internal sealed class TriggerPlanner(PlanContext plan)
         TriggerSet set = new(table.Id, operation, relation.Columns.Count, triggers);
         plan.Sequences.IsWatched |= set.IsRowByRow || (set.HasBeforeRow && relation.View is not null);
 
-        // A data-modifying CTE passes its rows on one by one, which shows if another part of the statement has row triggers too.
-        if (Array.Exists(triggers, static each => each.Definition.IsForEachRow)
-            && (plan.FirstPartWithRowTriggers ??= plan.ModifyingCtes.Count) < plan.ModifyingCtes.Count)
-        {
+        // A data-modifying CTE passes its rows on one by one, which shows if it has triggers and a later part has row triggers.
+        plan.FirstPartWithTriggers ??= plan.ModifyingCtes.Count;
+        if (plan.FirstPartWithTriggers < plan.ModifyingCtes.Count && Array.Exists(triggers, static each => each.Definition.IsForEachRow))
             plan.CallsVolatileRoutine = true;
-        }
-
         return set;
 
         bool IsUpdated(int ordinal) => isAssigned!(ordinal) || (table.Columns[ordinal].Generated is { } text
