@@ -14,7 +14,8 @@ namespace ShardForge.Tests.Sql.Text;
 public sealed class MigrationFeatureTests
 {
     [Test]
-    public async Task Rare_features_match_PostgreSQL([Values("Migrations.txt", "RareTypes.txt")] string file)
+    public async Task Rare_features_match_PostgreSQL(
+        [Values("Encryption.txt", "Migrations.txt", "RareTypes.txt", "RowTypes.txt", "SchemaScripts.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -50,7 +50,7 @@ internal sealed class RowBinder(BindContext plan)
             return Read(columns[0]);
         if (table.WholeRow is { } whole)
             return Read(whole);
-        SqlType? named = table.RelationOid == 0 ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
+        SqlType? named = table.RelationOid < Oids.FirstUserOid ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
         SqlType type = named?.Fields!.Count == columns.Length
             ? named : SqlTypes.RecordOf([.. columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]);
         RowValue row = new([.. columns.Select(Read)], type);
@@ -116,7 +116,7 @@ internal sealed class RowBinder(BindContext plan)
     /// </summary>
     private int[]? FindShapeOfView(SqlType type)
     {
-        if (type is not { IsUserDefined: true, Fields: not null })
+        if (type is not { IsUserDefined: true, Fields: not null, Schema: not SystemRelation.InformationSchema })
             return null;
         plan.Names?.Fields.Add(new UsedField(0, 0, type, ""));
         uint oid = CatalogTypes.SourceOf(type.Oid);

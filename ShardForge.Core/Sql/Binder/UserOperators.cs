@@ -11,7 +11,8 @@ namespace ShardForge.Sql.Binder;
 internal sealed class UserOperators(BindContext plan)
 {
     private readonly IReadOnlyList<Routine> _casts =
-        [.. plan.Catalog.Defined.OverloadsOf(Routine.CastName)?.Where(static each => each.IsCast) ?? []];
+        [.. plan.Catalog.Defined.OverloadsOf(Routine.CastName)
+            ?.Where(each => each.IsCast && !each.InputTypes.Any(type => plan.Catalog.Types.Get(type).IsDomain)) ?? []];
 
     /// <summary>The source and target types of the implicit casts, or null if there are none.</summary>
     public IReadOnlySet<(uint Source, uint Target)>? ImplicitCasts => _casts.Count == 0 ? null : field ??= _casts

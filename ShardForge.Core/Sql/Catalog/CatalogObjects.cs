@@ -165,8 +165,8 @@ internal sealed class CatalogObjects
     }
 
     /// <summary>
-    /// Completes a view or composite type. A column of a table's row type is listed as <c>record</c>, because row types are built from
-    /// these entries.
+    /// Completes a view or composite type. A column of a table's row type is listed as <c>record</c> unless that type is stored, because
+    /// the other row types are built from these entries.
     /// </summary>
     private RelationEntry WithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
     {

@@ -15,7 +15,8 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     /// <summary>Returns the user-defined types and row types of the listed objects, without their array types.</summary>
     public IEnumerable<SqlType> DefinedBy(CatalogObjects objects) =>
-        objects.Types.Select(type => Get(type.Oid)).Concat(objects.Relations.Select(FindRow).OfType<SqlType>());
+        objects.Types.Select(type => Get(type.Oid)).Concat(objects.Relations
+            .Where(static relation => !CatalogObjects.IsSystem(relation.Schema)).Select(FindRow).OfType<SqlType>());
 
     /// <summary>Returns the OID of the type definition or relation that an array type or row type is derived from.</summary>
     public static uint SourceOf(uint type) => type & ~(RowBit | UserTypes.ArrayBit);
@@ -30,27 +31,52 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         return (oid & UserTypes.ArrayBit) == 0 ? row : row?.Array;
     }
 
+    /// <summary>Returns the types as they would be after a type or the row type of a relation was added or replaced.</summary>
+    /// <exception cref="SqlException">The type would contain itself, or a row type that cannot be stored.</exception>
+    public UserTypes With(uint oid, UserType changed)
+    {
+        Dictionary<uint, UserType?> changes = new() { [oid] = changed };
+        StoredRowTypes.Complete(catalog.Defined.Types, changes, used: [], id =>
+            (catalog.FindTable(id) is { } table ? StoredRowTypes.Describe(table)
+                : catalog.FindView(id) is { } view ? StoredRowTypes.Describe(view) : null) is { } row
+            && !SchemaNames.IsTemporary(row.Schema) ? row
+                : throw SqlException.NotSupported("Storing the row type of a temporary or system relation"));
+        return catalog.Defined.Types.With(changes);
+    }
+
     /// <summary>Resolves a type name. Built-in types take precedence, wherever <c>pg_catalog</c> is in the search path.</summary>
     public SqlType? Find(ObjectName name, IEnumerable<string> schemas) =>
         name.Schema is null or SystemRelation.PgCatalog && SqlTypes.TryGet(name.Name, out SqlType? builtIn)
         ? (name.Schema is null && YieldsToUserType(name.Name)
             ? schemas.Select(schema => catalog.Defined.Types.Find(schema, name.Name)).FirstOrDefault(static own => own is not null)
             : null) ?? builtIn
-        : schemas.Select(schema => Find(schema, name.Name) ?? (name.Name is ['_', .. var element] ? Find(schema, element)?.Array : null))
+        : name.Schema == SystemRelation.InformationSchema && BaseOfStandardDomain(name.Name) is { } standard ? standard
+        : (name is { Schema: null, Name: ['p', 'g', '_', ..] } ? schemas.Append(SystemRelation.PgCatalog) : schemas)
+            .Select(schema => Find(schema, name.Name) ?? (name.Name is ['_', .. var element] ? Find(schema, element)?.Array : null))
             .FirstOrDefault(static found => found is not null);
+
+    /// <summary>The columns of <c>information_schema</c> have the base types of its domains, and so do casts to them.</summary>
+    private static SqlType? BaseOfStandardDomain(string name) => name switch
+    {
+        "sql_identifier" => SqlTypes.Name,
+        "character_data" or "yes_or_no" => SqlTypes.VarChar,
+        "cardinal_number" => SqlTypes.Int4,
+        "time_stamp" => SqlTypes.TimestampTz,
+        _ => null,
+    };
 
     /// <summary>Whether a released build lacked this built-in type, so that a program may mean its own by that name.</summary>
     public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml";
 
     public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)
-        ?? (catalog.IsTaken(schema, name) && catalog.Objects.TryGetRelation(schema, name, out RelationEntry? relation)
-            ? FindRow(relation) : null);
+        ?? ((catalog.IsTaken(schema, name) || SystemRelation.TryGet(schema, name, out _))
+            && catalog.Objects.TryGetRelation(schema, name, out RelationEntry? relation) ? FindRow(relation) : null);
 
-    /// <summary>Returns the OID of a relation's row type, or 0 if it has none.</summary>
+    /// <summary>Returns the OID of a relation's row type, or 0 if <c>pg_type</c> lists none.</summary>
     public static uint RowOidOf(RelationEntry relation) => relation.Kind == 'c' ? relation.Oid
         : relation.Kind is 'r' or 'v' or 'm' && !CatalogObjects.IsSystem(relation.Schema) ? relation.Oid | RowBit : 0;
 
-    private SqlType? FindRow(RelationEntry relation) => (RowOidOf(relation) & RowBit) != 0
+    private SqlType? FindRow(RelationEntry relation) => relation.Kind is 'r' or 'v' or 'm'
         ? CatalogDependencies.NoteAll(_rows).GetOrAdd(relation.Oid,
             static (oid, relation) => UserTypes.CreateComposite(relation.Schema.Name, relation.Name, oid | RowBit,
             [.. relation.Columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]), relation)

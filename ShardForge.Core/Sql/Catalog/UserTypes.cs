@@ -7,6 +7,7 @@ using ShardForge.Sql.Types.Formats;
 namespace ShardForge.Sql.Catalog;
 
 /// <summary>Builds runtime types from the stored definitions of enums, domains and composite types. Immutable once built.</summary>
+/// <remarks>It also has the <see cref="StoredRowTypes">row types that are stored</see>, but finds them only by their OIDs.</remarks>
 internal sealed class UserTypes
 {
     /// <summary>The bit that marks the OID of an array of a user-defined type. The other bits are the element's OID.</summary>
@@ -16,6 +17,7 @@ internal sealed class UserTypes
     private const int DepthMax = 64;
 
     private readonly ImmutableSortedDictionary<uint, UserType> _definitions = ImmutableSortedDictionary<uint, UserType>.Empty;
+    private readonly HashSet<uint> _building = [];
     private readonly ImmutableDictionary<(string Schema, string Name), SqlType> _byName =
         ImmutableDictionary<(string, string), SqlType>.Empty;
     private ImmutableDictionary<uint, (SqlType Type, int Depth)> _built = ImmutableDictionary<uint, (SqlType, int)>.Empty;
@@ -34,26 +36,36 @@ internal sealed class UserTypes
         for (int count = 0; count < replaced.Count;)
         {
             count = replaced.Count;
-            replaced.UnionWith([.. Definitions.Where(type => type.Parts.Any(part => replaced.Contains(part.Type & ~ArrayBit)))
-                .Select(static type => type.Oid)]);
+            replaced.UnionWith([.. _definitions.Where(each => each.Value.Parts.Any(part => replaced.Contains(part.Type & ~ArrayBit)))
+                .Select(static each => each.Key)]);
         }
 
         Replaced = replaced;
-        _byName = _byName.RemoveRange(replaced.Select(oid => (_definitions[oid].Schema, _definitions[oid].Name)));
+        _byName = _byName.RemoveRange(replaced.Where(static oid => !StoredRowTypes.IsRowType(oid))
+            .Select(oid => (_definitions[oid].Schema, _definitions[oid].Name)));
         _built = _built.RemoveRange(replaced);
         _definitions = _definitions.RemoveRange(changes.Keys)
-            .AddRange(changes.Values.OfType<UserType>().Select(static type => KeyValuePair.Create(type.Oid, type)));
+            .AddRange(changes.Where(static each => each.Value is not null)
+                .Select(static each => KeyValuePair.Create(each.Key, each.Value!)));
+        Rows = [.. (old?.Rows ?? []).Union(changes.Keys.Where(StoredRowTypes.IsRowType)).Where(_definitions.ContainsKey)];
         foreach (uint oid in replaced.Union(changes.Keys).Where(_definitions.ContainsKey))
-            _byName = _byName.SetItem((_definitions[oid].Schema, _definitions[oid].Name), Find(oid)!);
+        {
+            SqlType type = Find(oid)!;
+            if (!StoredRowTypes.IsRowType(oid))
+                _byName = _byName.SetItem((type.Schema, type.Name), type);
+        }
     }
 
-    public IEnumerable<UserType> Definitions => CatalogDependencies.NoteAll(_definitions.Values);
+    public IEnumerable<UserType> Definitions =>
+        CatalogDependencies.NoteAll(_definitions.Values.Take(_definitions.Count - Rows.Count));
+
+    /// <summary>The OIDs of the stored row types, which sort after all others.</summary>
+    public IReadOnlyList<uint> Rows { get; }
+
+    public UserType? FindRow(uint oid) => _definitions.GetValueOrDefault(oid);
 
     /// <summary>The types of the previous version that were changed or dropped, or that contain such a type.</summary>
     public IReadOnlySet<uint> Replaced { get; }
-
-    /// <summary>The types as they would be after a definition was added or replaced.</summary>
-    public UserTypes With(UserType changed) => With(new Dictionary<uint, UserType?> { [changed.Oid] = changed });
 
     /// <summary>Returns the next version, which shares the unaffected types. Null stands for a dropped type.</summary>
     public UserTypes With(IReadOnlyDictionary<uint, UserType?> changes) => new(this, changes);
@@ -64,29 +76,33 @@ internal sealed class UserTypes
         return _byName.GetValueOrDefault((schema, name));
     }
 
-    /// <summary>Finds a user-defined or built-in type by OID. Row types of relations are not included.</summary>
+    /// <summary>Finds a user-defined or built-in type by OID. The row type of a relation is included only if it is stored.</summary>
     public SqlType? Find(uint oid)
     {
         if (SqlTypes.TryGet(oid, out SqlType? builtIn))
             return builtIn;
         if ((oid & ArrayBit) != 0)
             return _definitions.ContainsKey(oid & ~ArrayBit) ? Find(oid & ~ArrayBit)!.Array : null;
-        CatalogDependencies.Note(CatalogLookupKind.Object, Oids.IdOf(oid));
+        CatalogDependencies.Note(CatalogLookupKind.Object, Oids.IdOf(CatalogTypes.SourceOf(oid)));
         if (_built.TryGetValue(oid, out (SqlType Type, int Depth) known) || !_definitions.TryGetValue(oid, out UserType? definition))
             return known.Type;
-        SqlType type = Build(definition);
+        StackGuard.Check();
+        if (!_building.Add(oid))
+            throw new SqlException(SqlState.InvalidTableDefinition, $"composite type {definition.Name} cannot be made a member of itself");
+        SqlType type = Build(oid, definition);
+        _building.Remove(oid);
         int depth = 1 + definition.Parts.Select(part => _built.GetValueOrDefault(part.Type & ~ArrayBit).Depth).DefaultIfEmpty().Max();
         _built = _built.Add(oid, (type, depth));
         return depth <= DepthMax
             ? type : throw new SqlException(SqlState.StatementTooComplex, $"types are nested more than {DepthMax} deep");
     }
 
-    private SqlType Build(UserType definition)
+    private SqlType Build(uint oid, UserType definition)
     {
         TypeField[] parts =
             [.. definition.Parts.Select(part => new TypeField(part.Name, Find(part.Type)!.WithOwn(part.Collation), part.Modifier))];
         if (definition.Kind == UserTypeKind.Composite)
-            return CreateComposite(definition.Schema, definition.Name, definition.Oid, parts, definition);
+            return CreateComposite(definition.Schema, definition.Name, oid, parts, StoredRowTypes.IsRowType(oid) ? null : definition);
         SqlType? parent = definition.Kind == UserTypeKind.Domain ? parts[0].Type : null;
         SqlType? template = definition.Kind == UserTypeKind.Base ? BuiltInExtensions.FindType(definition.Name) : null;
         SqlType? subtype = definition.Kind == UserTypeKind.Range ? parts[0].Type : null;
@@ -132,5 +148,6 @@ internal sealed class UserTypes
         new() { Schema = "", Name = "", DisplayName = $"{oid}", Oid = oid, Category = TypeCategory.User, Format = SqlTypes.Text.Format };
 
     private static string DisplayNameOf(string schema, string name) =>
-        schema == CatalogImage.PublicSchema ? Identifiers.Quote(name) : $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
+        schema is CatalogImage.PublicSchema or SystemRelation.PgCatalog ? Identifiers.Quote(name)
+            : $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
 }

@@ -16,7 +16,7 @@ internal sealed class DdlRunner(DdlContext context)
 {
     public static bool CanRun(Statement statement) =>
         statement is CreateTable or CreateTableAs or CreateSchema or CreateSequence or CreateIndex or CreateView
-        or AlterSequence or Alter or Drop or Truncate or Reindex or ClusterTable or StatisticsStatement
+        or AlterSequence or Alter or Drop or Truncate or Reindex or ClusterTable or DropAbsent or StatisticsStatement
         || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
 
     /// <returns>The command tag for the client.</returns>
@@ -57,6 +57,8 @@ internal sealed class DdlRunner(DdlContext context)
             return await new RowRuleRunner(context).RunAsync(rule).ConfigureAwait(false);
         if (statement is StatisticsStatement ofStatistics)
             return await new StatisticsRunner(context).RunAsync(ofStatistics).ConfigureAwait(false);
+        if (statement is DropAbsent absent)
+            return Skip(absent);
         if (statement is ClusterTable cluster)
         {
             new SettingAlterations(context).Run(cluster);
@@ -121,6 +123,19 @@ internal sealed class DdlRunner(DdlContext context)
             default:
                 throw SqlException.NotSupported(statement.GetType().Name, statement.Position);
         }
+    }
+
+    private string Skip(DropAbsent drop)
+    {
+        foreach (ObjectName name in drop.Names)
+        {
+            if (drop.Kind == "foreign table"
+                && (context.CreatePlan().FindTable(name)?.Id ?? context.CreatePlan().FindView(name)?.Id) is not null)
+                throw new SqlException(SqlState.WrongObjectType, $"\"{name.Name}\" is not a foreign table");
+            context.Notice($"{drop.Kind} \"{name.Name}\" does not exist, skipping");
+        }
+
+        return $"DROP {drop.Kind.ToUpperInvariant()}";
     }
 
     private async ValueTask CreateAsync(CreateTable create)

@@ -37,6 +37,14 @@ internal readonly struct ObjectNames(CatalogObjects objects)
             return CreatePlan(context).Types.Find(type)?.Oid;
         }
 
+        if (kind == NamedKind.Operator)
+        {
+            ObjectName symbol = new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Operator);
+            CheckUsage(symbol, context);
+            return new ObjectFinder(CreatePlan(context)).Find(ObjectKind.Operator, symbol)?.Oid
+                ?? throw SqlException.NotSupported("A regoperator for anything but a user-defined operator");
+        }
+
         if (kind == NamedKind.Procedure)
         {
             uint? defined = context.Server!.Catalog.Defined.Routines.Count == 0 ? null
@@ -95,6 +103,8 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         NamedKind.Function or NamedKind.Procedure when context.Server!.Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine) =>
             kind == NamedKind.Function
                 ? SearchPaths.Qualify(routine.Schema, routine.Name, context) : routine.Describe(context.Server!.Catalog, context),
+        NamedKind.Operator => context.Server!.Catalog.Defined.Find(oid) is Routine { IsOperator: true } named
+            ? Write(named, context) : null,
         NamedKind.Schema => objects.Schemas.FirstOrDefault(schema => schema.Oid == oid) is { } schema ? Identifiers.Quote(schema.Name)
             : null,
         NamedKind.Role => context.Server!.Catalog.Security.Find(oid) is { } role ? Identifiers.Quote(role.Name) : null,
@@ -102,6 +112,11 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         NamedKind.Function => BuiltInFunction.Find(oid)?.Name is { } name ? char.IsUpper(name[0]) ? Identifiers.Quote(name) : name : null,
         _ => BuiltInFunction.Find(oid)?.Describe(),
     };
+
+    private static string Write(Routine named, EvaluationContext context) =>
+        (context.SearchPath.Contains(named.Schema) ? "" : $"{Identifiers.Quote(named.Schema)}.")
+        + $"{named.Name}({(named.Parameters.Count == 1 ? "NONE," : "")}"
+        + $"{string.Join(',', named.InputTypes.Select(type => context.Server!.Catalog.Types.Get(type).NameIn(context)))})";
 
     private string Write(RelationEntry relation, EvaluationContext context) => objects.IsVisible(relation, context)
         ? Identifiers.Quote(relation.Name)

@@ -16,7 +16,7 @@ internal abstract class SystemRows
         [
             ExtendedStatisticsRelations.All, PartitionRelations.All,
             ObjectRelations.All, TypeRelations.All, ServerRelations.All, DefinitionViews.All, InformationTables.All,
-            InformationConstraints.All, InformationOthers.All, CommentRelations.All, UserTypeRelations.All,
+            InformationConstraints.All, InformationOthers.All, UsageRelations.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
                 PartDependencies.All,
             RuleRelations.All, RewriteRelations.All, RowRuleRelations.All, StatisticsRelations.All, ActivityRelations.All,

@@ -7,6 +7,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Routines;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
@@ -125,11 +126,20 @@ internal sealed class PlanContext : BindContext
     public override (ResolvedFunction Function, BoundExpression[] Arguments)? TryResolveAggregate(
         FunctionCall call, BoundExpression[] arguments) => new RoutineBinder(this).TryResolveAggregate(call, arguments);
 
-    public override BoundExpression BindPart(RoutinePart part, BoundExpression[] arguments)
+    /// <summary>The aggregates that use tables, by the instance of the array type in which a call collects its arguments.</summary>
+    public Dictionary<SqlType, (RoutineInstance Aggregate, UserAggregate.Functions Functions)> FoldedAggregates =>
+        field ??= new(ReferenceEqualityComparer.Instance);
+
+    public override BoundExpression BindPart(RoutinePart part, BoundExpression[] arguments) => TryBindPart(part, arguments)
+        ?? throw SqlException.NotSupported(
+            $"Using function {Catalog.Defined.Routines[part.Oid].Name}, which uses tables or has to wait, in an operator or a cast");
+
+    /// <returns>Null if the function cannot be computed in the middle of an expression.</returns>
+    public BoundExpression? TryBindPart(RoutinePart part, BoundExpression[] arguments)
     {
         PlanContext inner = CreateInner();
         inner.RefusesSteps = true;
-        return new RoutineBinder(inner).BindPart(part, arguments);
+        return new RoutineBinder(inner).TryBindPart(part, arguments);
     }
 
     public override BoundExpression BindSetCall(FunctionCall call, Scope scope) => new TableFunctionBinder(this).BindInSelect(call, scope);

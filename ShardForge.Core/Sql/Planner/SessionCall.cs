@@ -17,7 +17,7 @@ internal static class SessionCall
     public static bool IsSessionFunction(string name) =>
         name.StartsWith("pg_advisory_", StringComparison.Ordinal) || name.StartsWith("pg_try_advisory_", StringComparison.Ordinal)
             || name is "pg_sleep" or "pg_cancel_backend" or "pg_terminate_backend" or "pg_blocking_pids"
-                or "pg_isolation_test_session_is_blocked"
+                or "pg_sleep_for" or "pg_sleep_until" or "pg_isolation_test_session_is_blocked"
             || SessionCallNode.IsMonitoring(name) || TransactionCallNode.Runs(name);
 
     public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)

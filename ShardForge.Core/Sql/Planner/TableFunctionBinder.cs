@@ -143,7 +143,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             Body = (arguments, context) =>
                 function.Call.Body(arguments, context).Select(each => each[0].IsNull ? new SqlValue[fields.Count] : each[0].Record.Values),
         };
-        return row.Type.Base.IsUserDefined
+        return row.Type.Base is { IsUserDefined: true, Schema: not SystemRelation.InformationSchema }
             && plan.Catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Type.Base.Oid), out RelationEntry? relation)
             ? WithColumnsOf(relation, spread, row.Type.Base) : WithColumns(spread, fields);
     }

@@ -49,8 +49,12 @@ internal sealed class PreparedStatements
             throw Missing(name);
     }
 
-    /// <summary>Starts the prepared statement that EXECUTE names. <paramref name="explain"/> is the enclosing EXPLAIN, if any.</summary>
-    public ScriptRun Open(SqlSession session, Execute execute, Explain? explain, CancellationToken cancellationToken)
+    /// <summary>Returns the statement if it is EXECUTE, or the EXECUTE in an EXPLAIN or a CREATE TABLE AS, or null.</summary>
+    public static Execute? FindExecute(Statement statement) =>
+        ((statement as Explain)?.Statement ?? (statement as CreateTableAs)?.Source ?? statement) as Execute;
+
+    /// <summary>Starts the prepared statement that EXECUTE names. <paramref name="whole"/> is the statement that contains it.</summary>
+    public ScriptRun Open(SqlSession session, Execute execute, Statement whole, CancellationToken cancellationToken)
     {
         PreparedStatement prepared = Find(execute.Name) ?? throw Missing(execute.Name);
         if (!prepared.IsFromSql && !prepared.IsPlanned)
@@ -63,8 +67,17 @@ internal sealed class PreparedStatements
             };
         }
 
-        PreparedText text = explain is null || prepared.Text.Statements is not [var only] ? prepared.Text
-            : new([only with { Statement = explain with { Statement = only.Statement } }], prepared.Text.ParameterNames);
+        PreparedText text = (whole, prepared.Text.Statements) switch
+        {
+            (Explain explain, [var only]) =>
+                new([only with { Statement = explain with { Statement = only.Statement } }], prepared.Text.ParameterNames),
+            (CreateTableAs { IsMaterializedView: false } create, [{ Statement: Query query } only]) =>
+                new([only with { Statement = create with { Source = query } }], prepared.Text.ParameterNames),
+            (CreateTableAs { IsMaterializedView: true }, _) =>
+                throw new SqlException(SqlState.SyntaxError, "syntax error at or near \"execute\"", execute.Position),
+            (CreateTableAs, _) => throw new SqlException(SqlState.WrongObjectType, "prepared statement is not a SELECT"),
+            _ => prepared.Text,
+        };
         return new ScriptRun(session, text, [], cancellationToken)
         {
             ComputeParameters = (catalog, evaluation) => Compute(execute, prepared, catalog, evaluation),

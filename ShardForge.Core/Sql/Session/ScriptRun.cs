@@ -125,8 +125,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (SessionStatements.CanRun(statement))
             return SessionStatements.RunAsync(session, statement, Cancellation);
         ScriptRun run = this;
-        if (((statement as Explain)?.Statement ?? statement) is Execute execute)
-            (run, index) = (_executed = session.Prepared.Open(session, execute, statement as Explain, Cancellation), 0);
+        if (PreparedStatements.FindExecute(statement) is { } execute)
+            (run, index) = (_executed = session.Prepared.Open(session, execute, statement, Cancellation), 0);
         transaction.HasOneStatement = Text.Statements.Count == 1;
         if (statement is Do block)
             return RunBlockAsync(block);

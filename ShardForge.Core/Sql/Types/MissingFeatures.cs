@@ -12,23 +12,23 @@ internal static class MissingFeatures
     private static readonly HashSet<string> s_types =
     [
         "line", "lseg", "box", "path", "polygon", "circle",
-        "macaddr8", "query_int", "regoper", "regoperator",
-        "anycompatiblemultirange", "cstring", "internal",
+        "macaddr8", "query_int", "regoper",
+        "anycompatiblemultirange", "internal",
     ];
 
     private static readonly HashSet<string> s_functions =
     [
         "xmlagg", "xmlcomment",
         "query_to_xml", "table_to_xml", "lo_create", "lo_creat", "lo_open", "lo_get", "lo_from_bytea", "lo_import", "lo_unlink",
-        "encrypt", "decrypt", "pgp_sym_encrypt", "pgp_sym_decrypt", "pgp_pub_encrypt", "pgp_pub_decrypt",
+        "armor", "dearmor", "pgp_key_id", "pgp_pub_encrypt", "pgp_pub_decrypt",
         "cash_words", "cashlarger", "cashsmaller", "crosstab2", "crosstab3", "crosstab4", "connectby", "normal_rand",
-        "aclexplode",
         "makeaclitem", "has_parameter_privilege", "pg_column_compression",
-        "pg_current_wal_lsn", "pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_wal_lsn_diff",
+        "pg_current_wal_lsn", "pg_control_system", "pg_identify_object_as_address",
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
-        "pg_sleep_for", "pg_sleep_until", "pg_stat_reset", "to_regoper", "to_regoperator",
+        "erf", "erfc", "pg_stat_get_live_tuples", "pg_stat_get_dead_tuples", "pg_stat_get_numscans",
+        "pg_stat_reset", "to_regoper", "to_regoperator",
         "tsvectorin", "tsvectorout", "tsqueryin", "tsqueryout",
     ];
 

@@ -154,6 +154,8 @@ internal static class SqlTypes
         "regrole", 4096, 4097, TypeCategory.Numeric, new ObjectNameFormat(NamedKind.Role), length: 4);
     public static readonly SqlType RegProcedure = Of("regprocedure", 2202, 2207, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Procedure), length: 4);
+    public static readonly SqlType RegOperator = Of("regoperator", 2204, 2209, TypeCategory.Numeric,
+        new ObjectNameFormat(NamedKind.Operator), length: 4);
     public static readonly SqlType RegCollation = Of("regcollation", 4191, 4192, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Collation), length: 4);
 
@@ -184,6 +186,7 @@ internal static class SqlTypes
 
     // Pseudo-types, for anonymous records and function signatures. No column can have them.
     public static readonly SqlType Record = Of("record", 2249, 2287, TypeCategory.Pseudo, new RecordFormat());
+    public static readonly SqlType CString = Of("cstring", 2275, 1263, TypeCategory.Pseudo, new TextFormat(), length: -2);
     public static readonly SqlType Void = Of("void", 2278, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType Trigger = Of("trigger", 2279, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType Any = Of("any", 2276, 0, TypeCategory.Pseudo, new TextFormat(), "\"any\"", 4);
@@ -206,10 +209,10 @@ internal static class SqlTypes
             Time,
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem, Xid8, Snapshot, TxidSnapshot, Tid,
-        TsVector, TsQuery, RegConfig, RegDictionary,
+        TsVector, TsQuery, RegConfig, RegDictionary, RegOperator,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
-        AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, AnyMultirange, .. Multiranges,
+        AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, CString, AnyMultirange, .. Multiranges,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];

@@ -1,3 +1,5 @@
+using System.Globalization;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -81,7 +83,32 @@ internal static class AccessList
         return grants?.Select(grant =>
             $"{NameOf(grant.Grantee)}={PrivilegeText.ToLetters(grant.Privileges, grant.Grantable)}/{NameOf(grant.Grantor)}").ToArray();
 
-        string NameOf(uint role) => role == Role.Public ? "" : security.Find(role)?.Name ?? $"{role}";
+        string NameOf(uint role) => role == Role.Public ? "" : security.Find(role)?.Name is not { } name ? $"{role}"
+            : name.All(static letter => char.IsAsciiLetterOrDigit(letter) || letter == '_') ? name
+            : $"\"{name.Replace("\"", "\"\"", StringComparison.Ordinal)}\"";
+    }
+
+    /// <summary>Parses an item in the form of <see cref="Write"/>. Without a grantor, it is from the first superuser.</summary>
+    public static PrivilegeGrant Parse(string item, SecurityImage security)
+    {
+        (int equals, int slash) = (-1, item.Length);
+        bool isQuoted = false;
+        for (int at = 0; at < item.Length; at++)
+        {
+            isQuoted ^= item[at] == '"';
+            (equals, slash) = (!isQuoted && item[at] == '=' ? at : equals, !isQuoted && item[at] == '/' ? at : slash);
+        }
+
+        if (equals < 0 || slash < equals)
+            throw new SqlException(SqlState.InvalidText, $"invalid input syntax for type aclitem: \"{item}\"");
+        (Privileges privileges, Privileges grantable) = PrivilegeText.FromLetters(item[(equals + 1)..slash]);
+        return new PrivilegeGrant(equals == 0 ? Role.Public : OidOf(item[..equals]),
+            slash == item.Length ? Role.Administrator.Oid : OidOf(item[(slash + 1)..]), privileges, grantable);
+
+        uint OidOf(string name) =>
+            security.Find(name is ['"', .. var inner, '"'] ? inner.Replace("\"\"", "\"", StringComparison.Ordinal) : name)?.Oid
+            ?? (uint.TryParse(name, CultureInfo.InvariantCulture, out uint oid) ? oid
+                : throw new SqlException(SqlState.UndefinedObject, $"role \"{name}\" does not exist"));
     }
 
     public static SqlValue ToValue(IReadOnlyList<PrivilegeGrant>? grants, SecurityImage security) =>

@@ -41,6 +41,23 @@ internal static class PrivilegeText
             && bits != 0
                 ? privilege : throw new SqlException(state, $"unrecognized privilege type: \"{name}\"");
 
+    /// <summary>Parses the result of <see cref="ToLetters"/>.</summary>
+    public static (Privileges Privileges, Privileges Grantable) FromLetters(string text)
+    {
+        (Privileges all, Privileges grantable, Privileges last) = (Privileges.None, Privileges.None, Privileges.None);
+        foreach (char letter in text)
+        {
+            if (letter == '*')
+                grantable |= last;
+            else if (Letters.IndexOf(letter, StringComparison.Ordinal) is >= 0 and int bit)
+                all |= last = (Privileges)(1 << bit);
+            else
+                throw new SqlException(SqlState.InvalidText, $"invalid mode character: must be one of \"{Letters}\"");
+        }
+
+        return (all, grantable);
+    }
+
     /// <summary>Formats privileges as ACL letters, such as <c>arw</c>. A star after a letter marks the grant option.</summary>
     public static string ToLetters(Privileges privileges, Privileges grantable)
     {

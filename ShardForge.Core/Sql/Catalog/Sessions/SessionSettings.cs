@@ -57,6 +57,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["max_identifier_length"] = "63",
         ["max_index_keys"] = "32",
         ["max_prepared_transactions"] = "0",
+        ["wal_level"] = "replica",
+        ["shared_preload_libraries"] = "",
+        ["data_checksums"] = "on",
         ["password_encryption"] = "scram-sha-256",
         ["quote_all_identifiers"] = "off",
         ["role"] = NoRole,
@@ -92,7 +95,8 @@ internal sealed class SessionSettings(DatabaseId database = default)
     private static readonly HashSet<string> s_fixed = new(StringComparer.Ordinal)
     {
         "in_hot_standby", "integer_datetimes", "is_superuser", "max_identifier_length", "scram_iterations", "server_encoding",
-        "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions",
+        "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions", "wal_level",
+        "shared_preload_libraries", "data_checksums",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);

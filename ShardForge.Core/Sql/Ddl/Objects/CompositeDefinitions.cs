@@ -35,7 +35,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
             : dropped.IsEmpty ? null : throw SqlException.NotSupported("DROP ATTRIBUTE and ALTER ATTRIBUTE in one statement"));
         context.Change.Put(type);
         foreach ((Table table, _) in dropped.IsEmpty ? [] : FindColumns(old).DistinctBy(static each => each.Table.Id))
-            await dropped.RewriteAsync(context, table, context.Catalog.Defined.Types.With(type)).ConfigureAwait(false);
+            await dropped.RewriteAsync(context, table, context.Catalog.Types.With(type.Oid, type)).ConfigureAwait(false);
     }
 
     private IEnumerable<(Table Table, Column Column)> FindColumns(UserType type) => context.Catalog.Tables

@@ -71,14 +71,15 @@ internal sealed class ExtensionDefinitions(DdlContext context)
             Put(type);
         }
 
-        // An older node cannot call the password functions of pgcrypto. While there is one, they wait for ALTER EXTENSION … UPDATE.
+        // An older node cannot call the password and cipher functions of pgcrypto, so they then wait for ALTER EXTENSION … UPDATE.
         bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
         if (code == ExtensionFunctions.Crypto && !hasOlderNodes)
             await context.RequireNewestLevelAsync("The password functions of pgcrypto").ConfigureAwait(false);
         PutFunctions(extension, types, function => !hasOlderNodes || !IsPasswordFunction(function));
     }
 
-    private static bool IsPasswordFunction(SqlFunction function) => function.Name is "crypt" or "gen_salt";
+    private static bool IsPasswordFunction(SqlFunction function) =>
+        function.Name == "gen_salt" || function.Name.Contains("crypt", StringComparison.Ordinal);
 
     private void PutFunctions(Extension extension, Dictionary<SqlType, uint> types, Func<SqlFunction, bool> isWanted)
     {

@@ -21,7 +21,7 @@ internal sealed class ObjectDrops(DdlContext context)
         && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
         && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
             || context.Catalog.Links.With(CatalogMark.MaterializedView).Any() || !context.Catalog.Contents.Rules.IsEmpty
-            || context.Catalog.Links.Mentioning(SqlTypes.RegClass.Name)!.Any()
+            || context.Catalog.Links.Mentioning(SqlTypes.RegClass.Name)!.Any() || context.Catalog.Defined.Types.Rows.Count > 0
             || drop.Names.Any(name => IsInTextOfTable(name.Name, context.Catalog)));
 
     private static bool IsInTextOfTable(string name, CatalogImage catalog) =>

@@ -21,8 +21,8 @@ internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine crea
     {
         SqlType[] types =
             [.. create.Parameters.Select(each => Authorization.CheckType(context.Evaluation, _plan.Types.Resolve(each.Type)))];
-        if (types.Any(static type => type.Parent is not null))
-            throw SqlException.NotSupported("An operator or a cast for a domain", create.Position);
+        if (types.Any(type => type.Parent is not null && (type.IsArray || create.Kind != ObjectKind.Cast)))
+            throw SqlException.NotSupported("An operator for a domain, or a cast for an array of a domain,", create.Position);
         Routine routine = new(
             Id: 0, create.Kind == ObjectKind.Cast ? SystemRelation.PgCatalog : context.SchemaOf(create.Name), create.Name.Name)
         {
@@ -65,6 +65,13 @@ internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine crea
         if (!user.IsSuperuser && !((SqlType[])[source, target])
             .Any(type => type.IsUserDefined && context.Catalog.Security.Owns(user, CatalogTypes.SourceOf(type.Oid))))
             throw AccessErrors.Denied($"must be owner of type {source} or type {target}");
+        if (source.IsDomain || target.IsDomain)
+        {
+            // Such a cast is only a catalog entry, which tools like PostgREST read.
+            context.Evaluation.Server!.Session.Notices.Add("WARNING", SqlState.WrongObjectType,
+                $"cast will be ignored because the {(source.IsDomain ? "source" : "target")} data type is a domain");
+        }
+
         if (source == target)
             throw new SqlException(SqlState.InvalidObjectDefinition, "source data type and target data type are the same");
         if (CastTable.FindListed(source, target) is not null)

@@ -12,6 +12,7 @@ internal static class RangeDefinitions
     [
         SqlTypes.Int2, SqlTypes.Float4, SqlTypes.Float8, SqlTypes.Numeric, SqlTypes.Money, SqlTypes.Text, SqlTypes.VarChar, SqlTypes.Bytea,
         SqlTypes.Uuid, SqlTypes.Inet, SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval,
+        SqlTypes.Int2.Array, SqlTypes.Int4.Array, SqlTypes.Int8.Array, SqlTypes.Text.Array,
     ];
 
     public static void Create(DdlContext context, UserType type, TypeReference reference)

@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>
-/// Keeps the defaults, checks and generated columns of tables and domains right while a relation changes whose row type they use.
+/// Keeps the columns and stored expressions of tables and domains right while a relation changes whose row type they use.
 /// </summary>
 /// <remarks>Such an expression may list the fields by position, as in <c>row(1, 2)::t</c>, so none may go or change its type.</remarks>
 internal sealed class RowTypeUsers(DdlContext context, long relation)
@@ -20,6 +20,8 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
     /// <summary>Rewrites the expressions for a renamed column, and refuses an action that they cannot follow.</summary>
     public void Follow(AlterAction action)
     {
+        if (context.Catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(relation)) is { } stored && ChangesValues(action))
+            RequireNoColumn(stored.Name);
         if (action is RenameColumn renamed && Users.Length > 0)
         {
             _texts.RenameField(Users, _oid, renamed.Column, renamed.NewName);
@@ -30,6 +32,26 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
             string user = NamedObject.Find(context.Catalog, Oids.Of(first))!.Name;
             throw new SqlException(SqlState.FeatureNotSupported,
                 $"cannot alter table \"{name}\" because an expression of \"{user}\" uses its row type");
+        }
+    }
+
+    private bool ChangesValues(AlterAction action) => action switch
+    {
+        DropColumn drop => context.Catalog.GetTable(relation).FindColumn(drop.Column) >= 0,
+        AddColumn add => context.Catalog.GetTable(relation).FindColumn(add.Column.Name) < 0
+            && add.Column.Constraints.Any(static each => each is DefaultConstraint { Value: not NullLiteral }),
+        _ => action is SetColumnType,
+    };
+
+    private void RequireNoColumn(string name)
+    {
+        foreach (Table table in context.Catalog.Tables)
+        {
+            if (table.Columns.FirstOrDefault(column => column.DeclaredType.Contains(StoredRowTypes.OidOf(relation))) is { } user)
+            {
+                throw new SqlException(SqlState.FeatureNotSupported,
+                    $"cannot alter table \"{name}\" because column \"{table.Name}.{user.Name}\" uses its row type");
+            }
         }
     }
 
@@ -48,7 +70,8 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
         if (context.Catalog.FindTable(id) is { } table)
         {
             return table.Columns.Select(static column => column.Default ?? column.Generated).OfType<string>()
-                .Concat(table.Checks.Select(static check => check.Condition)).Select(text => _texts.Bind(text, table.Columns));
+                .Concat(table.Checks.Select(static check => check.Condition))
+                .Concat(table.Indexes.SelectMany(static index => index.Expressions)).Select(text => _texts.Bind(text, table.Columns));
         }
 
         return context.Catalog.Defined.Find(Oids.Of(id)) is not UserType domain ? []

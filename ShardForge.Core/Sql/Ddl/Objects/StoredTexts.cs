@@ -154,7 +154,7 @@ internal sealed class StoredTexts(DdlContext context)
     /// <remarks>Without <paramref name="convert"/>, the literals of a composite type stay as they are written.</remarks>
     public void RewriteValues(UserType changed, RenameColumn? attribute = null, Func<SqlValue, SqlType, SqlValue>? convert = null)
     {
-        UserTypes after = _catalog.Defined.Types.With(changed);
+        UserTypes after = _catalog.Types.With(changed.Oid, changed);
         Rewrite([.. TextUsers.All(_catalog)], Follow, Respell);
 
         string Follow(BoundText text)

@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -26,6 +27,12 @@ internal static class DdlCompletion
         await NewerExpressions.RequireLevelAsync(context, change.Tables).ConfigureAwait(false);
         if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary))))
             await context.RequireNewestLevelAsync("Deferrable primary keys").ConfigureAwait(false);
+        if (change.HasRowTypes || change.UsedObjects.Any(
+            static oid => StoredRowTypes.IsRowType(oid) && CatalogTypes.SourceOf(oid) < Oids.FirstUserOid))
+        {
+            await context.RequireNewestLevelAsync("Stored row types, and row types of system relations,").ConfigureAwait(false);
+        }
+
         if (change.HasCollations)
             await context.RequireNewestLevelAsync("Collations").ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);

@@ -21,7 +21,10 @@ internal static class NewerExpressions
     private static readonly string[] s_functionParts =
     [
         "tsvector", "tsquery", "pg_current_xact_id", "pg_current_snapshot", "multirange", "point", "pg_input_", "pg_column_size",
-        "xml_is_", "xpath", "any_value", "range_agg", "agg_strict", "agg_unique",
+        "xml_is_", "xpath", "any_value", "range_agg", "agg_strict", "agg_unique", "uuid_in", "uuid_out", "textin", "textout", "int4in",
+        "int4out", "int8in", "int8out", "boolin", "boolout", "byteain", "byteaout", "json_in", "json_out", "jsonb_in", "jsonb_out",
+        "date_add", "date_subtract", "array_sample", "array_shuffle", "random_normal", "pg_wal_lsn_diff", "pg_sleep_", "typmodin",
+        "_object_field", "_array_element", "arraycontain", "arrayoverlap", "textlike", "texticlike", "regexeq", "int2vector",
     ];
 
     /// <summary>The built-in types that such a node does not know.</summary>
@@ -29,8 +32,8 @@ internal static class NewerExpressions
     [
         SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
         SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
-        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary,
-        SqlTypes.Cid, SqlTypes.Lsn, SqlTypes.Xml, SqlTypes.Point, SqlTypes.AnyMultirange, .. SqlTypes.Multiranges,
+        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary, SqlTypes.RegOperator,
+        SqlTypes.Cid, SqlTypes.Lsn, SqlTypes.Xml, SqlTypes.Point, SqlTypes.CString, SqlTypes.AnyMultirange, .. SqlTypes.Multiranges,
     ];
 
     /// <summary>Raises the feature level if the expressions of some tables need that.</summary>
@@ -134,7 +137,8 @@ internal static class NewerExpressions
                 : Follows(at, "::") || (Follows(at, ".") && tokens[at - 2].Text == SystemRelation.PgCatalog && Follows(at - 2, "::"))
                 ? Array.Exists(Types, type => type.Name == name)
                 : tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name).Count > 0
-                    && Array.Exists(s_functionParts, part => name.Contains(part, StringComparison.Ordinal))));
+                    && Array.Exists(s_functionParts, part => name.Contains(part, StringComparison.Ordinal))
+                    && !name.Contains("_array_elements", StringComparison.Ordinal)));
 
         bool Follows(int at, string word) => at > 0 && tokens[at - 1].Is(word);
     }

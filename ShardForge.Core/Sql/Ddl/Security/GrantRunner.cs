@@ -17,6 +17,8 @@ internal sealed class GrantRunner(DdlContext context)
     {
         foreach (NamedObject target in grant.Objects.SelectMany(name => FindTargets(grant, name)))
         {
+            if (grant.Grantor is { } grantor && _server.GetRole(grantor).Oid != _server.User.Oid)
+                throw new SqlException(SqlState.FeatureNotSupported, "grantor must be current user");
             context.Change.Use(target);
             bool isOfWhole = grant.Privileges.Count > 0 || grant.Columns.Count == 0;
             Privileges ofWhole = isOfWhole ? Parse(grant.Privileges, target.Kind) : Privileges.None;

@@ -117,7 +117,11 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
     private Table FindTarget(Table table, ForeignKeyConstraint constraint)
     {
         ObjectName name = constraint.ReferencedTable;
-        bool isSelf = name.Name == table.Name && (name.Schema ?? table.Schema) == table.Schema;
+
+        // A new table is not in the catalog yet. An unqualified name means it only if the search path reaches it first.
+        string? schema = name.Schema is { } written ? context.Evaluation.ResolveSchema(written)
+            : context.Evaluation.SearchPath.FirstOrDefault(each => each == table.Schema || context.Catalog.IsTaken(each, name.Name));
+        bool isSelf = name.Name == table.Name && (schema == table.Schema || (name.Schema is null && SchemaNames.IsTemporary(table.Schema)));
         return isSelf ? table : context.Change.GetCurrent(context.CreatePlan().GetTable(name).Id);
     }
 

@@ -77,7 +77,7 @@ internal sealed class ViewBuilder(DdlContext context)
         ILookup<long, (int Id, ScopeColumn Column)> columns = plan.Relations.Select(static used => new UsedRowType(used.Id, used.Columns))
             .Concat(plan.RowTypes).SelectMany(static used => used.Columns, static (used, column) => (used.Id, column))
             .ToLookup(static each => each.Id, static each => each.column);
-        ILookup<long, string> fields = names.Fields.Where(static field => field.Row.IsUserDefined)
+        ILookup<long, string> fields = names.Fields.Where(static field => CatalogTypes.SourceOf(field.Row.Oid) >= Oids.FirstUserOid)
             .ToLookup(static field => Oids.IdOf(CatalogTypes.SourceOf(field.Row.Oid)), static field => field.Name);
         return [.. columns.Select(static each => each.Key).Union(fields.Select(static each => each.Key))
             .SelectMany(ColumnsOf, (id, column) => new ViewSource(id, column.Id, column.Name,

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
 
 namespace ShardForge.Sql.Executor.Operators;
 
@@ -31,9 +32,16 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
 
     private async ValueTask<SqlValue> CallAsync(SqlValue[] values, StatementRun run)
     {
-        if (function == "pg_sleep")
+        if (function is "pg_sleep" or "pg_sleep_for" or "pg_sleep_until")
         {
-            await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(values[0].Float, 0, TimeSpan.FromDays(30).TotalSeconds)), run.Cancellation)
+            long now = Timestamps.ToMicroseconds(run.Context.Clock.GetUtcNow());
+            double seconds = function switch
+            {
+                "pg_sleep" => values[0].Float,
+                "pg_sleep_for" => ((double)IntervalMath.AddTo(now, values[0].Interval, run.Context.TimeZone) - now) / 1e6,
+                _ => ((double)values[0].Integer - now) / 1e6,
+            };
+            await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(seconds, 0, TimeSpan.FromDays(30).TotalSeconds)), run.Cancellation)
                 .ConfigureAwait(false);
             return s_void;
         }

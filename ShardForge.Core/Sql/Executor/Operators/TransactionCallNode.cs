@@ -33,8 +33,9 @@ internal sealed class TransactionCallNode(string function, BoundExpression? argu
         (TransactionIds ids, TransactionStore store) = (run.Session.Engine.TransactionIds, run.Transaction);
         if (argument is not null)
         {
-            return argument.Evaluate(row, run) is { IsNull: false } asked
-                ? Cell.Text(await ids.FindStatusAsync(IdOf(asked, argument.Type), run.Cancellation).ConfigureAwait(false)) : SqlValue.Null;
+            return argument.Evaluate(row, run) is not { IsNull: false } asked ? SqlValue.Null
+                : store.FullId?.Value == IdOf(asked, argument.Type) ? Cell.Text("in progress")
+                : Cell.Text(await ids.FindStatusAsync(IdOf(asked, argument.Type), run.Cancellation).ConfigureAwait(false));
         }
 
         if (result.Type.Format is SnapshotFormat)

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
@@ -24,6 +25,9 @@ internal static class ListFunctions
             }
         }
 
+        catalog.AddRows("aclexplode(aclitem[]) record", static _ => static (arguments, context) => arguments[0].Array.Elements.SelectMany(
+            item => Explode(item, ServerFunctions.ServerOf(context).Catalog.Security)),
+            ("grantor", SqlTypes.Oid), ("grantee", SqlTypes.Oid), ("privilege_type", SqlTypes.Text), ("is_grantable", SqlTypes.Boolean));
         catalog.AddRows("pg_options_to_table(text[]) record", static _ => static (arguments, _) =>
             arguments[0].Array.Elements.Select(static option =>
         {
@@ -31,6 +35,16 @@ internal static class ListFunctions
                 : throw new SqlException(SqlState.NullNotAllowed, "null array element not allowed in this context");
             return new[] { Text(parts[0]), parts.Length > 1 ? Text(parts[1]) : SqlValue.Null };
         }), ("option_name", SqlTypes.Text), ("option_value", SqlTypes.Text));
+    }
+
+    private static IEnumerable<SqlValue[]> Explode(SqlValue item, SecurityImage security)
+    {
+        PrivilegeGrant grant = !item.IsNull ? AccessList.Parse(item.Text, security)
+            : throw new SqlException(SqlState.NullNotAllowed, "ACL arrays must not contain null values");
+        return Enum.GetValues<Privileges>().Where(one => int.IsPow2((int)one) && grant.Privileges.HasFlag(one)).Select(one => new[]
+        {
+            Number(grant.Grantor), Number(grant.Grantee), Text(one.ToString().ToUpperInvariant()), Flag(grant.Grantable.HasFlag(one)),
+        });
     }
 
     private static SqlValue[] ToRow(Keyword keyword)

@@ -14,6 +14,9 @@ internal static class NullFunctions
         // Times that are not recorded.
         "pg_last_xact_replay_timestamp() timestamptz",
         "pg_xact_commit_timestamp(xid) timestamptz",
+
+        // Positions that only a standby has.
+        "pg_last_wal_receive_lsn() pg_lsn", "pg_last_wal_replay_lsn() pg_lsn",
     ];
 
     public static void AddTo(FunctionCatalog catalog)

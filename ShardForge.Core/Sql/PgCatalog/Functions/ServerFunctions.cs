@@ -23,6 +23,7 @@ internal static class ServerFunctions
         SizeFunctions.AddTo(catalog);
         CommentRelations.AddTo(catalog);
         CollationRelations.AddTo(catalog);
+        ExtensionRelations.AddTo(catalog);
         ExtendedStatisticsRelations.AddTo(catalog);
         RowRuleRelations.AddTo(catalog);
         RewriteRelations.AddTo(catalog);

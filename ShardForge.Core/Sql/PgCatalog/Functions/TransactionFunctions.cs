@@ -23,6 +23,7 @@ internal static class TransactionFunctions
 
         // The xmin of a row has no order. A call fails only when a row needs it, so that a migration of an empty table runs.
         catalog.Add("age(xid) int4", static (_, _) => throw SqlException.NotSupported("The age of an xid"), Volatility.Stable);
+        catalog.Add("mxid_age(xid) int4", static (_, _) => throw SqlException.NotSupported("The age of an xid"), Volatility.Stable);
         AddSnapshot(catalog, "pg", SqlTypes.Xid8);
         AddSnapshot(catalog, "txid", SqlTypes.Int8);
     }

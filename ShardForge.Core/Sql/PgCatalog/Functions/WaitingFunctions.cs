@@ -29,6 +29,8 @@ internal static class WaitingFunctions
         Add(catalog, "pg_blocking_pids(int4) int4[]");
         Add(catalog, "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
         Add(catalog, "pg_sleep(float8) void");
+        Add(catalog, "pg_sleep_for(interval) void");
+        Add(catalog, "pg_sleep_until(timestamptz) void");
         foreach (string size in (string[])["relation", "table", "indexes", "total_relation"])
             Add(catalog, $"pg_{size}_size(regclass) int8");
         Add(catalog, "pg_relation_size(regclass, text) int8");

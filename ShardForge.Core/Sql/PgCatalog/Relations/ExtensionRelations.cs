@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Contrib;
+using ShardForge.Sql.Types.Overloads;
 using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
@@ -38,6 +39,15 @@ internal static class ExtensionRelations
             ["comment"] = static code => Text(code.Comment),
         }.With("installed_version",
             static (code, context) => Text(InstalledIn(context.Server!).Any(each => each.Name == code.Name) ? code.Version : null)),
+        ["pg_available_extension_versions"] = new SystemRows<BuiltInExtension>(static _ => [s_plPgSql, .. BuiltInExtensions.All])
+        {
+            ["name"] = static code => Text(code.Name),
+            ["version"] = static code => Text(code.Version),
+            ["relocatable"] = static code => Flag(code != s_plPgSql),
+            ["schema"] = static code => Text(code == s_plPgSql ? SystemRelation.PgCatalog : null),
+            ["requires"] = static code => code.Required is { } other ? Cell.Array(SqlTypes.Name, [Text(other.Name)]) : SqlValue.Null,
+            ["comment"] = static code => Text(code.Comment),
+        }.With("installed", static (code, context) => Flag(InstalledIn(context.Server!).Any(each => each.Name == code.Name))),
         ["pg_depend"] = new SystemRows<Member>(MembersOf)
         {
             IsCached = true,
@@ -61,6 +71,10 @@ internal static class ExtensionRelations
             ["opcdefault"] = static each => Flag(each.Class.IsDefault),
         },
     };
+
+    public static void AddTo(FunctionCatalog catalog) => catalog.AddRows("pg_available_extensions() record", static _ => static (_, _) =>
+        BuiltInExtensions.All.Prepend(s_plPgSql).Select(static code => new[] { Text(code.Name), Text(code.Version), Text(code.Comment) }),
+        ("name", SqlTypes.Name), ("default_version", SqlTypes.Text), ("comment", SqlTypes.Text));
 
     private static IEnumerable<Extension> InstalledIn(ServerView server) =>
         [InstalledExtensions.PlPgSql, .. server.Catalog.Defined.Extensions];

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
@@ -20,6 +21,7 @@ namespace ShardForge.Sql.Planner.Changes;
 internal sealed class InsertPlanner(PlanContext plan)
 {
     private readonly ModifyPlanner _changes = new(plan);
+    private bool _returnsSets;
 
     /// <summary>The source rows of COPY or MERGE, which replace the statement's own source.</summary>
     public QueryPlan? CopiedRows { get; init; }
@@ -37,7 +39,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         IReadOnlyList<Column> columns = target.GetColumnsToInsert();
         int[] ordinals = BindColumns(target, insert);
         (PlanNode source, BoundExpression?[] values, bool[] isGiven) = BindSource(columns, ordinals, insert, around);
-        bool isSingleRow = CopiedRows is null && insert.From is null && insert.Source?.Body is null or ValuesBody { Rows.Count: 1 };
+        bool isSingleRow = CopiedRows is null && insert.From is null && !_returnsSets
+            && insert.Source?.Body is null or ValuesBody { Rows.Count: 1 };
         Scope defaults = new(outer: null);
         int[] missing = [.. Enumerable.Range(0, values.Length)
             .Where(i => !isGiven[i] || (insert.OverridesSystemValue == false && columns[i].Identity != IdentityKind.None))];
@@ -236,6 +239,7 @@ internal sealed class InsertPlanner(PlanContext plan)
     {
         Scope scope = new(around);
         int count = body.Rows[0].Count;
+        scope.SetFunctions = body.Rows.Count == 1 && !IsOfMerge && insert.From is null ? new SetReturningCallList(plan.Layout) : null;
         CheckCount(count, ordinals, insert, body.Rows[0][Math.Min(count - 1, ordinals.Length)].Position);
         int[] slots = new int[count];
         for (int i = 0; i < count; i++)
@@ -272,6 +276,14 @@ internal sealed class InsertPlanner(PlanContext plan)
             steps.AddRange(scope.Subqueries);
             if (scope.Subqueries.Count > 0)
                 inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
+        }
+
+        // A single row that calls a set-returning function stands for a SELECT without FROM.
+        _returnsSets = scope.SetFunctions is { IsEmpty: false };
+        if (_returnsSets)
+        {
+            SelectBody select = new(body.Position, [.. body.Rows[0].Select(static value => new SelectItem(value.Position, value, null))]);
+            return BindQuery(columns, ordinals, insert with { Source = insert.Source! with { Body = select } }, around, values, isGiven);
         }
 
         if (steps.Count == 0)

@@ -21,6 +21,8 @@ namespace ShardForge.Sql.Planner.Printing;
 /// </code></remarks>
 internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, EvaluationContext context)
 {
+    private bool _hasZoneClause;
+
     /// <summary>The calls that were bound as steps before the expression.</summary>
     public IReadOnlyList<Subquery> Steps { get; init; } = [];
 
@@ -35,6 +37,9 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     {
         try
         {
+            // The parser turns AT TIME ZONE into this qualified call.
+            _hasZoneClause = stored.Contains("pg_catalog.\"timezone\"(", StringComparison.Ordinal);
+
             // An oid is another one after a restore, so a name that was cast to one has to stay a name.
             string text = Print(expression);
             return text.Contains("'::oid", StringComparison.Ordinal) && stored.Contains("reg", StringComparison.Ordinal) ? Enclose(stored)
@@ -78,6 +83,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         FunctionValue call when FormFunctions.Has(call.Function) => throw SqlException.NotSupported("The text of SQL/JSON"),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
+        FunctionValue { Function.Name: "timezone", Operands: [var zone, var time] } when _hasZoneClause =>
+            $"({PrintOperand(time)} AT TIME ZONE {PrintOperand(zone)})",
         FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
         LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
         LogicValue logic =>

@@ -91,7 +91,10 @@ internal sealed class RoutineBinder(PlanContext plan)
     private BoundRoutine BindAggregate(FunctionCall call, Scope scope)
     {
         CallBinder calls = new(plan, plan.Expressions);
-        return new BoundRoutine(call.Over is null ? calls.BindAggregate(call, scope) : WindowBinder.Bind(plan, calls, call, scope));
+        BoundExpression value = call.Over is null ? calls.BindAggregate(call, scope) : WindowBinder.Bind(plan, calls, call, scope);
+        return new BoundRoutine(
+            plan.FoldedAggregates.TryGetValue(value.Type, out (RoutineInstance Aggregate, UserAggregate.Functions Functions) folded)
+                ? AggregateFoldNode.Bind(plan, folded.Aggregate, folded.Functions, value, scope) : value);
     }
 
     public (ResolvedFunction Function, BoundExpression[] Arguments)? TryResolveAggregate(FunctionCall call, BoundExpression[] arguments)
@@ -110,17 +113,15 @@ internal sealed class RoutineBinder(PlanContext plan)
         return (UserAggregate.Bind(plan, instance), inputs);
     }
 
-    /// <summary>See <see cref="BindContext.BindPart"/>.</summary>
-    public BoundExpression BindPart(RoutinePart part, BoundExpression[] arguments)
+    /// <summary>See <see cref="PlanContext.TryBindPart"/>.</summary>
+    public BoundExpression? TryBindPart(RoutinePart part, BoundExpression[] arguments)
     {
         SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
         if (part.Oid == 0)
             return plan.Expressions.Call(OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, part.Text, types, 0), arguments, 0);
         RoutineInstance instance = RoutineInstance.Create(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, types);
         plan.CalledRoutines.Add(instance.Routine);
-        return TryBindInPlace(instance, [.. arguments.Select((each, i) => plan.Types.CastImplicitly(each, instance.Inputs[i]))])
-            ?? throw SqlException.NotSupported(
-                $"Using function {instance.Routine.Name}, which uses tables or has to wait, in an aggregate, an operator or a cast");
+        return TryBindInPlace(instance, [.. arguments.Select((each, i) => plan.Types.CastImplicitly(each, instance.Inputs[i]))]);
     }
 
     private FunctionValue? TryBindInPlace(RoutineInstance instance, BoundExpression[] inputs)

@@ -24,13 +24,14 @@ internal static class SelfContainedRoutines
         HashSet<long> seen = [routine.Id];
         for (Stack<Routine> open = new([routine]); open.TryPop(out Routine? next);)
         {
-            if (next.Extension is not null || next.IsAggregate)
+            if (next.Extension is not null)
                 continue;
-            if (callsOf(next) is not { } calls)
+            if ((next.IsAggregate ? [] : callsOf(next)) is not { } calls)
                 return false;
             IReadOnlyList<string> path = RoutinePlan.Enter(next, plan.Evaluation).SearchPath;
             foreach (Routine called in calls.SelectMany(
-                name => plan.Catalog.Defined.FindRoutines(name.Name, name.Schema is { } schema ? [schema] : path)))
+                name => plan.Catalog.Defined.FindRoutines(name.Name, name.Schema is { } schema ? [schema] : path))
+                .Concat(next.Parts.Select(part => plan.Catalog.Defined.Find(part.Oid)).OfType<Routine>()))
             {
                 if (seen.Add(called.Id))
                     open.Push(called);

@@ -11,22 +11,45 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
     private SqlValue _state = functions.Initial;
     private bool _hasState = !functions.Initial.IsNull;
 
-    internal sealed record Functions(SqlValue Initial, BoundExpression Transition, bool IsStrict, BoundExpression? Final, int Width);
+    /// <summary>One function. If it uses tables, <paramref name="Call"/> runs it, and the value reads a row of its result.</summary>
+    internal sealed record Part(BoundExpression Value, RoutineCallNode? Call, bool IsStrict);
 
-    /// <summary>Binds an aggregate for the types of one call.</summary>
+    internal sealed record Functions(SqlValue Initial, Part Transition, Part? Final, int Width)
+    {
+        public bool IsStrict => Transition.IsStrict;
+
+        /// <summary>A strict transition function skips rows with a NULL.</summary>
+        public bool Skips(ReadOnlySpan<SqlValue> arguments)
+        {
+            for (int i = 0; IsStrict && i < arguments.Length; i++)
+            {
+                if (arguments[i].IsNull)
+                    return true;
+            }
+
+            return false;
+        }
+
+        public SqlValue[] FinalRow(SqlValue state) => [state, .. new SqlValue[Width - 1]];
+    }
+
+    /// <summary>Binds an aggregate for one call. If it uses tables, its result is the input of <see cref="AggregateFoldNode"/>.</summary>
     public static ResolvedFunction Bind(PlanContext plan, RoutineInstance instance)
     {
         Routine routine = instance.Routine;
         PolymorphicTypes.Resolve([.. routine.InputTypes.Select(plan.Catalog.Types.Get)], instance.Inputs,
             plan.Catalog.Types.Get(routine.FindPart("stype")!.Oid), out SqlType state);
         BoundExpression[] row = [.. instance.Inputs.Prepend(state).Select(static (type, i) => new SlotValue(type, TypeModifier.None, i))];
-        BoundExpression transition = plan.BindPart(routine.FindPart("sfunc")!, row);
-        BoundExpression? final = routine.FindPart("finalfunc") is { } part
-            ? plan.BindPart(part, routine.FindPart("finalfunc_extra") is null ? row[..1] : row) : null;
         Functions functions = new(
             routine.FindPart("initcond") is { } initial ? state.Format.Parse(initial.Text, plan.Evaluation) : SqlValue.Null,
-            plan.Types.Assign(transition, state.Base, TypeModifier.None, 0), transition is FunctionValue { Function.IsStrict: true },
-            final is null ? null : plan.Types.Assign(final, instance.Result.Base, TypeModifier.None, 0), row.Length);
+            BindPart(plan, routine.FindPart("sfunc")!, row, state),
+            routine.FindPart("finalfunc") is { } final
+                ? BindPart(plan, final, routine.FindPart("finalfunc_extra") is null ? row[..1] : row, instance.Result) : null,
+            row.Length);
+        SqlType? collected = (functions.Transition.Call ?? functions.Final?.Call) is null ? null
+            : SqlTypes.RecordOf([.. instance.Inputs.Select(static type => new TypeField("", type.Base))]).Array;
+        if (collected is not null)
+            plan.FoldedAggregates[collected] = (instance, functions);
 
         // The name is qualified, so that no rule for a built-in aggregate such as max applies to this one.
         SqlFunction function = new()
@@ -35,37 +58,43 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
             Schema = routine.Schema,
             Kind = FunctionKind.Aggregate,
             Arguments = instance.Inputs,
-            Result = instance.Result,
+            Result = collected ?? instance.Result,
             IsStrict = false,
-            RetainsInputs = row.Length > 1 && !FunctionValue.HasFixedSize(state) && state != SqlTypes.Numeric && state != SqlTypes.Uuid,
+            RetainsInputs = collected is not null
+                || (row.Length > 1 && !FunctionValue.HasFixedSize(state) && state != SqlTypes.Numeric && state != SqlTypes.Uuid),
             Bind = static _ => throw new InvalidOperationException("An aggregate has no scalar body."),
-            BindAggregate = _ => () => new UserAggregate(functions),
+            BindAggregate = _ => () => collected is null ? new UserAggregate(functions)
+                : new AggregateFoldNode.Collector([.. instance.Inputs.Select(static type => type.Base)]),
         };
-        return new ResolvedFunction(function, instance.Inputs, instance.Result);
+        return new ResolvedFunction(function, instance.Inputs, function.Result);
     }
 
-    /// <remarks>A strict transition function skips rows with a NULL. Without an initial value, the first row gives the state.</remarks>
+    private static Part BindPart(PlanContext plan, RoutinePart part, BoundExpression[] row, SqlType result)
+    {
+        if (plan.TryBindPart(part, row) is { } value)
+            return new Part(Fit(value), Call: null, value is FunctionValue { Function.IsStrict: true });
+        RoutineInstance called =
+            RoutineInstance.Create(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, [.. row.Select(static each => each.Type)]);
+        plan.CallsVolatileRoutine |= called.Routine.Volatility == Volatility.Volatile;
+        RoutineCallNode call =
+            new(called, plan.Catalog, [.. row.Zip(called.Inputs, (each, type) => plan.Types.CastImplicitly(each, type))], slot: 0);
+        return new Part(Fit(new SlotValue(called.Result, TypeModifier.None, 0)), call, called.Routine.IsStrict);
+
+        BoundExpression Fit(BoundExpression each) => plan.Types.Assign(each, result.Base, TypeModifier.None, 0);
+    }
+
+    /// <remarks>If the transition function is strict and there is no initial value, the first row gives the state.</remarks>
     public override void Add(ReadOnlySpan<SqlValue> arguments, EvaluationContext context)
     {
-        for (int i = 0; functions.IsStrict && i < arguments.Length; i++)
-        {
-            if (arguments[i].IsNull)
-                return;
-        }
-
+        if (functions.Skips(arguments))
+            return;
         _state = functions.IsStrict && !_hasState ? arguments[0]
-            : functions.Transition.Evaluate([_state, .. arguments], EvaluationRun.Of(context));
+            : functions.Transition.Value.Evaluate([_state, .. arguments], EvaluationRun.Of(context));
         _hasState = true;
     }
 
     public override SqlValue GetResult() => GetResult(EvaluationContext.Default);
 
-    public override SqlValue GetResult(EvaluationContext context)
-    {
-        if (functions.Final is not { } final)
-            return _state;
-        SqlValue[] row = new SqlValue[functions.Width];
-        row[0] = _state;
-        return final.Evaluate(row, EvaluationRun.Of(context));
-    }
+    public override SqlValue GetResult(EvaluationContext context) =>
+        functions.Final?.Value.Evaluate(functions.FinalRow(_state), EvaluationRun.Of(context)) ?? _state;
 }

@@ -52,7 +52,7 @@ internal sealed class CatalogBuilder
 
         // A column holds the instance of its type.
         if (defined.Types != _old.Defined.Types)
-            tables.UnionWith(defined.Types.Replaced.SelectMany(oid => _old.Links.UsersOf(Oids.IdOf(oid))).Where(_old.Tables.ContainsKey));
+            tables.UnionWith(defined.Types.Replaced.SelectMany(OldUsersOf).Where(_old.Tables.ContainsKey));
         CatalogContents contents = _old with
         {
             Rows = _rows,
@@ -139,10 +139,42 @@ internal sealed class CatalogBuilder
         return schemas;
     }
 
+    private IEnumerable<long> OldUsersOf(uint type) => _old.Links.UsersOf(Oids.IdOf(CatalogTypes.SourceOf(type)));
+
+    private Dictionary<uint, UserType?> FindChangedTypes()
+    {
+        UserTypes old = _old.Defined.Types;
+        Dictionary<uint, UserType?> changes = ChangesOf(ObjectTables.Types)
+            .ToDictionary(static each => Oids.Of(each.Row[0].Integer), static each => each.Exists ? ObjectTables.ToType(each.Row) : null);
+        foreach (long id in old.Rows.Count == 0 ? [] : SystemTables.OfTables.Append(SystemTables.Views).SelectMany(IdsIn).Distinct())
+        {
+            if (old.FindRow(StoredRowTypes.OidOf(id)) is { } before && DescribeRow(id) is var now
+                && ((before.Schema, before.Name) != (now.Schema, now.Name) || !before.Parts.SequenceEqual(now.Parts)))
+            {
+                changes[StoredRowTypes.OidOf(id)] = now;
+            }
+        }
+
+        HashSet<uint> needed = StoredRowTypes.Complete(old, changes,
+            ChangesOf(SystemTables.Columns).Where(static each => each.Exists).Select(static each => (uint)each.Row[4].Integer),
+            DescribeRow);
+        foreach (uint unused in old.Rows.Where(oid => !needed.Contains(oid) && !OldUsersOf(oid).Any()))
+            changes[unused] = null;
+        return changes;
+    }
+
+    /// <remarks>DROP … CASCADE goes in steps, between which a type can outlive the relation whose row type it contains.</remarks>
+    private UserType DescribeRow(long id) => RowsOf(SystemTables.Tables, id).FirstOrDefault() is { } table
+        ? StoredRowTypes.Describe(id, table[1].Text, table[2].Text, RowsOf(SystemTables.Columns, id)
+            .Where(static row => !row[7].Boolean).OrderBy(static row => row[2].Integer)
+            .Select(static row => new TypePart(
+                row[3].Text, (uint)row[4].Integer, (int)row[5].Integer, Collation.Load(row[SystemTables.Columns.FindColumn("collation")]))))
+        : RowsOf(SystemTables.Views, id).FirstOrDefault() is { } view ? StoredRowTypes.Describe(View.FromRow(view))
+        : StoredRowTypes.Describe(id, CatalogImage.PublicSchema, "(dropped)", []);
+
     private ObjectImage BuildObjects()
     {
-        ObjectImage defined = _old.Defined.With(ChangesOf(ObjectTables.Types)
-            .ToDictionary(static each => Oids.Of(each.Row[0].Integer), static each => each.Exists ? ObjectTables.ToType(each.Row) : null));
+        ObjectImage defined = _old.Defined.With(FindChangedTypes());
         foreach ((SqlValue[] row, bool exists) in ChangesOf(ObjectTables.Routines))
             defined = defined.With(Oids.Of(row[0].Integer), exists ? ObjectTables.ToRoutine(row) : null);
         foreach ((SqlValue[] row, bool exists) in ChangesOf(ObjectTables.Comments))

@@ -171,6 +171,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
             RequirePartitionKeyInKeys(table);
         foreach (Column column in table.Columns)
             RequireStorable(column.Name, column.DeclaredType);
+        if (IsRowTypeStored(table.Id) || table.Columns.Any(static column => StoredRowTypes.AreIn(column.DeclaredType)))
+            Build(StoredRowTypes.OidOf(table.Id), StoredRowTypes.Describe(table));
         if (table.ForeignKeys.Any(key =>
             key.ReferencedTable != table.Id && IsTemporary(GetCurrent(key.ReferencedTable)) != IsTemporary(table)))
             throw new SqlException(SqlState.InvalidTableDefinition, "a foreign key cannot join a temporary table with a permanent one");
@@ -223,9 +225,24 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         if ((type.Element ?? type) == SqlTypes.Tid)
             throw TidFormat.NoExternalForm();
         Use(column, type.OwnCollation);
-        if (catalog.Defined.Types.Find(type.Oid) is null)
-            throw SqlException.NotSupported("The row type of a table as the type of a column, a field or a domain");
     }
+
+    /// <summary>Whether the change stores a row type, which nodes of older builds cannot read.</summary>
+    public bool HasRowTypes { get; private set; }
+
+    /// <summary>Builds a type, and notes the relations whose row types it contains, so that they are locked.</summary>
+    private void Build(uint oid, UserType type) => _ = catalog.Types.With(oid, type).Find(oid)!.Contains(part =>
+    {
+        if (StoredRowTypes.IsRowType(part.Oid) && part.Oid != oid)
+        {
+            UsedRelations.Add(Oids.IdOf(CatalogTypes.SourceOf(part.Oid)));
+            HasRowTypes = true;
+        }
+
+        return false;
+    });
+
+    private bool IsRowTypeStored(long relation) => catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(relation)) is not null;
 
     /// <summary>Whether the change stores a collation that nodes of older builds would take for the default.</summary>
     public bool HasCollations { get; private set; }
@@ -304,6 +321,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         if (view.Id >= catalog.NextId)
             AssignOwner(ObjectKind.View, view.Id, view.Schema);
         RequireNoType(view.Schema, view.Name);
+        if (IsRowTypeStored(view.Id))
+            Build(StoredRowTypes.OidOf(view.Id), StoredRowTypes.Describe(view));
         NoteName(view.Schema, view.Name);
         ChangedRelations.Add(view.Id);
         UsedRelations.UnionWith(view.Sources);
@@ -351,7 +370,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         // Build the type now, so that an invalid definition fails here and not when the catalog is next read.
         if (defined is UserType type)
         {
-            catalog.Defined.Types.With(type);
+            Build(type.Oid, type);
             ForgetChecks(type.Oid, type.Checks);
         }
 

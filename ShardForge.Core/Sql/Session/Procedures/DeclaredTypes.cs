@@ -29,6 +29,7 @@ internal sealed class DeclaredTypes
                 line = Math.Max(line, variable.Line);
                 (_, SqlType type, Modifiers[slot]) = variable.Resolve(this);
                 Types[slot] = variable.Line > 0 && (type.Element ?? type) is { IsPseudo: true, Fields: null } && type != SqlTypes.Record
+                    && type != SqlTypes.CString.Array
                     ? throw new SqlException(SqlState.FeatureNotSupported, $"variable \"{variable.Name}\" has pseudo-type {type}") : type;
 
                 // A variable without a collation of its own has that of the call's arguments.

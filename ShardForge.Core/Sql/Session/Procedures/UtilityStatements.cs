@@ -54,7 +54,8 @@ internal sealed class UtilityStatements(BlockRunner runner)
             return Set(parsed, new SetVariable(0, name, [], IsLocal: false));
         if (sql is not null)
             arguments = [.. runner.Variables.Types.Select((type, slot) => runner.Variables.Get(slot) with { Type = type })];
-        using ScriptRun script = parsed.Statement is Execute execute ? OpenPrepared(execute)
+        using ScriptRun script = parsed.Statement is not Explain && PreparedStatements.FindExecute(parsed.Statement) is { } execute
+            ? OpenPrepared(execute, parsed.Statement)
             : new ScriptRun(_session,
                 new PreparedText([parsed], sql is null ? null : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
                 Array.ConvertAll(arguments, static each => new StatementParameter(each.Type, each.Value)), _context.Cancellation);
@@ -92,9 +93,9 @@ internal sealed class UtilityStatements(BlockRunner runner)
     }
 
     /// <summary>Opens a copy of a prepared statement, whose own cached plan is for the session's role and search path.</summary>
-    private ScriptRun OpenPrepared(Execute execute)
+    private ScriptRun OpenPrepared(Execute execute, Statement whole)
     {
-        using ScriptRun prepared = _session.Prepared.Open(_session, execute, null, _context.Cancellation);
+        using ScriptRun prepared = _session.Prepared.Open(_session, execute, whole, _context.Cancellation);
         return new ScriptRun(_session, new PreparedText(prepared.Text.Statements, prepared.Text.ParameterNames), [], _context.Cancellation)
         {
             ComputeParameters = prepared.ComputeParameters,

@@ -50,11 +50,13 @@ internal sealed class AlterParser(Grammar grammar)
     public Reindex ParseReindex()
     {
         int position = _tokens.Expect("reindex");
-        if (_tokens.IsAny("(", "system"))
-            throw SqlException.NotSupported("REINDEX with options, or of the system catalogs", position);
+        List<OptionItem> options = _tokens.Is("(") ? _grammar.Options.ParseListed() : [];
+        if (_tokens.Is("system") || options.Exists(static option => option.Name is not ("verbose" or "concurrently")))
+            throw SqlException.NotSupported("REINDEX with this option, or of the system catalogs,", position);
         ObjectKind kind = _tokens.Accept("index") ? ObjectKind.Index : _tokens.Accept("table") ? ObjectKind.Table
             : _tokens.Accept("schema") ? ObjectKind.Schema : _tokens.Accept("database") ? ObjectKind.Database : throw _tokens.Unexpected();
-        bool isConcurrent = _tokens.Accept("concurrently");
+        bool isConcurrent = _tokens.Accept("concurrently")
+            || options.Exists(static option => option is { Name: "concurrently", Value: not ("false" or "off" or "0") });
         bool hasName = kind != ObjectKind.Database || TokenReader.IsName(_tokens.Current);
         return new Reindex(position, kind, hasName ? _tokens.ObjectName() : null, isConcurrent);
     }

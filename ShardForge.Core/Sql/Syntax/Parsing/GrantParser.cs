@@ -35,8 +35,6 @@ internal sealed class GrantParser(Grammar grammar)
 
         if (kind is null ? withOption : options.Count > 0)
             throw _tokens.Unexpected();
-        if (kind is not null && _tokens.Is("granted"))
-            throw SqlException.NotSupported("GRANTED BY", _tokens.Position);
         string? grantor = _tokens.Accept("granted", "by") ? _tokens.RoleName() : null;
         string[] ofWhole = [.. privileges.Where(each => each.Columns.Count == 0 && (kind is null || each.Name != "all"))
             .Select(static each => each.Name)];

@@ -75,6 +75,7 @@ internal sealed class StatementParser(Grammar grammar)
             "drop" or "reassign" when _tokens.Peek().Is("owned") => _grammar.Grants.ParseOwned(),
             "call" => _grammar.Routines.ParseCall(),
             "refresh" => _grammar.Objects.ParseRefresh(),
+            "drop" when AbsentObjectParser.FindKind(_tokens) is { } kind => AbsentObjectParser.Parse(_grammar, kind),
             "drop" => _grammar.Definitions.ParseDrop(),
             "comment" => ParseComment(),
             "begin" or "start" => _grammar.Sessions.ParseBegin(),

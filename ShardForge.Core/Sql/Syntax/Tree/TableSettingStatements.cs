@@ -26,3 +26,6 @@ internal sealed record CreateStatistics(
 internal sealed record AlterStatistics(int Position, ObjectName Name, bool IfExists, OptionItem Change) : StatisticsStatement(Position);
 
 internal sealed record DropStatistics(int Position, IReadOnlyList<ObjectName> Names, bool IfExists) : StatisticsStatement(Position);
+
+/// <summary>DROP … IF EXISTS for a kind of object that cannot be created here, such as <c>publication</c>.</summary>
+internal sealed record DropAbsent(int Position, string Kind, IReadOnlyList<ObjectName> Names) : Statement(Position);

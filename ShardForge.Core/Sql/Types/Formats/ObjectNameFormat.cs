@@ -17,6 +17,9 @@ internal enum NamedKind
 
     /// <summary>A function with its argument types: <c>regprocedure</c>.</summary>
     Procedure,
+
+    /// <summary>An operator with its operand types: <c>regoperator</c>.</summary>
+    Operator,
 }
 
 /// <summary>

@@ -18,7 +18,7 @@ internal static class ExtensionFunctions
         new("uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)", static table => table.AddAll(UuidFunctions()));
 
     public static BuiltInExtension Crypto { get; } =
-        new("pgcrypto", "1.3", "cryptographic functions", static table => table.AddAll(CryptoFunctions()));
+        new("pgcrypto", "1.3", "cryptographic functions", static table => table.AddAll(CryptoFunctions().Concat(Ciphers.Functions())));
 
     /// <summary>Its views and its function are built in, so installing it adds only the name.</summary>
     public static BuiltInExtension Statements { get; } =

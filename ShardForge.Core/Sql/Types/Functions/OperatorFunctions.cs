@@ -1,3 +1,4 @@
+using System.Numerics;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 
@@ -19,6 +20,18 @@ internal static class OperatorFunctions
         Alias(SqlTypes.Text, "text", ("||", "cat"), ("=", "eq"));
         Alias(SqlTypes.Bytea, "bytea", ("||", "cat"));
         Alias(SqlTypes.Interval, "interval_", ("+", "pl"), ("-", "mi"));
+        Alias(SqlTypes.Text, "text", ("~~", "like"), ("~~*", "iclike"), ("~", "regexeq"), ("~*", "icregexeq"));
+        Alias(SqlTypes.AnyArray, "array", ("@>", "contains"), ("<@", "contained"), ("&&", "overlap"));
+        catalog.AddAll([.. ((string[])["->", "->>"]).SelectMany(catalog.GetOperators, static (symbol, each) => new SqlFunction
+        {
+            Name = each.Arguments[0].Name + (each.Arguments[1] == SqlTypes.Int4 ? "_array_element" : "_object_field")
+                + (symbol == "->>" ? "_text" : ""),
+            Arguments = each.Arguments,
+            Result = each.Result,
+            Bind = each.Bind,
+        })]);
+        catalog.AddWithOperator("-", "pg_wal_lsn_diff(pg_lsn, pg_lsn) numeric", static (arguments, _) => SqlValue.From(
+            SqlNumeric.Create(unchecked((BigInteger)(ulong)arguments[0].Integer - (ulong)arguments[1].Integer), places: 0)));
         AddExtremes(SqlTypes.Numeric, "numeric_");
         AddExtremes(SqlTypes.Text, "text_");
         catalog.Add("int8inc(int8) int8", Increment);

@@ -99,6 +99,15 @@ internal static class TimeFunctions
             static (arguments, _) => Add(arguments[0].Integer, IntervalMath.Negate(arguments[1].Interval)));
         catalog.AddOperator("+(timestamptz, interval) timestamptz", static (arguments, context) =>
             SqlValue.From(IntervalMath.AddTo(arguments[0].Integer, arguments[1].Interval, context.TimeZone)), Volatility.Stable);
+        foreach ((string name, bool subtracts) in ((string, bool)[])[("date_add", false), ("date_subtract", true)])
+        {
+            FunctionBody body = (arguments, context) => SqlValue.From(IntervalMath.AddTo(arguments[0].Integer,
+                subtracts ? IntervalMath.Negate(arguments[1].Interval) : arguments[1].Interval,
+                arguments is [_, _, var zone] ? SqlTimeZone.Find(zone.Text) : context.TimeZone));
+            catalog.Add($"{name}(timestamptz, interval) timestamptz", body, Volatility.Stable);
+            catalog.Add($"{name}(timestamptz, interval, text) timestamptz", body);
+        }
+
         catalog.AddOperator("+(interval, timestamptz) timestamptz", static (arguments, context) =>
             SqlValue.From(IntervalMath.AddTo(arguments[1].Integer, arguments[0].Interval, context.TimeZone)), Volatility.Stable);
         catalog.AddOperator("-(timestamptz, interval) timestamptz", static (arguments, context) =>

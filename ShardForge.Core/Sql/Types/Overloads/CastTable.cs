@@ -102,12 +102,12 @@ internal static class CastTable
 
     private static SqlCast? FindByText(SqlType source, SqlType target)
     {
-        if (source.IsPseudo && source != SqlTypes.Record && source != SqlTypes.AnyArray)
+        if (source.IsPseudo && source != SqlTypes.Record && source != SqlTypes.AnyArray && source != SqlTypes.CString)
             return null;
         if (target.IsString)
             return new SqlCast(source, target, CastContext.Assignment,
                 (arguments, context) => SqlValue.From(source.Format.Format(arguments[0], context)), Volatility.Stable);
-        return source.IsString && !target.IsPseudo
+        return source.IsString && (!target.IsPseudo || target == SqlTypes.CString)
             ? new SqlCast(source, target, CastContext.Explicit, (arguments, context) => target.Format.Parse(arguments[0].Text, context),
                 Volatility.Stable)
             : null;

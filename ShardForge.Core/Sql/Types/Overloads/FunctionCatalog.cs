@@ -45,6 +45,8 @@ internal sealed class FunctionCatalog
         DocumentFunctions.AddTo(this);
         AggregateFunctions.AddTo(this);
         OperatorFunctions.AddTo(this);
+        InputOutputFunctions.AddTo(this);
+        RandomFunctions.AddTo(this);
         AddServerFunctions(this);
 
         // Drivers that treat a question mark as a parameter call these operators through their function names.
