@@ -27,7 +27,7 @@ internal static class MissingFeatures
         "pg_switch_wal", "pg_backup_start", "pg_backup_stop", "pg_create_logical_replication_slot", "pg_create_physical_replication_slot",
         "pg_drop_replication_slot", "pg_identify_object", "pg_notification_queue_usage",
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
-        "erf", "erfc", "pg_stat_get_live_tuples", "pg_stat_get_dead_tuples", "pg_stat_get_numscans",
+        "erf", "erfc", "pg_current_wal_insert_lsn", "pg_current_wal_flush_lsn", "pg_stat_get_numscans",
         "pg_stat_reset", "to_regoper", "to_regoperator",
         "tsvectorin", "tsvectorout", "tsqueryin", "tsqueryout",
     ];

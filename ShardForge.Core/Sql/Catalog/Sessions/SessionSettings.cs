@@ -60,6 +60,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["wal_level"] = "replica",
         ["shared_preload_libraries"] = "",
         ["data_checksums"] = "on",
+        ["max_function_args"] = "100",
+        ["max_wal_senders"] = "0",
+        ["track_commit_timestamp"] = "off",
         ["password_encryption"] = "scram-sha-256",
         ["quote_all_identifiers"] = "off",
         ["role"] = NoRole,
@@ -96,7 +99,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
     {
         "in_hot_standby", "integer_datetimes", "is_superuser", "max_identifier_length", "scram_iterations", "server_encoding",
         "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions", "wal_level",
-        "shared_preload_libraries", "data_checksums",
+        "shared_preload_libraries", "data_checksums", "max_function_args", "max_wal_senders", "track_commit_timestamp",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);
@@ -149,7 +152,8 @@ internal sealed class SessionSettings(DatabaseId database = default)
     /// <summary>Whether only a superuser may set a parameter, as in PostgreSQL. The name is in lower case.</summary>
     public static bool IsForSuperusers(string setting) => setting is "deadlock_timeout" or "lc_messages" or "log_duration"
         or "log_min_duration_statement" or "log_min_error_statement" or "log_min_messages" or "log_parameter_max_length" or "log_statement"
-        or "max_stack_depth" or "session_replication_role" or "temp_file_limit";
+        or "max_stack_depth" or "session_replication_role" or "temp_file_limit" or "commit_delay" or "log_error_verbosity"
+        or "log_lock_waits" or "track_io_timing" or "wal_compression";
 
     /// <exception cref="SqlException">42501: the role may not set or reset the parameter.</exception>
     public static void RequireMaySet(Role role, string name)

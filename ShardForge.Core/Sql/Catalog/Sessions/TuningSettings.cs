@@ -20,6 +20,8 @@ internal static class TuningSettings
         tcp_keepalives_count=0 tcp_keepalives_idle=0 tcp_keepalives_interval=0 tcp_user_timeout=0 client_connection_check_interval=0
         log_statement=none log_min_messages=warning log_min_error_statement=error log_duration=off
         default_transaction_deferrable=off transaction_deferrable=off
+        commit_delay=0 debug_parallel_query=off log_error_verbosity=default log_lock_waits=off maintenance_io_concurrency=10
+        recursive_worktable_factor=10 track_io_timing=off vacuum_freeze_min_age=50000000 wal_compression=off
         """;
 
     private static readonly Dictionary<string, string> s_all = Defaults.Split((char[])[' ', '\n'])

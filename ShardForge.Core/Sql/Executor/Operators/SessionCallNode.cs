@@ -16,7 +16,8 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
 
     public static bool IsMonitoring(string name) => name is "pg_relation_size" or "pg_table_size" or "pg_indexes_size"
-        or "pg_total_relation_size" or "pg_database_size" or "pg_tablespace_size" or "pg_stat_statements_reset";
+        or "pg_total_relation_size" or "pg_database_size" or "pg_tablespace_size" or "pg_stat_statements_reset"
+        or "pg_stat_get_live_tuples" or "pg_stat_get_dead_tuples";
 
     public override string Describe() => function;
 

@@ -52,8 +52,10 @@ internal static class MonitoringFunctions
             return static _ => 0;
         return (function, relation.Index) switch
         {
+            ("pg_stat_get_live_tuples", null) => sizes => sizes.RowsOf(table).Rows,
+            ("pg_stat_get_dead_tuples", null) => sizes => sizes.RowsOf(table).DeadRows,
             ("pg_indexes_size", null) => sizes => sizes.IndexBytesOf(table),
-            ("pg_indexes_size", _) => static _ => 0,
+            ("pg_indexes_size" or "pg_stat_get_live_tuples" or "pg_stat_get_dead_tuples", _) => static _ => 0,
             (_, { } index) => sizes => sizes.BytesOf(table, index),
             ("pg_total_relation_size", _) => sizes => sizes.RowsOf(table).Bytes + sizes.IndexBytesOf(table),
             _ => sizes => sizes.RowsOf(table).Bytes,

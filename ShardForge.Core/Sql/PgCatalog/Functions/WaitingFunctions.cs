@@ -34,6 +34,8 @@ internal static class WaitingFunctions
         foreach (string size in (string[])["relation", "table", "indexes", "total_relation"])
             Add(catalog, $"pg_{size}_size(regclass) int8");
         Add(catalog, "pg_relation_size(regclass, text) int8");
+        Add(catalog, "pg_stat_get_live_tuples(oid) int8");
+        Add(catalog, "pg_stat_get_dead_tuples(oid) int8");
         foreach (string key in (string[])["name", "oid"])
         {
             Add(catalog, $"pg_database_size({key}) int8");

@@ -57,7 +57,7 @@ internal static class DatabaseRelations
     private static SqlValue ToValue(string[]? settings) =>
         settings is null ? SqlValue.Null : Cell.Array(SqlTypes.Text, settings.Select(Text));
 
-    private static IEnumerable<Row> RowsOf(ServerView server)
+    public static IEnumerable<Row> RowsOf(ServerView server)
     {
         string[] names = server.Loaded.IsDatabaseDropped == true ? [DatabaseImage.Alias]
             : [server.Session.ClusterName, DatabaseImage.Alias];

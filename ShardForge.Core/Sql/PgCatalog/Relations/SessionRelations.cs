@@ -24,6 +24,13 @@ internal static class SessionRelations
             ["tuples_total"] = static change => Number(change.RowsTotal),
             ["tuples_done"] = static change => Number(change.RowsDone),
         },
+        ["pg_stat_database"] = new SystemRows<DatabaseRelations.Row>(DatabaseRelations.RowsOf)
+        {
+            Load = LoadClientsAsync,
+            ["datid"] = static row => Number(row.Oid),
+            ["datname"] = static row => Text(row.Database.Name),
+        }.With("numbackends",
+            static (row, context) => Number(context.Server!.Loaded.Clients!.Count(client => client.DatabaseId == row.Database.Id))),
         ["pg_stat_activity"] = new SystemRows<ClientReport>(
             static server => server.Loaded.Clients!.Select(client => ClientPrivileges.Restrict(server, client)))
         {

@@ -80,7 +80,7 @@ internal static class TypeRelations
             ["prosrc"] = static function => Text(function.Name),
         },
         ["pg_opclass"] = new SystemRows<BaseType>(static _ => BaseType.All.Where(static type => type.OperatorClass != 0)
-            .DistinctBy(static type => type.OperatorClass))
+            .Append(BaseType.Of(SqlTypes.Int4.Array) with { Oid = SqlTypes.AnyArray.Oid }).DistinctBy(static type => type.OperatorClass))
         {
             IsCached = true,
             ["oid"] = static type => Number(type.OperatorClass),

@@ -6,7 +6,7 @@ using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
-/// <summary>The views that say which relations, columns and types an object uses, and the <c>pg_statio</c> views.</summary>
+/// <summary>The views that say which relations, types and roles an object uses, and the <c>pg_statio</c> views.</summary>
 /// <remarks>Tools join the latter to find relations by name. There are no blocks to count, so the counters are NULL.</remarks>
 internal static class UsageRelations
 {
@@ -29,6 +29,12 @@ internal static class UsageRelations
             ["table_name"] = static column => Text(column.Relation.Name),
             ["column_name"] = static column => Text(column.Name),
         }.InDatabase("udt_catalog", "table_catalog"),
+        ["information_schema.applicable_roles"] = new SystemRows<Membership>(static server => server.Catalog.Security.Members
+            .Where(each => server.Catalog.Security.HasPrivilegesOf(server.User, each.Member)))
+        {
+            ["is_grantable"] = static each => Word(each.Has(MembershipOptions.Admin)),
+        }.With("grantee", static (each, context) => Text(context.Server!.Catalog.Security.Find(each.Member)?.Name))
+            .With("role_name", static (each, context) => Text(context.Server!.Catalog.Security.Find(each.Role)?.Name)),
         ["pg_group"] = new SystemRows<Role>(
             static server => server.Catalog.Security.Roles.Where(static role => !role.Has(RoleAttributes.Login)))
         {

@@ -184,15 +184,17 @@ internal sealed class SessionParser(Grammar grammar)
             return new SetVariable(position, "timezone", isDefault ? [] : [ParseTimeZone()], isLocal);
         }
 
-        if (_tokens.Accept("names"))
+        // These words are also names of parameters, as in SET ROLE TO app and SET schema.version = 1.
+        bool isName = _tokens.Peek().Is("=") || _tokens.Peek().Is("to") || _tokens.Peek().Is(".");
+        if (!isName && _tokens.Accept("names"))
         {
             List<string> encoding = _tokens.Current.Kind == TokenKind.String ? [_tokens.String()] : AcceptDefault();
             return new SetVariable(position, "client_encoding", encoding, isLocal);
         }
 
-        if (_tokens.Accept("schema"))
+        if (!isName && _tokens.Accept("schema"))
             return new SetVariable(position, "search_path", [_tokens.String()], isLocal);
-        if (_tokens.Accept("role"))
+        if (!isName && _tokens.Accept("role"))
             return new SetVariable(position, "role", [ParseRoleOrString()], isLocal);
         if (_tokens.Accept("session", "authorization"))
             return new SetVariable(position, "session_authorization", _tokens.Accept("default") ? [] : [ParseRoleOrString()], isLocal);
