@@ -103,6 +103,27 @@ public sealed class ClusterLockTests
     }
 
     [Test]
+    public async Task A_node_that_has_seen_a_deadlock_ends_later_ones_early_and_each_has_one_victim()
+    {
+        await _cluster[0].RunAsync("create table crossed (id int primary key, n int); insert into crossed values (1, 0), (2, 0)");
+        await using ShardForgeConnection a = await _cluster[0].OpenAsync("select 1"), b = await _cluster[1].OpenAsync("select 1");
+        int rounds = 0;
+        for (; _cluster[0].Node.Sql.Locks.EarlyChecks.Ended + _cluster[1].Node.Sql.Locks.EarlyChecks.Ended == 0; rounds++)
+        {
+            Assert.That(rounds, Is.LessThan(40));
+            await a.RunAsync("begin; update crossed set n = n + 1 where id = 1");
+            await b.RunAsync("begin; update crossed set n = n + 1 where id = 2");
+            string[] states = await Task.WhenAll(
+                a.RunAsync("update crossed set n = n + 1 where id = 2").StateAsync(),
+                b.RunAsync("update crossed set n = n + 1 where id = 1").StateAsync());
+            Assert.That(string.Join(' ', states.Order(StringComparer.Ordinal)), Is.EqualTo("40P01 done"));
+            await Task.WhenAll(a.RunAsync("commit"), b.RunAsync("commit"));
+        }
+
+        Assert.That(await _cluster[2].RunAsync("select n from crossed"), Is.EqualTo($"{rounds} {rounds}"));
+    }
+
+    [Test]
     public async Task A_deadlock_of_a_row_lock_a_table_lock_and_an_advisory_lock_has_one_victim()
     {
         const string Begin = "set deadlock_timeout = '100ms'; begin";

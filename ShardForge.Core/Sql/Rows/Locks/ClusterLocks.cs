@@ -25,6 +25,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     {
         (_context, _peers, Advisory) = (context, peers, advisory);
         Writers = new NodeWriters(Local);
+        EarlyChecks = new EarlyDeadlockChecks(context.TimeProvider);
         _older = new OlderNodeGates(Local, peers);
         peers.Register(PeerService.TableLocks, this);
         peers.Register(PeerService.TableGates, _older);
@@ -35,6 +36,8 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     public NodeTableLocks Local { get; } = new();
 
     public NodeWriters Writers { get; }
+
+    public EarlyDeadlockChecks EarlyChecks { get; }
 
     public NodeClaims Claims { get; } = new();
 

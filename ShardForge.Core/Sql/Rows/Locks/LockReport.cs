@@ -23,7 +23,7 @@ internal sealed record TransactionName(ulong High, ulong Low)
 }
 
 /// <summary>The reported form of a <see cref="SessionWait"/>. <paramref name="Since"/> distinguishes two waits of one session.</summary>
-internal sealed record WaitReport(WaitKind Kind, TableLock Table, long Since, long CheckAt, bool HasPassedCheck);
+internal sealed record WaitReport(WaitKind Kind, TableLock Table, long Since, long CheckAt, bool HasPassedCheck, bool MayEndEarly);
 
 /// <summary>
 /// A session that is in a transaction or is waiting. <paramref name="Blockers"/> are the transactions that hold the row or key that it

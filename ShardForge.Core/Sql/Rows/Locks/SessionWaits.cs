@@ -46,13 +46,16 @@ internal sealed class SessionWait(WaitKind kind)
 
     public long CheckAt { get; set; }
 
+    /// <summary>Whether a deadlock of this wait may be ended before <see cref="CheckAt"/> (<see cref="EarlyDeadlockChecks"/>).</summary>
+    public bool MayEndEarly { get; set; }
+
     public bool HasPassedCheck
     {
         get => Volatile.Read(ref field);
         set => Volatile.Write(ref field, value);
     }
 
-    public WaitReport Report() => new(kind, Table, Since, CheckAt, HasPassedCheck);
+    public WaitReport Report() => new(kind, Table, Since, CheckAt, HasPassedCheck, MayEndEarly);
 }
 
 /// <summary>Runs a session's lock waits: publishes each wait, applies <c>lock_timeout</c>, and detects deadlocks (R64).</summary>
@@ -71,6 +74,7 @@ internal sealed class SessionWaits(IRowsSession session)
         what.Since = _lastSince = Math.Max(_lastSince + 1, Timestamps.ToMicroseconds(clock.GetUtcNow()));
         what.CheckAt = what.Since + (long)settings.DeadlockTimeout.TotalMicroseconds;
         what.BegunAt = clock.GetTimestamp();
+        what.MayEndEarly = what.RowKey is not null && EarlyDeadlockChecks.AreAllowedBy(settings);
         LockingSession shared = session.TableLocks.Shared;
         using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         using Deadline deadline = settings.LockTimeout > TimeSpan.Zero
@@ -106,8 +110,23 @@ internal sealed class SessionWaits(IRowsSession session)
     private async Task<string?> WatchAsync(SessionWait what, Task waiting, TimeSpan timeout, CancellationToken cancellationToken)
     {
         // Two holders of a table lock that both wait to upgrade it always deadlock, so PostgreSQL reports that without waiting.
-        if (what.IsUpgrade && await CheckAsync(what, waiting, isEarly: true, cancellationToken).ConfigureAwait(false) is { } pair)
+        int self = session.ProcessId;
+        if (what.IsUpgrade && await FindAsync(graph => graph.FindUpgradeCycle(self)).ConfigureAwait(false) is { } pair)
             return pair;
+
+        EarlyDeadlockChecks early = session.Engine.Locks.EarlyChecks;
+        if (what.MayEndEarly && early.AreWanted)
+        {
+            await waiting.WaitAsync(EarlyDeadlockChecks.Delay, CancellationToken.None)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            timeout -= EarlyDeadlockChecks.Delay;
+            if (!waiting.IsCompleted && early.TryStart()
+                && await FindAsync(graph => graph.FindCycleToEndEarly(self)).ConfigureAwait(false) is { } young)
+            {
+                early.NoteDeadlock(wasEarly: true);
+                return young;
+            }
+        }
 
         // Later checks find cycles that formed without a new wait, for example when a row lock passes to the next waiter.
         for (TimeSpan pause = timeout; ; pause = TimeSpan.FromTicks(Math.Clamp(2 * pause.Ticks, s_recheckMin.Ticks, s_recheckMax.Ticks)))
@@ -115,31 +134,38 @@ internal sealed class SessionWaits(IRowsSession session)
             await waiting.WaitAsync(pause, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (waiting.IsCompleted)
                 return null;
-            if (await CheckAsync(what, waiting, isEarly: false, cancellationToken).ConfigureAwait(false) is { } cycle)
+            if (await CheckAsync(what, waiting, cancellationToken).ConfigureAwait(false) is { } cycle)
                 return cycle;
         }
+
+        async Task<string?> FindAsync(Func<WaitForGraph, List<int>?> find) =>
+            await CollectAsync(waiting, cancellationToken).ConfigureAwait(false) is { } graph && find(graph) is { } members
+                ? await ConfirmAsync(graph, members, waiting, cancellationToken).ConfigureAwait(false) : null;
     }
 
-    private async Task<string?> CheckAsync(SessionWait what, Task waiting, bool isEarly, CancellationToken cancellationToken)
+    private async Task<string?> CheckAsync(SessionWait what, Task waiting, CancellationToken cancellationToken)
     {
         int self = session.ProcessId;
         if (await CollectAsync(waiting, cancellationToken).ConfigureAwait(false) is not { } graph)
             return null;
-        if ((isEarly ? graph.FindUpgradeCycle(self) : graph.FindCycleToEnd(self)) is { } cycle)
+        if (graph.FindCycleToEnd(self) is { } cycle)
         {
-            // The nodes answered at different times. The cycle is real only if a second graph shows its members in the same waits.
-            WaitForGraph? again = await CollectAsync(waiting, cancellationToken).ConfigureAwait(false);
-            return again?.Confirms(cycle, graph) == true ? graph.Describe(cycle) : null;
+            if (what.MayEndEarly)
+                session.Engine.Locks.EarlyChecks.NoteDeadlock(wasEarly: false);
+            return await ConfirmAsync(graph, cycle, waiting, cancellationToken).ConfigureAwait(false);
         }
 
-        if (isEarly)
-            return null;
         if (what.Promote is { } promote && graph.IsInSoftDeadlock(self))
             await promote().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         else if (!graph.IsInCycle(self))
             what.HasPassedCheck = true;
         return CheckOlderNodes(what, graph);
     }
+
+    // The nodes answered at different times. The cycle is real only if a second graph shows its members in the same waits.
+    private async Task<string?> ConfirmAsync(WaitForGraph graph, List<int> cycle, Task waiting, CancellationToken cancellationToken) =>
+        (await CollectAsync(waiting, cancellationToken).ConfigureAwait(false))?.Confirms(cycle, graph) == true
+            ? graph.Describe(cycle) : null;
 
     /// <summary>Breaks the deadlocks that pass through a node below feature level 4, which does not report its waits (R64).</summary>
     /// <remarks>

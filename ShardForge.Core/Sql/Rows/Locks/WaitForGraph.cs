@@ -51,6 +51,11 @@ internal sealed class WaitForGraph
     public List<int>? FindCycleToEnd(int self) =>
         FindPath(self, self, edge => !edge.IsOfQueueOrder && (edge.Blocker == self || RankOf(edge.Blocker).CompareTo(RankOf(self)) > 0));
 
+    /// <summary>Finds a cycle of row lock waits that none has checked yet, and whose victim this session would become.</summary>
+    public List<int>? FindCycleToEndEarly(int self) =>
+        FindCycleToEnd(self) is { } cycle && cycle.TrueForAll(member => Find(member)?.Wait is { MayEndEarly: true, HasPassedCheck: false })
+            ? cycle : null;
+
     /// <summary>
     /// Finds a lock upgrade deadlock, in which two holders of one table wait for each other. The later waiter is the victim.
     /// </summary>
