@@ -110,16 +110,21 @@ internal sealed class EventLoop
         }
     }
 
-    /// <summary>Adds a timer. Returns false unless the loop's own thread calls this, because only that thread is not waiting.</summary>
+    /// <summary>Adds a timer. Returns false if the loop is paused or ending.</summary>
     public bool TrySchedule(LoopTimer timer, long dueAt)
     {
         lock (_gate)
         {
-            if (_runner != s_runner || _isUnused)
+            if (_isPaused || _isUnused)
                 return false;
             _timers.Enqueue(timer, dueAt);
-            return true;
+            if (!_isWaiting || _isInterrupted)
+                return true;
+            _isInterrupted = true;
         }
+
+        _epoll.Interrupt();
+        return true;
     }
 
     public void Remove(long id)

@@ -17,10 +17,11 @@ internal sealed class LoopTimer(Action callback) : IThreadPoolWorkItem
     /// <summary>The <see cref="Stopwatch"/> time of the last start. The loop skips the times of earlier starts.</summary>
     public long DueAt => Volatile.Read(ref _dueAt);
 
-    /// <summary>Returns false if the calling thread runs no loop or the delay is long, so that the owner must set its own timer.</summary>
-    public bool TryStart(TimeSpan delay)
+    /// <summary>Starts the timer on the calling thread's loop, or else on the preferred one.</summary>
+    /// <returns>False if there is no such loop or the delay is long, so that the owner must set its own timer.</returns>
+    public bool TryStart(TimeSpan delay, EventLoop? preferred = null)
     {
-        EventLoop? loop = delay <= s_delayMax ? EventLoop.Current : null;
+        EventLoop? loop = delay <= s_delayMax ? EventLoop.Current ?? preferred : null;
         long dueAt = loop is null ? 0 : CancellationTimer.After(delay, Stopwatch.GetTimestamp());
         Volatile.Write(ref _dueAt, dueAt);
         return loop?.TrySchedule(this, dueAt) == true;

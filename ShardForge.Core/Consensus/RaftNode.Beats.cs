@@ -46,7 +46,8 @@ internal sealed partial class RaftNode
 
     private void StartNoticeTimer()
     {
-        if (!(_noticesOnLoop ??= new LoopTimer(() => RunTimer(static node => node.EndNotices()))).TryStart(s_noticeInterval))
+        _noticesOnLoop ??= new LoopTimer(() => RunTimer(static node => node.EndNotices()));
+        if (!_noticesOnLoop.TryStart(s_noticeInterval, Shipping.Loop))
             _notices.Change(s_noticeInterval, Timeout.InfiniteTimeSpan);
     }
 

@@ -27,13 +27,13 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
     private readonly IReplicaLog _log = group.Log.Stored;
     private int _owesNotice;                            // 1 while a commit notification is scheduled
     private long _committedAt, _noticeDueAt;            // on the stopwatch
-    private LogIndex _durableAtBeat;                    // this and _logMovedAt belong to the node's heartbeat timer
+    private LogIndex _durableAtBeat, _lastAtBeat;       // these and _logMovedAt belong to the node's heartbeat timer
     private long _logMovedAt;
     private (Term Term, LogIndex HeldByAll) _toldHeldByAll;        // used by the node's slow timer only
 
     /// <summary>
-    /// Queues heartbeats for the pipelined followers, if this replica leads. Also starts a replication round if entries are outstanding,
-    /// the lease is getting old, or a majority has reported full disks.
+    /// Queues heartbeats for the pipelined followers, if this replica leads. Also starts a replication round if entries have been
+    /// outstanding since the previous heartbeat, the lease is getting old, or a majority has reported full disks.
     /// </summary>
     /// <param name="isLogGrowing">Whether the node log has grown since the previous heartbeat.</param>
     public void Beat(bool isLogGrowing)
@@ -41,15 +41,16 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
         if (group.Leader.Current is not { } leadership || group.IsStopped)
             return;
         long now = Stopwatch.GetTimestamp();
-        LogIndex last = _log.LastIndex, commit = group.Log.Committed;
-        bool isSilent = !IsLogMoving(now, isLogGrowing), needsRound = commit < last
+        LogIndex last = _log.LastIndex, commit = group.Log.Committed, overdue = _lastAtBeat < last ? _lastAtBeat : last;
+        _lastAtBeat = last;
+        bool isSilent = !IsLogMoving(now, isLogGrowing), needsRound = commit < overdue
             || !leadership.HasLease(now, Ticks.Of(group.Node.ElectionTimeoutMin / 2)) || !leadership.MajorityHasRoom;
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
             Follower follower = leadership.Of(peer.Ordinal);
             LogIndex matched = follower.Matched;
             bool isReplicating = follower.IsReplicating;
-            needsRound |= (!isReplicating || matched < last) && !group.Link.IsDown(peer.Member.NodeId);
+            needsRound |= (!isReplicating || matched < overdue) && !group.Link.IsDown(peer.Member.NodeId);
             if (isReplicating && !isSilent)
             {
                 RaftHeader header = peer.Header(RaftMessageKind.Shipment, leadership.Term);
