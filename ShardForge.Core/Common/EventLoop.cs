@@ -263,6 +263,7 @@ internal sealed class EventLoop
     /// <summary>One thread's time as the loop. It ends when the loop does, or after the work item during which it was replaced.</summary>
     private sealed class Runner(EventLoop loop)
     {
+        private readonly Func<bool> _hasSpareCpu = new SpareCpu().Exists;
         private (TimeSpan Cpu, long Blocks) _usage;
         private long _windowAt, _loneId;
         private int _messages, _rounds, _loneRounds, _eventCount;
@@ -371,8 +372,8 @@ internal sealed class EventLoop
             if (passed < LoopLoad.Window)
                 return false;
             (TimeSpan Cpu, long Blocks) usage = Epoll.ReadThreadUsage();
-            bool isTooHigh = _windowAt != 0 && !loop._isPaused && LoopLoad.IsTooHigh(
-                passed, (usage.Cpu - _usage.Cpu, usage.Blocks - _usage.Blocks), _messages, _rounds, Environment.ProcessorCount);
+            bool isTooHigh = _windowAt != 0 && !loop._isPaused && LoopLoad.IsTooHigh(passed,
+                (usage.Cpu - _usage.Cpu, usage.Blocks - _usage.Blocks), _messages, _rounds, Environment.ProcessorCount, _hasSpareCpu);
             (_usage, _windowAt, _messages, _rounds) = (usage, Stopwatch.GetTimestamp(), 0, 0);
             return isTooHigh;
         }
