@@ -29,6 +29,8 @@ internal sealed class TableScanNode : PlanNode
     // The size of the first batch of keys to look up, before the size of the rows is known.
     private const int FirstKeysMax = 128;
 
+    private const int FirstPrefetchedRows = 16;
+
     // A filter that passes fewer than one in this many rows is pushed down to the shards.
     private const int RareOneIn = 8;
 
@@ -525,6 +527,10 @@ internal sealed class TableScanNode : PlanNode
             options.Limit ?? (hasRemote ? ScanSizes.CountOf(_limitAbove, run, seed) ?? PrefetchedReads.EntriesMax : 1), 1, BatchRowsMax);
         long batchBytes = 0;
         PrefetchedReads? ahead = PrefetchedIn(run);
+
+        // Batches start small for a consumer that stops early. That saves nothing if all is in memory and no filter can fail.
+        if (ahead is not null && options.Limit is null && !HasFilter && SecondaryIndex is null)
+            batchRows = Math.Max(batchRows, FirstPrefetchedRows);
         int window = ahead is null && (prefixes.Count > 1 || (hasRemote && (SecondaryIndex is not null || HasFilter)))
             ? PrefetchedReads.WindowOf(run) : 0;
         for (int at = 0; at < prefixes.Count; at++)
