@@ -68,6 +68,29 @@ public sealed class ClusterLockTests
     public async Task Skip_locked_passes_one_locked_row_without_asking_the_other_shards() =>
         Assert.That(await CountRequestsToSkipAsync(1), Is.EqualTo(2));
 
+    [TestCase("update chased0 set state = 'done' where id <= 600", 0)]
+    [TestCase("delete from chased1 where id <= 600", 1)]
+    public async Task Skip_locked_catches_up_with_faster_workers_and_keeps_no_lock_beyond_its_row(string finish, int number)
+    {
+        string jobs = $"chased{number}";
+        await _cluster[0].RunAsync($"create table {jobs} (id int primary key, state text); "
+            + $"insert into {jobs} select i, 'new' from generate_series(1, 3000) i");
+        await using ShardForgeConnection gate = await _cluster[0].OpenAsync($"select pg_advisory_lock(70, {number})");
+        await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+        (int workerId, int gateId) = (await worker.PidAsync(), await gate.PidAsync());
+        Task<string> taking = worker.RunAsync($"select id from {jobs} where state = 'new' "
+            + $"and (select pg_advisory_xact_lock(70, {number})::text) = '' order by id limit 1 for update skip locked");
+        await _cluster[0].UntilBlockedAsync(workerId, gateId);
+        await gate.RunAsync($"{finish}; commit");
+        long before = _cluster[1].Node.Client.Context.RowLocks.RequestCount;
+        await gate.RunAsync("select pg_advisory_unlock_all()");
+
+        Assert.That(await taking, Is.EqualTo("601"));
+        Assert.That(_cluster[1].Node.Client.Context.RowLocks.RequestCount - before, Is.LessThan(400));
+        Assert.That(await gate.RunAsync($"select min(id), count(*) from (select id from {jobs} where id > 600 for update skip locked) s"),
+            Does.Match("^602.2399$"));
+    }
+
     // With few locks the statement passes those that a shard has listed, and with many it probes all shards.
     [Test]
     public async Task A_cursor_with_skip_locked_returns_the_rows_that_were_released_since_its_last_fetch([Values(9, 40)] int last)

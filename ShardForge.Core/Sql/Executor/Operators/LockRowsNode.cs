@@ -18,6 +18,9 @@ internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockW
 /// An unnecessary lock would hide a row from another session's SKIP LOCKED, so only the first free rows are locked. A shard that refuses a
 /// row lists its locks in that response, and those rows are passed without a request. While there are few locks, the next candidate is
 /// simply tried. Otherwise the next candidates are probed, with one request for each shard.
+/// <para>Other workers of a queue may finish its rows faster than one attempt after another can pass them. The statement would then run
+/// out of candidates although the queue is never empty. So after several rows that were finished since its snapshot, it tries more rows at
+/// once than it needs, and releases the surplus.</para>
 /// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode, IRowChange
@@ -26,6 +29,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
     // A probe of all shards costs about as much as this many attempts to lock one row.
     private const int AttemptsPerProbe = 4;
+
+    // The surplus begins after this many finished rows. It is at most a quarter of the known candidates, to leave rows for others.
+    private const int FinishedBeforeSurplus = 3, CandidatesPerSurplus = 4;
 
     /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
@@ -53,7 +59,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     {
         (SqlValue[]? row, bool isLocked) = await Lookup.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false);
         return row is null || isLocked ? row
-            : await LockAsync([row], listing: null, run).ConfigureAwait(false) is [var locked] ? locked : null;
+            : await LockAsync([row], wanted: 1, listing: null, run).ConfigureAwait(false) is ([var locked], _) ? locked : null;
     }
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => Lookup.TryListLock(locks, Level, run, seed);
@@ -66,10 +72,15 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         LockListing? listing = null;
         IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
-        for (int lookAhead = 0; left > 0;)
+        for (int lookAhead = 0, finished = 0; left > 0;)
         {
-            while (candidates.Count <= lookAhead && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
+            int surplus = skips && finished >= FinishedBeforeSurplus && clauses.Count == 1 && !IsRowByRow && !run.IsRowByRow ? finished : 0;
+            while (candidates.Count <= Math.Min(Math.Max(lookAhead, CandidatesPerSurplus * surplus), CandidatesMax) && hasMore
+                && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
+            {
                 batches.Current.ForEach(candidates.Enqueue);
+            }
+
             if (candidates.Count == 0)
                 break;
             if (lookAhead > 0)
@@ -84,13 +95,16 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 candidates.Dequeue();
             }
 
-            List<SqlValue[]> rows = new((int)Math.Min(IsRowByRow || run.IsRowByRow ? 1 : Math.Min(left, BatchRowsMax), candidates.Count));
+            int wanted = IsRowByRow || run.IsRowByRow ? 1 : (int)Math.Min(left, BatchRowsMax);
+            surplus = wanted == left ? Math.Min(surplus, candidates.Count / CandidatesPerSurplus) : 0;
+            List<SqlValue[]> rows = new(Math.Min(wanted + surplus, candidates.Count));
             while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
                 rows.Add(row);
-            int tried = rows.Count;
+            int tried = Math.Min(rows.Count, wanted);
             listing ??= skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
-            rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
+            (rows, int finishedNow) = await LockAsync(rows, wanted, listing, run).ConfigureAwait(false);
+            finished = Math.Min(finished + finishedNow, BatchRowsMax);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             int locksSeen = run.Transaction.Transaction.Rows.LocksSeen;
@@ -133,8 +147,10 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         new(clause.Target.Of(row).Table, row[clause.Target.KeySlot].Bytes,
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
-    /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
-    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, LockListing? listing, StatementRun run)
+    /// <summary>Locks rows, and returns the first <paramref name="wanted"/> that were free and still satisfy the conditions.</summary>
+    /// <returns>Those rows, and the number of rows that others have deleted or made unfit since the snapshot.</returns>
+    private async ValueTask<(List<SqlValue[]> Kept, int Finished)> LockAsync(
+        List<SqlValue[]> rows, int wanted, LockListing? listing, StatementRun run)
     {
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
@@ -142,6 +158,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         TransactionRowLocks locks = run.Transaction.Transaction.Rows;
         byte[]? unclaimed = rows is [SqlValue[] only] && clauses is [{ Target.KeySlot: int slot }]
             && locks.Find(only[slot].Bytes) == default ? only[slot].Bytes : null;
+        List<(SqlValue[] Row, byte[] Key, KeyClaim Claim)>? before = rows.Count <= wanted ? null
+            : rows.ConvertAll(row => (row, row[clauses[0].Target.KeySlot].Bytes, locks.Find(row[clauses[0].Target.KeySlot].Bytes)));
+        int finished = 0;
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
             LockedRow[] locked;
@@ -158,6 +177,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
             for (int i = 0; i < locked.Length; i++)
             {
+                finished += locked[i] is { State: RowState.Gone, Written.IsZero: false } ? 1 : 0;
                 if (locked[i].State != RowState.Changed)
                     continue;
                 some[i % some.Length].Target.Of(rows[i / some.Length])
@@ -170,16 +190,26 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         }
 
         List<SqlValue[]> kept = new(rows.Count);
-        foreach (SqlValue[] row in rows)
+        for (int i = 0; i < rows.Count && kept.Count < wanted; i++)
         {
-            if (!changed.Contains(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
-                kept.Add(row);
+            if (!changed.Contains(rows[i]) || await recheck.HoldsAsync(rows[i], run).ConfigureAwait(false))
+                kept.Add(rows[i]);
+            else
+                finished++;
+        }
+
+        // A join may give one row several times, so a key after the last kept row can also be that of a kept one.
+        if (before is not null && kept.Count == wanted)
+        {
+            int end = before.FindIndex(each => each.Row == kept[^1]) + 1;
+            HashSet<byte[]> reached = new(before.Take(end).Select(static each => each.Key), ByteOrder.Instance);
+            locks.Restore(before.Skip(end).Where(each => !reached.Contains(each.Key)).Select(static each => (each.Key, each.Claim)));
         }
 
         // A row that no longer matches stays locked, as in PostgreSQL. Nothing rests on its value, so the commit need not validate it.
         if (kept.Count == 0 && unclaimed is not null && locks.Find(unclaimed) is { IsValidatedUnwritten: true } claim)
             locks.Restore([(unclaimed, new KeyClaim(claim.Level, Moment: default, IsValidatedUnwritten: false))]);
 
-        return kept;
+        return (kept, finished);
     }
 }

@@ -144,6 +144,7 @@ internal static class RowVersions
         // A referential action reads the latest rows, but must not modify a row that is newer than the transaction's snapshot.
         if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && store.IsAfterSnapshot(key, result.Written))))
             throw Conflict();
-        return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
+        return !result.IsPresent ? gone with { Written = result.Written }
+            : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
     }
 }
