@@ -102,8 +102,12 @@ internal static class CastTable
 
     private static SqlCast? FindByText(SqlType source, SqlType target)
     {
-        if (source.IsPseudo && source != SqlTypes.Record && source != SqlTypes.AnyArray && source != SqlTypes.CString)
+        if (source.IsPseudo && source != SqlTypes.Record && source != SqlTypes.AnyArray && source != SqlTypes.CString
+            && source != SqlTypes.Void)
+        {
             return null;
+        }
+
         if (target.IsString)
             return new SqlCast(source, target, CastContext.Assignment,
                 (arguments, context) => SqlValue.From(source.Format.Format(arguments[0], context)), Volatility.Stable);
