@@ -41,6 +41,13 @@ internal static unsafe class AbbreviatedKey
 
     private static ulong OfShort(ReadOnlySpan<byte> key)
     {
+        // The two halves overlap, and agree where they do.
+        if (key.Length >= sizeof(uint))
+        {
+            return ((ulong)BinaryPrimitives.ReadUInt32BigEndian(key) << 32)
+                | ((ulong)BinaryPrimitives.ReadUInt32BigEndian(key[^sizeof(uint)..]) << (64 - (8 * key.Length)));
+        }
+
         ulong word = 0;
         for (int at = 0; at < key.Length; at++)
             word |= (ulong)key[at] << (56 - (8 * at));
