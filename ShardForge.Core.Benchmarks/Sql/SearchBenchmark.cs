@@ -18,7 +18,7 @@ internal static class SearchBenchmark
         order by ts_rank(words, websearch_to_tsquery('english', $1)) desc limit 10
         """;
 
-    private sealed record Step(string Name, int Count, Func<NpgsqlConnection, Task<long>> Run);
+    private sealed record Step(string Name, int Count, Func<NpgsqlConnection, Task<long>> Run, bool IsWarm = false);
 
     public static async Task<int> RunAsync(string[] args)
     {
@@ -54,6 +54,12 @@ internal static class SearchBenchmark
                 await ExecuteAsync(session, "vacuum analyze documents");
                 foreach (Step step in steps)
                 {
+                    if (step.IsWarm)
+                    {
+                        await UntilIdleAsync(server);
+                        await step.Run(session);
+                    }
+
                     (TimeSpan cpu, long begun) = (server.CpuTime, Stopwatch.GetTimestamp());
                     long rows = await step.Run(session);
                     results.Add((server, step, Stopwatch.GetElapsedTime(begun).TotalSeconds, (server.CpuTime - cpu).TotalSeconds, rows));
@@ -66,7 +72,7 @@ internal static class SearchBenchmark
             (double own, double ownCpu, long ownRows) = MedianOf(node, step);
             (double peer, double peerCpu, long peerRows) = MedianOf(servers[^1], step);
             Console.WriteLine(string.Create(CultureInfo.InvariantCulture,
-                $"{step.Name,-22} ShardForge {own,9:0.000} ms (CPU {ownCpu,9:0.000}); "
+                $"{step.Name,-28} ShardForge {own,9:0.000} ms (CPU {ownCpu,9:0.000}); "
                 + $"{servers[^1].Name} {peer,9:0.000} ms (CPU {peerCpu,9:0.000}); ratio {peer / own:0.00}, of CPU {peerCpu / ownCpu:0.00}"
                 + $"{(ownRows == peerRows ? "" : $"; {ownRows} and {peerRows} rows")}"));
         }
@@ -86,9 +92,11 @@ internal static class SearchBenchmark
     private static IEnumerable<Step> ListSteps(SearchCorpus corpus, int documents)
     {
         yield return new Step("build", 1, static session => ExecuteAsync(session, "create index by_words on documents using gin (words)"));
-        foreach ((string kind, string[] queries) in corpus.ListQueries(QueriesOfKind))
-            yield return new Step(kind, queries.Length,
-                session => RepeatAsync(session, Search, queries.Select(static text => new object[] { text })));
+        Step[] searches = Array.ConvertAll(corpus.ListQueries(QueriesOfKind), static each => new Step(each.Kind, each.Queries.Length,
+            session => RepeatAsync(session, Search, each.Queries.Select(static text => new object[] { text }))));
+        Step[] again = Array.ConvertAll(searches, static step => step with { Name = $"{step.Name}, warm", IsWarm = true });
+        foreach (Step step in searches.Concat(again))
+            yield return step;
 
         int batches = Math.Clamp(documents / 10 / BatchDocuments, 1, 500), singles = 10 * batches;
         yield return new Step($"insert of {BatchDocuments}", batches, session => RepeatAsync(session,
@@ -97,6 +105,18 @@ internal static class SearchBenchmark
                 new object[] { first, Enumerable.Range(first, BatchDocuments).Select(corpus.DocumentAt).ToArray() })));
         yield return new Step("insert of 1", singles, session => RepeatAsync(session, "insert into documents values ($1, $2)",
             Enumerable.Range(documents + (batches * BatchDocuments), singles).Select(id => new object[] { id, corpus.DocumentAt(id) })));
+    }
+
+    /// <summary>Waits until the server's background work, such as the compaction of a new index, has ended, for up to a minute.</summary>
+    private static async Task UntilIdleAsync(SqlServers server)
+    {
+        for (int second = 0; second < 60; second++)
+        {
+            TimeSpan before = server.CpuTime;
+            await Task.Delay(TimeSpan.FromSeconds(1));
+            if (server.CpuTime - before < TimeSpan.FromSeconds(0.1))
+                return;
+        }
     }
 
     private static async Task LoadAsync(SqlServers server, SearchCorpus corpus, int documents)
