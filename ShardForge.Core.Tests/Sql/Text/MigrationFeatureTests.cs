@@ -73,6 +73,7 @@ public sealed class MigrationFeatureTests
     [TestCase("create extension pgcrypto; select crypt('a', 'ab')", "0A000")]
     [TestCase("create table t (a int); insert into t values (1); select age(xmin) from t", "0A000")]
     [TestCase("create table t (a int); create view v as select a from t tablesample system (1)", "0A000")]
+    [TestCase("grant usage on language sql to public", "0A000")]
     [TestCase("create type r as range (subtype = int)", "0A000")]
     [TestCase("select '<!DOCTYPE a [<!ENTITY b \"c\">]><a>&b;</a>'::xml", "0A000")]
     [TestCase("create type floatrange as range (subtype = float8); select '{}'::floatmultirange", "0A000")]

@@ -15,7 +15,8 @@ internal static class TextUsers
         catalog.Links.Mentioning(name)?.Union(catalog.Links.UsersOf(id)).Order() ?? All(catalog);
 
     /// <summary>
-    /// Also returns those that refer to it through views, routines and types, as <c>(f()).n</c> uses the table whose rows f returns.
+    /// Also returns those that refer to it through views, routines, types and tables that store row types, as <c>(f()).n</c> uses the table
+    /// whose rows f returns.
     /// </summary>
     public static IReadOnlyCollection<long> Reaching(CatalogImage catalog, long id, string name)
     {
@@ -24,7 +25,9 @@ internal static class TextUsers
         {
             foreach (long user in Of(catalog, next.Id, next.Name).Where(found.Add))
             {
-                if ((catalog.FindView(user)?.Name ?? catalog.Defined.Find(Oids.Of(user))?.Name) is { } through)
+                string? storing = catalog.Defined.Types.Rows.Count > 0 && catalog.FindTable(user) is { } table
+                    && table.Columns.Any(static column => StoredRowTypes.AreIn(column.DeclaredType)) ? table.Name : null;
+                if ((storing ?? catalog.FindView(user)?.Name ?? catalog.Defined.Find(Oids.Of(user))?.Name) is { } through)
                     open.Enqueue((user, through));
             }
         }

@@ -81,7 +81,7 @@ internal sealed class RuleConditions(DdlContext context)
 
         string what = $"column {name} of table {changed.Name}";
         List<string> users = [];
-        foreach (long id in TextUsers.Of(context.Catalog, relation, changed.Name).Union([relation]))
+        foreach (long id in TextUsers.Reaching(context.Catalog, relation, changed.Name).Union([relation]))
         {
             foreach (RowRule rule in context.Change.RulesOf(id).All)
             {
@@ -116,6 +116,7 @@ internal sealed class RuleConditions(DdlContext context)
 
     // An INSERT without a column list assigns columns that it does not name.
     private static bool Uses(ColumnEntry column, BoundText text) => UsesOf(column, text).Any()
+        || text.Names.Fields.Exists(field => CatalogTypes.SourceOf(field.Row.Oid) == column.Relation.Oid && field.Name == column.Name)
         || text.Relations.Where(used => Oids.Of(used.Id) == column.Relation.Oid).SelectMany(static used => used.Columns)
             .Any(used => used.Column.Name == column.Name && text.Names.Assigned.Contains(used.Column));
 
@@ -132,6 +133,7 @@ internal sealed class RuleConditions(DdlContext context)
                 Identifiers.Quote(name) + (text.Names.OutputNames.Contains(used.Position) ? $" AS {Identifiers.Quote(column.Name)}" : ""));
         }
 
+        text.RenameField(edits, column.Relation.Oid, column.Name, name);
         return edits.ToString();
     }
 

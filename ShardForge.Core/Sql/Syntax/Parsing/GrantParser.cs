@@ -63,6 +63,8 @@ internal sealed class GrantParser(Grammar grammar)
         _tokens.Expect("on");
         if (isOfDefaults)
             return (ParsePlural(), [], false);
+        if (_tokens.IsAny("language", "parameter", "tablespace", "large", "foreign") && TokenReader.IsName(_tokens.Peek()))
+            throw SqlException.NotSupported($"A privilege on {_tokens.Current.Text.ToUpperInvariant()}", _tokens.Position);
         bool isAll = _tokens.Accept("all");
         ObjectKind kind = isAll ? ParsePlural() : grammar.Definitions.ParseKind() ?? ObjectKind.Table;
         if (isAll)

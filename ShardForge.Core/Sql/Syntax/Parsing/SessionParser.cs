@@ -184,6 +184,9 @@ internal sealed class SessionParser(Grammar grammar)
             return new SetVariable(position, "timezone", isDefault ? [] : [ParseTimeZone()], isLocal);
         }
 
+        if (_tokens.Accept("xml", "option"))
+            return new SetVariable(position, "xmloption", [_tokens.Name()], isLocal);
+
         // These words are also names of parameters, as in SET ROLE TO app and SET schema.version = 1.
         bool isName = _tokens.Peek().Is("=") || _tokens.Peek().Is("to") || _tokens.Peek().Is(".");
         if (!isName && _tokens.Accept("names"))
