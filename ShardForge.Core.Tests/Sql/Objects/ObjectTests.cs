@@ -37,8 +37,8 @@ public sealed class ObjectTests
     [Test]
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
-            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "Functions", "InternalTriggers", "Operators",
-            "Plpgsql", "Rights", "Rules", "Temporary", "Triggers", "Values", "Views")]
+            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "EventTriggers", "Functions",
+            "InternalTriggers", "Operators", "Plpgsql", "Rights", "Rules", "Temporary", "Triggers", "Values", "Views")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

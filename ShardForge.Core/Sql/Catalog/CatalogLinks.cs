@@ -146,6 +146,7 @@ internal sealed class CatalogLinks
             .. rules.Triggers.SelectMany(static trigger => TypeKeys([trigger.Function])
                 .Append(UseOf(trigger.Referenced)).Append(KeyOf(Kind.Part, trigger.Constraint))),
         ],
+        EventTrigger trigger => TypeKeys([trigger.Function]),
         Extension extension => [KeyOf(Kind.Schema, extension.Schema)],
         CollationDefinition collation => [KeyOf(Kind.Schema, collation.Schema)],
         _ => [],

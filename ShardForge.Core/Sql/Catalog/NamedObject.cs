@@ -27,6 +27,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         ObjectKind.Cast => "pg_cast",
         ObjectKind.Extension => "pg_extension",
         ObjectKind.Collation => "pg_collation",
+        ObjectKind.EventTrigger => "pg_event_trigger",
         ObjectKind.Database => "pg_database",
         ObjectKind.Role => "pg_authid",
         _ => "pg_class",
@@ -37,6 +38,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
     public static string WordOf(ObjectKind kind) =>
         kind == ObjectKind.TextSearchConfiguration ? "text search configuration"
         : kind == ObjectKind.TextSearchDictionary ? "text search dictionary"
+        : kind == ObjectKind.EventTrigger ? "event trigger"
         : kind == ObjectKind.MaterializedView ? "materialized view" : kind.ToString().ToLowerInvariant();
 
     public static NamedObject Database(DatabaseId id, string name) => new(ObjectKind.Database, id.Oid, Schema: null, name);
@@ -66,6 +68,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
             Routine routine => routine.IsProcedure ? ObjectKind.Procedure : ObjectKind.Function,
             TextSearchConfiguration => ObjectKind.TextSearchConfiguration,
             TextSearchDictionary => ObjectKind.TextSearchDictionary,
+            EventTrigger => ObjectKind.EventTrigger,
             CollationDefinition => ObjectKind.Collation,
             _ => ObjectKind.Extension,
         };

@@ -37,3 +37,14 @@ internal sealed record TriggerCall
     /// <summary>The transition tables, which the function's own statements find in <see cref="CallFrame.Transitions"/>.</summary>
     public object? Transitions { get; init; }
 }
+
+/// <summary>What the function of an event trigger is told: <c>TG_EVENT</c>, <c>TG_TAG</c>, and what the command has done.</summary>
+internal sealed record EventCall(string Event, string Tag)
+{
+    /// <summary>The rows of <c>pg_event_trigger_ddl_commands()</c>, which are computed only if they are read.</summary>
+    public Lazy<IReadOnlyList<SqlValue[]>>? Commands { get; init; }
+
+    public IReadOnlyList<SqlValue[]>? DroppedObjects { get; init; }
+
+    public (uint Table, int Reason)? Rewrite { get; init; }
+}

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
@@ -13,7 +14,14 @@ namespace ShardForge.Sql.Session;
 /// <summary>Runs DDL with the parts that need a session: temporary objects, the rows of CREATE TABLE AS, and the event history.</summary>
 internal sealed class DdlStatements(SqlSession session, ScriptRun script)
 {
-    public async ValueTask<StatementResult> RunAsync(ParsedStatement parsed, DdlContext context)
+    public ValueTask<StatementResult> RunAsync(ParsedStatement parsed, DdlContext context)
+    {
+        if (context.Catalog.Defined.EventTriggers.Count == 0 || EventTags.Of(parsed) is not { } tag)
+            return RunAloneAsync(parsed, context);
+        return new EventTriggerRunner(session, context, tag).RunAsync(parsed.Statement, current => RunAloneAsync(parsed, current));
+    }
+
+    private async ValueTask<StatementResult> RunAloneAsync(ParsedStatement parsed, DdlContext context)
     {
         (TransactionStore store, CatalogImage before) = (context.Store, context.Catalog);
         bool onlyDrops = parsed.Statement is Drop or Truncate or DropOwned && store.Transaction.Writes.Count <= store.DropWriteCount;

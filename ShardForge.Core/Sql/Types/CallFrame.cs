@@ -21,6 +21,9 @@ internal sealed record CallFrame(int Depth, bool MayWrite)
     /// <summary>The number of trigger functions on the stack, which <c>pg_trigger_depth()</c> returns.</summary>
     public int TriggerDepth { get; init; }
 
+    /// <summary>The event of the innermost event trigger on the stack, or null.</summary>
+    public object? Event { get; init; }
+
     /// <summary>The transition tables of the innermost routine if it is a trigger function. Its callees do not see them.</summary>
     public object? Transitions { get; init; }
 }

@@ -189,6 +189,8 @@ internal static class SqlTypes
     public static readonly SqlType CString = Of("cstring", 2275, 1263, TypeCategory.Pseudo, new TextFormat(), length: -2);
     public static readonly SqlType Void = Of("void", 2278, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType Trigger = Of("trigger", 2279, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
+    public static readonly SqlType EventTrigger = Of("event_trigger", 3838, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
+    public static readonly SqlType DdlCommand = Of("pg_ddl_command", 32, 0, TypeCategory.Pseudo, new DdlCommandFormat(), length: 8);
     public static readonly SqlType Any = Of("any", 2276, 0, TypeCategory.Pseudo, new TextFormat(), "\"any\"", 4);
     public static readonly SqlType AnyElement = Of("anyelement", 2283, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyArray = Of("anyarray", 2277, 0, TypeCategory.Pseudo, new TextFormat());
@@ -212,7 +214,7 @@ internal static class SqlTypes
         TsVector, TsQuery, RegConfig, RegDictionary, RegOperator,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
-        AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, CString, AnyMultirange, .. Multiranges,
+        AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, CString, AnyMultirange, EventTrigger, DdlCommand, .. Multiranges,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];

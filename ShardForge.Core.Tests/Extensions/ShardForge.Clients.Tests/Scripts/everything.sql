@@ -168,6 +168,10 @@ create rule logged as on update to entries do also (insert into journal values (
 create rule kept as on delete to joined do instead nothing;
 alter table entries disable rule logged;
 comment on rule once on entries is 'A rule';
+create function watch() returns event_trigger language plpgsql as $$ begin notify watched; end $$;
+create event trigger watch on ddl_command_end when tag in ('CREATE SERVER', 'DROP SERVER') execute function watch();
+alter event trigger watch enable always;
+comment on event trigger watch is 'An event trigger';
 insert into people values ('Bob');
 alter table people enable row level security, force row level security;
 create policy own on people to dump_reader, dump_owner using (name = current_user) with check (code is not null);

@@ -85,7 +85,7 @@ internal sealed class DependencyGraph(DdlContext context)
             + (context.Evaluation.SearchPath.Contains(routine.Schema) ? "" : $"{Identifiers.Quote(routine.Schema)}.")
             + $"{routine.Name}({string.Join(',', NameInputs(routine))})",
         { Definition: Routine routine } => $"function {routine.Describe(_catalog, context.Evaluation)}",
-        { Schema: null } or { Definition: Extension } => item.ToString(),
+        { Schema: null } or { Definition: Extension or EventTrigger } => item.ToString(),
         _ => $"{(item.Definition is UserType ? "type" : NamedObject.WordOf(item.Kind))} "
             + SearchPaths.Qualify(item.Schema, item.Name, context.Evaluation),
     };
@@ -97,6 +97,7 @@ internal sealed class DependencyGraph(DdlContext context)
         IEnumerable<uint> needs = item switch
         {
             { Definition: TextSearchObject defined } => TextSearchDefinitions.NeedsOf(defined, _catalog),
+            { Definition: EventTrigger trigger } => [trigger.Function],
             { Definition: Routine routine } => NeedsOf(routine),
             { Definition: UserType { Kind: UserTypeKind.Domain } domain } =>
                 [domain.Parts[0].Type, domain.Parts[0].Collation?.Oid ?? 0,

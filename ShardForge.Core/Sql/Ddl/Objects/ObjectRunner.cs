@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Ddl.Tables;
@@ -30,7 +31,7 @@ internal sealed class ObjectRunner(DdlContext context)
     private static bool IsSchemaObject(ObjectKind kind) =>
         kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
             or ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary
-            or ObjectKind.Collation
+            or ObjectKind.Collation or ObjectKind.EventTrigger
             or ObjectKind.Aggregate or ObjectKind.Operator or ObjectKind.Cast
             or ObjectKind.Extension;
 
@@ -83,6 +84,9 @@ internal sealed class ObjectRunner(DdlContext context)
             case CreateTextSearch create:
                 await new TextSearchDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return $"CREATE {NamedObject.WordOf(create.Kind).ToUpperInvariant()}";
+            case CreateEventTrigger create:
+                await new EventTriggerDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                return "CREATE EVENT TRIGGER";
             case CreateRange create:
                 await context.RequireNewestLevelAsync("Range types").ConfigureAwait(false);
                 RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create.Subtype);
@@ -170,6 +174,9 @@ internal sealed class ObjectRunner(DdlContext context)
             case (_, var action) when target.Kind == ObjectKind.Extension:
                 await new ExtensionDefinitions(context).AlterAsync(target, action).ConfigureAwait(false);
                 return;
+            case (EventTrigger trigger, var action):
+                new EventTriggerDefinitions(context).Alter(trigger, action);
+                break;
             case (TextSearchObject { IsBuiltIn: true } or TextSearchDictionary { Extension: not null }, _):
                 throw SqlException.NotSupported($"Altering the built-in {target}", alter.Position);
             case (CollationDefinition { Rules.IsUserDefined: false }, RefreshVersion):

@@ -210,10 +210,8 @@ internal sealed class RoutineDefinitions(DdlContext context)
         {
             if (!isProcedural)
                 throw Invalid($"SQL functions cannot return type {name}");
-            if (name != "trigger")
-                throw SqlException.NotSupported("An event trigger function", create.Position);
             if (parameters.Count > 0)
-                throw Invalid("trigger functions cannot have declared arguments");
+                throw Invalid($"{name.Replace('_', ' ')} functions cannot have declared arguments");
         }
 
         SqlType[] outputs = [.. parameters.Where(static each => each.IsOutput).Select(each => context.Catalog.Types.Get(each.Type))];

@@ -50,7 +50,11 @@ internal sealed class Ownership(DdlContext context)
         Role owner = _server.GetRole(reassign.NewOwner);
         Authorization.CheckPrivilegesOf(_server, owner, "reassign objects");
         foreach (NamedObject owned in OwnedBy(roles))
+        {
+            EventTriggerDefinitions.CheckOwner(owned, owner);
             Give(owned.Oid, owner.Oid);
+        }
+
         foreach (DatabaseEntry database in context.Catalog.Databases.All.Where(each => roles.Contains(_security.OwnerOf(each.Id.Oid))))
             Give(database.Id.Oid, owner.Oid);
     }

@@ -25,6 +25,7 @@ internal sealed class ObjectDescriptions(ServerView server, EvaluationContext co
         "pg_namespace" => Listed(catalog, oid, static row => $"schema {row("nspname").Text}"),
         "pg_authid" => server.Catalog.Security.Find((uint)oid) is { } role ? $"role {role.Name}" : null,
         "pg_extension" => Listed(catalog, oid, static row => $"extension {row("extname").Text}"),
+        "pg_event_trigger" => Listed(catalog, oid, static row => $"event trigger {row("evtname").Text}"),
         "pg_language" => Listed(catalog, oid, static row => $"language {row("lanname").Text}"),
         "pg_attrdef" => Listed(catalog, oid, row => $"default value for {DescribeRelation(row("adrelid").Integer, row("adnum").Integer)}"),
         "pg_constraint" => Listed(catalog, oid, row => row("conrelid").Integer == 0 ? $"constraint {row("conname").Text}"

@@ -27,6 +27,7 @@ internal static class ServerFunctions
         ExtendedStatisticsRelations.AddTo(catalog);
         RowRuleRelations.AddTo(catalog);
         RewriteRelations.AddTo(catalog);
+        EventTriggerRelations.AddTo(catalog);
         PartitionRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         InformationFunctions.AddTo(catalog);

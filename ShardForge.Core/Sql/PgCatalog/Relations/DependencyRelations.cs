@@ -19,7 +19,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 internal static class DependencyRelations
 {
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
-    private const uint CollationClass = 3_456;
+    private const uint CollationClass = 3_456, EventTriggerClass = 3_466;
 
     private sealed record Edge(NamedObject From, NamedObject To);
 
@@ -102,6 +102,7 @@ internal static class DependencyRelations
         { Kind: ObjectKind.Cast } => UserOperatorRelations.CastClass,
         { Definition: Routine } => ProcClass,
         { Definition: TextSearchObject defined } => TextSearchRelations.ClassOf(defined),
+        { Definition: EventTrigger } => EventTriggerClass,
         { Definition: Extension } => ExtensionClass,
         { Definition: CollationDefinition } => CollationClass,
         _ => ObjectRelations.ClassOid,

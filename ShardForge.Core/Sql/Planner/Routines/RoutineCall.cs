@@ -14,6 +14,8 @@ internal sealed record RoutineInvocation(RoutineInstance Instance, SqlValue[] Ar
 {
     public TriggerCall? Trigger { get; init; }
 
+    public EventCall? Event { get; init; }
+
     public SqlValue[]? OldRow { get; init; }
 
     public SqlValue[]? NewRow { get; init; }
@@ -69,6 +71,7 @@ internal static class RoutineCall
                 Caller = caller.Access,
                 IsSynchronous = isSynchronous,
                 TriggerDepth = (outer?.TriggerDepth ?? 0) + (call?.Trigger is null ? 0 : 1),
+                Event = call?.Event ?? outer?.Event,
                 Transitions = call?.Trigger?.Transitions,
             };
     }

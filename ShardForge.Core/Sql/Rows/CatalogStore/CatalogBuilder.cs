@@ -187,6 +187,8 @@ internal sealed class CatalogBuilder
 
         if (_changed.Contains(TextSearchTables.Objects.Id))
             defined = defined.With(new TextSearchCatalog(RowsOf(TextSearchTables.Objects).Select(TextSearchTables.ToObject)));
+        if (_changed.Contains(EventTriggerTable.Table.Id))
+            defined = defined with { EventTriggers = [.. RowsOf(EventTriggerTable.Table).Select(EventTriggerTable.FromRow)] };
         if (_changed.Contains(CollationTable.Table.Id))
             defined = defined with { Collations = [.. RowsOf(CollationTable.Table).Select(CollationTable.ToCollation)] };
         return !_changed.Contains(ObjectTables.Extensions.Id) ? defined : defined with

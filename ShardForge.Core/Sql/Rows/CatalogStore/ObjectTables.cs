@@ -63,6 +63,7 @@ internal static class ObjectTables
             Flag(type.IsNotNull), Text(type.Default),
             Pack(type.Checks, static check => [Number(check.Id), Text(check.Name), Text(check.Condition), Flag(check.IsValidated)]),
             Collation.StoreAll(type.Parts.Select(static part => part.Collation))),
+        EventTrigger trigger => EventTriggerTable.RowOf(trigger),
         CollationDefinition collation => CollationTable.RowOf(collation),
         Routine routine => Row(Routines, routine, Flag(routine.IsProcedure),
             Pack(routine.Parameters, static each => [Text(each.Name), Number((long)each.Mode), Number(each.Type), Text(each.Default)]),

@@ -25,6 +25,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 40 to 44        types, routines   see ObjectTables
 /// 50 row traces   (key of a row)    see RowTrace
 /// 65 row rules    (relation)        see RowRuleTable
+/// 66 event triggers (id)            see EventTriggerTable
 /// 70 text search                    see TextSearchTables
 /// 80 collations   (id)              see CollationTable
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows

@@ -43,6 +43,8 @@ internal sealed class BlockProgram(Routine? routine)
 
     public bool IsTrigger => Routine?.Result == SqlTypes.Trigger.Oid;
 
+    public bool IsEventTrigger => Routine?.Result == SqlTypes.EventTrigger.Oid;
+
     /// <summary>The value of <c>#variable_conflict</c>, or null if the session's setting applies.</summary>
     public VariableConflict? Conflict { get; set; }
 

@@ -72,7 +72,7 @@ internal sealed class Plpgsql : IProceduralLanguage
     {
         (RoutineInstance instance, TriggerCall? trigger) = (call.Instance, call.Trigger);
         BlockProgram program = (BlockProgram)(instance.Program ??= ProgramOf(instance.Routine));
-        if (program.IsTrigger && trigger is null)
+        if ((program.IsTrigger && trigger is null) || (program.IsEventTrigger && call.Event is null))
             throw new SqlException(SqlState.FeatureNotSupported, "trigger functions can only be called as triggers");
         if (instance is { Routine.ReturnsSet: true, Result: { IsRow: true, Base.Fields: null } })
             throw new SqlException(SqlState.FeatureNotSupported, "set-valued function called in context that cannot accept a set");
@@ -88,6 +88,8 @@ internal sealed class Plpgsql : IProceduralLanguage
 
         if (trigger is not null)
             TriggerVariables.Set(runner.Variables, trigger, call.OldRow, call.NewRow);
+        else if (call.Event is { } occasion)
+            TriggerVariables.Set(runner.Variables, occasion);
 
         // An earlier call of the same statement may have run DDL.
         if (caller.Store is StoreView { Owner.Catalog: { } current } && current != runner.Context.Catalog)

@@ -13,6 +13,14 @@ internal static class TriggerVariables
         ("tg_table_name", SqlTypes.Name), ("tg_table_schema", SqlTypes.Name), ("tg_nargs", SqlTypes.Int4), ("tg_argv", SqlTypes.Text.Array),
     ];
 
+    public static IReadOnlyList<(string Name, SqlType Type)> OfEvents { get; } = [("tg_event", SqlTypes.Text), ("tg_tag", SqlTypes.Text)];
+
+    public static void Set(BlockVariables variables, EventCall call)
+    {
+        variables.Set(1, Cell.Text(call.Event));
+        variables.Set(2, Cell.Text(call.Tag));
+    }
+
     /// <summary>Sets the variables, which have the slots after FOUND.</summary>
     public static void Set(BlockVariables variables, TriggerCall call, SqlValue[]? oldRow, SqlValue[]? newRow)
     {

@@ -25,6 +25,12 @@ internal sealed class AlterParser(Grammar grammar)
         ObjectName name = target.Name;
         if (_grammar.Objects.TryParseActions(kind) is { } own)
             return new Alter(position, kind, name, ifExists, own);
+        if (kind == ObjectKind.EventTrigger && _tokens.IsAny("enable", "disable"))
+        {
+            TriggerMode mode = _grammar.RowRules.ParseMode(_tokens.Take().Is("enable"));
+            return new Alter(position, kind, name, ifExists, [new SetTriggerMode(position, mode, Name: null, IsAll: false)]);
+        }
+
         if (kind == ObjectKind.Extension && _tokens.Accept("update"))
         {
             string? version = _tokens.Accept("to") ? _grammar.Options.ParseValue() : null;

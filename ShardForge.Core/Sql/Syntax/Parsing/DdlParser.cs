@@ -77,6 +77,8 @@ internal sealed class DdlParser(Grammar grammar)
                 return ParseType(position);
             case "text":
                 return new TextSearchParser(_grammar).ParseCreate(position);
+            case "event":
+                return _grammar.RowRules.ParseEventTrigger(position);
             case "domain":
                 _tokens.Take();
                 return _grammar.Objects.ParseDomain(position);
@@ -477,6 +479,8 @@ internal sealed class DdlParser(Grammar grammar)
             return new TextSearchParser(_grammar).ParseKind();
         if (_tokens.Accept("materialized", "view"))
             return ObjectKind.MaterializedView;
+        if (_tokens.Accept("event", "trigger"))
+            return ObjectKind.EventTrigger;
         ObjectKind? kind = _tokens.Current.Kind != TokenKind.Keyword ? null : _tokens.Current.Text switch
         {
             "table" => ObjectKind.Table,

@@ -52,14 +52,44 @@ internal sealed class RowRuleParser(Grammar grammar)
             return new SetRowSecurity(position, isForce, isOn);
         }
 
-        TriggerMode mode = !isOn ? TriggerMode.Disabled
-            : _tokens.Accept("always") ? TriggerMode.Always : _tokens.Accept("replica") ? TriggerMode.Replica : TriggerMode.Origin;
+        TriggerMode mode = ParseMode(isOn);
         if (_tokens.Accept("rule"))
             return new SetRuleMode(position, mode, _tokens.Name());
         _tokens.Expect("trigger");
         return mode is TriggerMode.Origin or TriggerMode.Disabled && _tokens.IsAny("all", "user")
             ? new SetTriggerMode(position, mode, Name: null, _tokens.Take().Is("all"))
             : new SetTriggerMode(position, mode, _tokens.Name(), IsAll: false);
+    }
+
+    /// <summary>Parses what follows ENABLE, or with false, DISABLE.</summary>
+    public TriggerMode ParseMode(bool isOn) => !isOn ? TriggerMode.Disabled
+        : _tokens.Accept("always") ? TriggerMode.Always : _tokens.Accept("replica") ? TriggerMode.Replica : TriggerMode.Origin;
+
+    public CreateEventTrigger ParseEventTrigger(int position)
+    {
+        _tokens.Expect("event", "trigger");
+        string name = _tokens.Name();
+        _tokens.Expect("on");
+        string occasion = _tokens.Label();
+        List<OptionItem> filters = [];
+        for (bool hasMore = _tokens.Accept("when"); hasMore; hasMore = _tokens.Accept("and"))
+        {
+            OptionItem filter = new(_tokens.Position, _tokens.Name(), Value: null);
+            _tokens.Expect("in");
+            filters.Add(filter with { Values = _tokens.ListInBrackets(_tokens.String) });
+        }
+
+        ObjectName function = ParseFunctionName();
+        _tokens.Expect("(", ")");
+        return new CreateEventTrigger(position, name, occasion, filters, function);
+    }
+
+    private ObjectName ParseFunctionName()
+    {
+        _tokens.Expect("execute");
+        if (!_tokens.Accept("function"))
+            _tokens.Expect("procedure");
+        return _tokens.QualifiedName(_tokens.Position, _tokens.Label());
     }
 
     private CreateRule ParseRule(int position)
@@ -129,10 +159,7 @@ internal sealed class RowRuleParser(Grammar grammar)
         }
 
         string? condition = _tokens.Accept("when") ? ParseCondition() : null;
-        _tokens.Expect("execute");
-        if (!_tokens.Accept("function"))
-            _tokens.Expect("procedure");
-        ObjectName function = _tokens.QualifiedName(_tokens.Position, _tokens.Label());
+        ObjectName function = ParseFunctionName();
         List<string> arguments = _tokens.Accept("(", ")") ? [] : _tokens.ListInBrackets(ParseArgument);
         return isReplaced && isConstraint ? throw SqlException.NotSupported("CREATE OR REPLACE CONSTRAINT TRIGGER")
             : create with { Type = type, Function = function, IsReplaced = isReplaced, Condition = condition, Arguments = arguments };

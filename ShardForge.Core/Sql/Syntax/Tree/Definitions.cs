@@ -34,6 +34,7 @@ internal enum ObjectKind
     Operator,
     Cast,
     Rule,
+    EventTrigger,
 }
 
 internal sealed record CreateTable(int Position, ObjectName Name, TablePersistence Persistence, bool IfNotExists) : Statement(Position)

@@ -88,6 +88,10 @@ internal sealed record CreateRule(int Position, string Name, ObjectName Table, T
     public IReadOnlyList<string> Actions { get; init; } = [];
 }
 
+/// <summary>CREATE EVENT TRIGGER. <paramref name="Filters"/> has the parts of the WHEN clause.</summary>
+internal sealed record CreateEventTrigger(int Position, string Name, string Event, IReadOnlyList<OptionItem> Filters, ObjectName Function)
+    : ObjectStatement(Position);
+
 /// <summary>ENABLE or DISABLE RULE.</summary>
 internal sealed record SetRuleMode(int Position, TriggerMode Mode, string Name) : AlterAction(Position);
 

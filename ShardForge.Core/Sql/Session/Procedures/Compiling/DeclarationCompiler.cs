@@ -36,8 +36,12 @@ internal sealed class DeclarationCompiler(ProgramBuilder code)
         }
 
         code.Declare(BlockVariable.Of("found", SqlTypes.Boolean));
-        foreach ((string name, SqlType type) in code.Program.IsTrigger ? TriggerVariables.All : [])
+        foreach ((string name, SqlType type) in code.Program.IsTrigger ? TriggerVariables.All
+            : code.Program.IsEventTrigger ? TriggerVariables.OfEvents : [])
+        {
             code.Declare(BlockVariable.Of(name, type));
+        }
+
         if (routine is not null && code.Program.OutputSlots.Length == 0 && SqlTypes.TryGet(routine.Result, out SqlType? result)
             && PolymorphicTypes.Is(result))
             code.Declare(new BlockVariable("$0", types => types.OfRoutine(routine.Result)));

@@ -140,7 +140,8 @@ internal sealed class SqlStepCompiler(ProgramBuilder code)
 
         SqlException? refusal = isSet ? Mismatch("RETURN cannot have a parameter in function returning set")
             : routine is { IsProcedure: true } ? ProgramBuilder.Syntax("RETURN cannot have a parameter in a procedure")
-            : routine is null || routine.Result == SqlTypes.Void.Oid ? Mismatch("RETURN cannot have a parameter in function returning void")
+            : routine is null || routine.Result == SqlTypes.Void.Oid || code.Program.IsEventTrigger
+                ? Mismatch("RETURN cannot have a parameter in function returning void")
             : hasOutputs ? Mismatch("RETURN cannot have a parameter in function with OUT parameters") : null;
         if (isSet)
             refusal!.Hint = "Use RETURN NEXT or RETURN QUERY.";
