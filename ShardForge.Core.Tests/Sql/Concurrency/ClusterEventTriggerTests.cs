@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
-/// <summary>Event triggers beside other sessions, on three nodes.</summary>
+/// <summary>Event triggers beside other sessions.</summary>
 public sealed class ClusterEventTriggerTests
 {
     [Test]
@@ -30,5 +30,18 @@ public sealed class ClusterEventTriggerTests
 
         Assert.That(await holder.RunAsync("select string_agg(line, ', ' order by line) from log"),
             Is.EqualTo("ALTER TABLE, ALTER TABLE, public.t.b, public.t.c"));
+    }
+
+    [Test]
+    public async Task A_new_event_trigger_commits_beside_other_DDL()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create function nothing() returns event_trigger language plpgsql as 'begin end'");
+        await using ShardForgeConnection creator =
+            await node.OpenAsync("begin; create event trigger e on sql_drop execute function nothing()");
+        await node.RunAsync("create table t (a int)");
+        await creator.RunAsync("commit");
+
+        Assert.That(await node.RunAsync("select count(*) from pg_event_trigger"), Is.EqualTo("1"));
     }
 }

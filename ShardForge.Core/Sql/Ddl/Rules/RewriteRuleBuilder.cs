@@ -45,7 +45,13 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
     public void ReplaceView()
     {
         if (relation is not { Kind: 'v', View: { } view })
-            throw new SqlException(SqlState.WrongObjectType, $"relation \"{relation.Name}\" cannot have ON SELECT rules");
+        {
+            throw new SqlException(SqlState.WrongObjectType, $"relation \"{relation.Name}\" cannot have ON SELECT rules")
+            {
+                Detail = $"This operation is not supported for {NamedObject.WordOf(NamedObject.Of(relation).Kind)}s.",
+            };
+        }
+
         if (create is not { IsInstead: true, Condition: null, Actions: [var text] }
             || SqlParser.Parse(text)[0].Statement is not Query query)
             throw SqlException.NotSupported("A rule on SELECT other than an unconditional DO INSTEAD SELECT");
@@ -123,8 +129,12 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
             if (!isOfType || (entry.Value.Modifier != column.Modifier && entry.Value.Modifier != TypeModifier.None
                 && column.Modifier != TypeModifier.None))
             {
-                throw Invalid(
-                    $"RETURNING list's entry {column.Number} has different {(isOfType ? "size" : "type")} from column \"{column.Name}\"");
+                throw new SqlException(SqlState.InvalidObjectDefinition,
+                    $"RETURNING list's entry {column.Number} has different {(isOfType ? "size" : "type")} from column \"{column.Name}\"")
+                {
+                    Detail = isOfType ? null
+                        : $"RETURNING list entry has type {entry.Value.DeclaredType}, but column has type {column.Type}.",
+                };
             }
         }
     }

@@ -83,7 +83,7 @@ internal sealed class RuleConditions(DdlContext context)
         List<string> users = [];
         foreach (long id in TextUsers.Reaching(context.Catalog, relation, changed.Name).Union([relation]))
         {
-            foreach (RowRule rule in context.Change.RulesOf(id).All)
+            foreach (RowRule rule in context.Change.RulesOf(id).All.OrderBy(static each => each.Id))
             {
                 RelationEntry owner = context.Catalog.Objects.GetRelation(id);
                 if (!rule.Conditions.Any(each => Uses(column, _texts.Bind(each, owner)))

@@ -22,13 +22,8 @@ internal sealed class DdlOutcome(Statement statement, DdlContext before, DdlCont
         .. CatalogDifference.OfKeys(before.Catalog.Contents.Rows, after.Catalog.Contents.Rows)
             .Where(key => after.Store.Transaction.Writes.Contains(after.Store.Place(key)))
             .Select(CatalogRows.FindObjectId).OfType<long>().Distinct().Order(),
-        .. statement is CreateTextSearch or CreateExtension ? TextSearchIds(after).Except(TextSearchIds(before))
-            : statement is Drop or DropOwned ? TextSearchIds(before).Except(TextSearchIds(after)) : [],
     ];
 
     public IEnumerable<NamedObject> Created => Changed.Select(Oids.Of).Where(oid => NamedObject.Find(before.Catalog, oid) is null)
         .Select(oid => NamedObject.Find(after.Catalog, oid)).OfType<NamedObject>();
-
-    private static IEnumerable<long> TextSearchIds(DdlContext context) =>
-        context.Catalog.Defined.TextSearch.Defined.Select(static each => each.Id);
 }

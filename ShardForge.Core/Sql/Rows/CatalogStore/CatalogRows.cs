@@ -39,7 +39,7 @@ internal static class CatalogRows
         long table = KeyEncoding.ReadInteger(ref bytes);
         KeyEncoding.ReadInteger(ref bytes);
         return (table >= SystemTables.Tables.Id && table <= SystemTables.Views.Id) || table == RowRuleTable.Table.Id
-            || table == CollationTable.Table.Id || table == EventTriggerTable.Table.Id
+            || table == CollationTable.Table.Id || table == EventTriggerTable.Table.Id || table == TextSearchTables.Objects.Id
             || (table >= ObjectTables.Types.Id && table <= ObjectTables.Extensions.Id) ? KeyEncoding.ReadInteger(ref bytes) : null;
     }
 
