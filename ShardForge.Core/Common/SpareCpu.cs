@@ -45,7 +45,7 @@ internal sealed class SpareCpu(Func<TimeSpan?> readIdleTime)
                 && double.TryParse(text, CultureInfo.InvariantCulture, out double seconds) && seconds > 0
                 ? TimeSpan.FromSeconds(seconds) : null;
         }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException or OutOfMemoryException)
         {
             return null;
         }

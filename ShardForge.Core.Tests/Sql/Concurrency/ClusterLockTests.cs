@@ -91,6 +91,54 @@ public sealed class ClusterLockTests
             Does.Match("^602.2399$"));
     }
 
+    [TestCase(0, "update @ set id = id + 1000 where id between 5 and 9", "4")]
+    [TestCase(1, "delete from @ where id = 5; update @ set id = 5 where id = 4", "5")]
+    [TestCase(2, "update @ set id = 5000 where id = 5", "4")]
+    [TestCase(3, "delete from @ where id = 4; update @ set id = 1005 where id = 5", "1005")]
+    public async Task Skip_locked_locks_exactly_its_row_although_primary_keys_have_changed(int number, string change, string taken)
+    {
+        string jobs = $"moved{number}";
+        await _cluster[0].RunAsync($"""
+            create table {jobs} (id int primary key) partition by range (id);
+            create table {jobs}_low partition of {jobs} for values from (0) to (2000); create table {jobs}_high partition of {jobs} default;
+            insert into {jobs} select generate_series(1, 200)
+            """);
+        await using ShardForgeConnection gate = await _cluster[0].OpenAsync($"select pg_advisory_lock(71, {number})");
+        await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+        (int workerId, int gateId) = (await worker.PidAsync(), await gate.PidAsync());
+        Task<string> taking = worker.RunAsync($"select id from {jobs} where (select pg_advisory_xact_lock(71, {number})::text) = '' "
+            + "order by id limit 1 for update skip locked");
+        await _cluster[0].UntilBlockedAsync(workerId, gateId);
+        await gate.RunAsync($"delete from {jobs} where id <= 3; {change.Replace("@", jobs, StringComparison.Ordinal)}");
+        await gate.RunAsync("select pg_advisory_unlock_all()");
+
+        Assert.That(await taking, Is.EqualTo(taken));
+        Assert.That(await gate.RunAsync($"select id from {jobs} except select id from (select id from {jobs} for update skip locked) s"),
+            Is.EqualTo(taken));
+    }
+
+    // The worker stops a second time while it checks the newer version of job 4, with all the locks that it has requested.
+    [Test]
+    public async Task Skip_locked_hides_no_job_of_a_short_queue_from_other_workers()
+    {
+        await _cluster[0].RunAsync("create table few (id int primary key, n int); insert into few select generate_series(1, 30), 0");
+        await using ShardForgeConnection start = await _cluster[0].OpenAsync("select pg_advisory_lock(72, 0)");
+        await using ShardForgeConnection recheck = await _cluster[0].OpenAsync("select pg_advisory_lock(72, 1)");
+        await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+        (int workerId, int startId, int recheckId) = (await worker.PidAsync(), await start.PidAsync(), await recheck.PidAsync());
+        Task<string> taking = worker.RunAsync(
+            "select id from few where pg_advisory_xact_lock_shared(72, n)::text = '' order by id limit 1 for update skip locked");
+        await _cluster[0].UntilBlockedAsync(workerId, startId);
+        await start.RunAsync("delete from few where id <= 3; update few set n = 1 where id = 4");
+        await start.RunAsync("select pg_advisory_unlock_all()");
+        await _cluster[0].UntilBlockedAsync(workerId, recheckId);
+        string free = await start.RunAsync("select count(*) from (select id from few for update skip locked) s");
+        await recheck.RunAsync("select pg_advisory_unlock_all()");
+
+        Assert.That(await taking, Is.EqualTo("4"));
+        Assert.That(free, Is.EqualTo("26"));
+    }
+
     // With few locks the statement passes those that a shard has listed, and with many it probes all shards.
     [Test]
     public async Task A_cursor_with_skip_locked_returns_the_rows_that_were_released_since_its_last_fetch([Values(9, 40)] int last)

@@ -33,6 +33,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     // The surplus begins after this many finished rows. It is at most a quarter of the known candidates, to leave rows for others.
     private const int FinishedBeforeSurplus = 3, CandidatesPerSurplus = 4;
 
+    // Others skip the surplus while it is locked. It leaves rows for this many of them, who would otherwise find a short queue empty.
+    private const int WorkersSpared = 32;
+
     /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
 
@@ -59,7 +62,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     {
         (SqlValue[]? row, bool isLocked) = await Lookup.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false);
         return row is null || isLocked ? row
-            : await LockAsync([row], wanted: 1, listing: null, run).ConfigureAwait(false) is ([var locked], _) ? locked : null;
+            : await LockAsync([row], wanted: 1, listing: null, run).ConfigureAwait(false) is ([var locked], _, _) ? locked : null;
     }
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => Lookup.TryListLock(locks, Level, run, seed);
@@ -74,13 +77,11 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
         for (int lookAhead = 0, finished = 0; left > 0;)
         {
-            int surplus = skips && finished >= FinishedBeforeSurplus && clauses.Count == 1 && !IsRowByRow && !run.IsRowByRow ? finished : 0;
-            while (candidates.Count <= Math.Min(Math.Max(lookAhead, CandidatesPerSurplus * surplus), CandidatesMax) && hasMore
-                && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
-            {
+            int wanted = IsRowByRow || run.IsRowByRow ? 1 : (int)Math.Min(left, BatchRowsMax), reserved = (1 + WorkersSpared) * wanted;
+            int surplus = skips && finished >= FinishedBeforeSurplus && wanted == left && MayTrySurplus(run) ? finished : 0;
+            int needed = Math.Min(Math.Max(lookAhead, surplus > 0 ? reserved + (CandidatesPerSurplus * surplus) : 0), CandidatesMax);
+            while (candidates.Count <= needed && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
                 batches.Current.ForEach(candidates.Enqueue);
-            }
-
             if (candidates.Count == 0)
                 break;
             if (lookAhead > 0)
@@ -95,15 +96,15 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 candidates.Dequeue();
             }
 
-            int wanted = IsRowByRow || run.IsRowByRow ? 1 : (int)Math.Min(left, BatchRowsMax);
-            surplus = wanted == left ? Math.Min(surplus, candidates.Count / CandidatesPerSurplus) : 0;
+            surplus = Math.Clamp(Math.Min(candidates.Count / CandidatesPerSurplus, candidates.Count - reserved), 0, surplus);
             List<SqlValue[]> rows = new(Math.Min(wanted + surplus, candidates.Count));
             while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
                 rows.Add(row);
             int tried = Math.Min(rows.Count, wanted);
             listing ??= skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
-            (rows, int finishedNow) = await LockAsync(rows, wanted, listing, run).ConfigureAwait(false);
+            (rows, int finishedNow, List<SqlValue[]>? untried) = await LockAsync(rows, wanted, listing, run).ConfigureAwait(false);
+            candidates = untried is null ? candidates : new(untried.Concat(candidates));
             finished = Math.Min(finished + finishedNow, BatchRowsMax);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
@@ -125,6 +126,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     // With an older snapshot or for KEY SHARE, the newest version decides whether a locked row is skipped, so the row must be tried.
     private static bool PassesAllLocked(LockingClause clause, StatementRun run) =>
         run.Transaction.Snapshot.IsZero && clause.Mode != RowLockMode.KeyShare;
+
+    // A surplus row must neither fail the statement nor make it wait.
+    private bool MayTrySurplus(StatementRun run) => clauses is [var only] && PassesAllLocked(only, run) && !IsRowByRow && !run.IsRowByRow;
 
     private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(
         Queue<SqlValue[]> candidates, int count, LockListing? listing, StatementRun run)
@@ -148,8 +152,11 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
     /// <summary>Locks rows, and returns the first <paramref name="wanted"/> that were free and still satisfy the conditions.</summary>
-    /// <returns>Those rows, and the number of rows that others have deleted or made unfit since the snapshot.</returns>
-    private async ValueTask<(List<SqlValue[]> Kept, int Finished)> LockAsync(
+    /// <returns>
+    /// Those rows, the number of rows that others have deleted or made unfit since the snapshot, and the surplus rows from the first one
+    /// whose key has changed, which remain candidates.
+    /// </returns>
+    private async ValueTask<(List<SqlValue[]> Kept, int Finished, List<SqlValue[]>? Untried)> LockAsync(
         List<SqlValue[]> rows, int wanted, LockListing? listing, StatementRun run)
     {
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
@@ -160,21 +167,24 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             && locks.Find(only[slot].Bytes) == default ? only[slot].Bytes : null;
         List<(SqlValue[] Row, byte[] Key, KeyClaim Claim)>? before = rows.Count <= wanted ? null
             : rows.ConvertAll(row => (row, row[clauses[0].Target.KeySlot].Bytes, locks.Find(row[clauses[0].Target.KeySlot].Bytes)));
-        int finished = 0;
+        List<SqlValue[]>? untried = null;
+        int finished = 0, end = rows.Count;
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
             LockedRow[] locked;
             run.Transaction.Transaction.Rows.Listing = listing;
             try
             {
-                locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
-                    .ConfigureAwait(false);
+                locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run,
+                    surplusFrom: before is null ? int.MaxValue : wanted).ConfigureAwait(false);
             }
             finally
             {
                 run.Transaction.Transaction.Rows.Listing = null;
             }
 
+            if (locked.Length < rows.Count)
+                (untried, rows, end) = (rows[locked.Length..], rows[..locked.Length], locked.Length);
             for (int i = 0; i < locked.Length; i++)
             {
                 finished += locked[i] is { State: RowState.Gone, Written.IsZero: false } ? 1 : 0;
@@ -198,11 +208,11 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 finished++;
         }
 
-        // A join may give one row several times, so a key after the last kept row can also be that of a kept one.
-        if (before is not null && kept.Count == wanted)
+        // A later key can also be that of a kept row, if a join gives the row several times or an update has moved it to that key.
+        if (before is not null)
         {
-            int end = before.FindIndex(each => each.Row == kept[^1]) + 1;
-            HashSet<byte[]> reached = new(before.Take(end).Select(static each => each.Key), ByteOrder.Instance);
+            end = kept.Count < wanted ? end : before.FindIndex(each => each.Row == kept[^1]) + 1;
+            HashSet<byte[]> reached = new(before.Take(end).Select(each => each.Row[clauses[0].Target.KeySlot].Bytes), ByteOrder.Instance);
             locks.Restore(before.Skip(end).Where(each => !reached.Contains(each.Key)).Select(static each => (each.Key, each.Claim)));
         }
 
@@ -210,6 +220,6 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         if (kept.Count == 0 && unclaimed is not null && locks.Find(unclaimed) is { IsValidatedUnwritten: true } claim)
             locks.Restore([(unclaimed, new KeyClaim(claim.Level, Moment: default, IsValidatedUnwritten: false))]);
 
-        return (kept, finished);
+        return (kept, finished, untried);
     }
 }

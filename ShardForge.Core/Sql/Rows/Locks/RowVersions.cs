@@ -32,10 +32,15 @@ internal readonly record struct LockedRow(RowState State, byte[] Key, byte[]? Va
 /// <summary>Locks rows that a statement has read, and finds out whether each was updated or deleted in the meantime (R45).</summary>
 internal static class RowVersions
 {
+    /// <remarks>
+    /// The rows from <paramref name="surplusFrom"/> on may not be needed, so none of them is followed to a new key. The result ends before
+    /// the first one that has moved, and the caller releases the locks of the rest.
+    /// </remarks>
     /// <exception cref="TransactionConflictException">A row has changed since a REPEATABLE READ or SERIALIZABLE snapshot.</exception>
     /// <exception cref="SqlException">27000: a function called by the statement has modified a row that the statement is about to
     /// modify.</exception>
-    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, IWriteRun run, Timestamp? since = null)
+    public static async ValueTask<LockedRow[]> LockAsync(
+        IReadOnlyList<RowToLock> rows, IWriteRun run, Timestamp? since = null, int surplusFrom = int.MaxValue)
     {
         KeyToLock[] keys = new KeyToLock[rows.Count];
         for (int i = 0; i < keys.Length; i++)
@@ -48,6 +53,8 @@ internal static class RowVersions
         {
             byte[] key = rows[i].Key;
             RowLockResult result = results[i];
+            if (i >= surplusFrom && result.MovedTo is not null)
+                return locked[..i];
             while (result.MovedTo is { } moved && run.Transaction.Snapshot.IsZero)
             {
                 if (moved.AsSpan().SequenceEqual(RowTraces.OtherPartition))
