@@ -76,13 +76,20 @@ public sealed class InvertedIndexTests
         long paged = await CountBlocksAsync("select id from d where v @@ 'ab:*'", string.Join(' ', Enumerable.Range(1, Rows)));
         Assert.That(paged, Is.LessThan(2 * once));
 
+        // The engine also counts the blocks of background work, so the smallest count is the query's own.
         async Task<long> CountBlocksAsync(string text, string answer)
         {
             Assert.That(await session.RunAsync($"explain {text}"), Does.Contain("d_v_idx"));
-            StorageStatistics before = engine.GetStatistics();
-            Assert.That(await session.RunAsync(text), Is.EqualTo(answer));
-            StorageStatistics after = engine.GetStatistics();
-            return after.BlockCacheHits + after.BlockCacheMisses - before.BlockCacheHits - before.BlockCacheMisses;
+            long least = long.MaxValue;
+            for (int i = 0; i < 3; i++)
+            {
+                StorageStatistics before = engine.GetStatistics();
+                Assert.That(await session.RunAsync(text), Is.EqualTo(answer));
+                StorageStatistics after = engine.GetStatistics();
+                least = Math.Min(least, after.BlockCacheHits + after.BlockCacheMisses - before.BlockCacheHits - before.BlockCacheMisses);
+            }
+
+            return least;
         }
     }
 
