@@ -88,7 +88,9 @@ public sealed class TransientFaultRecoveryTests
 
                 await VerifyAsync(node, acknowledged, $"{fault} at {failed}");
                 files.BeforeOperation = null;
-                Assert.That(node.GetStatus().Problems, Is.Empty, $"{fault} at {failed}");
+
+                // A log segment that could not be created is reported until the next attempt, which may come after the last put.
+                await UntilAsync(() => node.GetStatus().Problems.Count == 0, $"no problem is left after {fault} at {failed}");
             }
 
             await using ShardForgeCluster again = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);

@@ -18,9 +18,6 @@ internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockW
 /// An unnecessary lock would hide a row from another session's SKIP LOCKED, so only the first free rows are locked. A shard that refuses a
 /// row lists its locks in that response, and those rows are passed without a request. While there are few locks, the next candidate is
 /// simply tried. Otherwise the next candidates are probed, with one request for each shard.
-/// <para>Other workers of a queue may finish its rows faster than one attempt after another can pass them. The statement would then run
-/// out of candidates although the queue is never empty. So after several rows that were finished since its snapshot, it tries more rows at
-/// once than it needs, and releases the surplus.</para>
 /// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode, IRowChange
@@ -29,12 +26,6 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
     // A probe of all shards costs about as much as this many attempts to lock one row.
     private const int AttemptsPerProbe = 4;
-
-    // The surplus begins after this many finished rows. It is at most a quarter of the known candidates, to leave rows for others.
-    private const int FinishedBeforeSurplus = 3, CandidatesPerSurplus = 4;
-
-    // Others skip the surplus while it is locked. It leaves rows for this many of them, who would otherwise find a short queue empty.
-    private const int WorkersSpared = 32;
 
     /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
@@ -62,7 +53,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     {
         (SqlValue[]? row, bool isLocked) = await Lookup.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false);
         return row is null || isLocked ? row
-            : await LockAsync([row], wanted: 1, listing: null, run).ConfigureAwait(false) is ([var locked], _, _) ? locked : null;
+            : await LockAsync([row], listing: null, run).ConfigureAwait(false) is [var locked] ? locked : null;
     }
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => Lookup.TryListLock(locks, Level, run, seed);
@@ -75,12 +66,9 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         LockListing? listing = null;
         IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
-        for (int lookAhead = 0, finished = 0; left > 0;)
+        for (int lookAhead = 0; left > 0;)
         {
-            int wanted = IsRowByRow || run.IsRowByRow ? 1 : (int)Math.Min(left, BatchRowsMax), reserved = (1 + WorkersSpared) * wanted;
-            int surplus = skips && finished >= FinishedBeforeSurplus && wanted == left && MayTrySurplus(run) ? finished : 0;
-            int needed = Math.Min(Math.Max(lookAhead, surplus > 0 ? reserved + (CandidatesPerSurplus * surplus) : 0), CandidatesMax);
-            while (candidates.Count <= needed && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
+            while (candidates.Count <= lookAhead && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
                 batches.Current.ForEach(candidates.Enqueue);
             if (candidates.Count == 0)
                 break;
@@ -96,16 +84,13 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 candidates.Dequeue();
             }
 
-            surplus = Math.Clamp(Math.Min(candidates.Count / CandidatesPerSurplus, candidates.Count - reserved), 0, surplus);
-            List<SqlValue[]> rows = new(Math.Min(wanted + surplus, candidates.Count));
+            List<SqlValue[]> rows = new((int)Math.Min(IsRowByRow || run.IsRowByRow ? 1 : Math.Min(left, BatchRowsMax), candidates.Count));
             while (rows.Count < rows.Capacity && candidates.TryDequeue(out SqlValue[]? row))
                 rows.Add(row);
-            int tried = Math.Min(rows.Count, wanted);
+            int tried = rows.Count;
             listing ??= skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
-            (rows, int finishedNow, List<SqlValue[]>? untried) = await LockAsync(rows, wanted, listing, run).ConfigureAwait(false);
-            candidates = untried is null ? candidates : new(untried.Concat(candidates));
-            finished = Math.Min(finished + finishedNow, BatchRowsMax);
+            rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             int locksSeen = run.Transaction.Transaction.Rows.LocksSeen;
@@ -126,9 +111,6 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     // With an older snapshot or for KEY SHARE, the newest version decides whether a locked row is skipped, so the row must be tried.
     private static bool PassesAllLocked(LockingClause clause, StatementRun run) =>
         run.Transaction.Snapshot.IsZero && clause.Mode != RowLockMode.KeyShare;
-
-    // A surplus row must neither fail the statement nor make it wait.
-    private bool MayTrySurplus(StatementRun run) => clauses is [var only] && PassesAllLocked(only, run) && !IsRowByRow && !run.IsRowByRow;
 
     private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(
         Queue<SqlValue[]> candidates, int count, LockListing? listing, StatementRun run)
@@ -151,13 +133,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         new(clause.Target.Of(row).Table, row[clause.Target.KeySlot].Bytes,
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
-    /// <summary>Locks rows, and returns the first <paramref name="wanted"/> that were free and still satisfy the conditions.</summary>
-    /// <returns>
-    /// Those rows, the number of rows that others have deleted or made unfit since the snapshot, and the surplus rows from the first one
-    /// whose key has changed, which remain candidates.
-    /// </returns>
-    private async ValueTask<(List<SqlValue[]> Kept, int Finished, List<SqlValue[]>? Untried)> LockAsync(
-        List<SqlValue[]> rows, int wanted, LockListing? listing, StatementRun run)
+    /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
+    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, LockListing? listing, StatementRun run)
     {
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
@@ -165,29 +142,22 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         TransactionRowLocks locks = run.Transaction.Transaction.Rows;
         byte[]? unclaimed = rows is [SqlValue[] only] && clauses is [{ Target.KeySlot: int slot }]
             && locks.Find(only[slot].Bytes) == default ? only[slot].Bytes : null;
-        List<(SqlValue[] Row, byte[] Key, KeyClaim Claim)>? before = rows.Count <= wanted ? null
-            : rows.ConvertAll(row => (row, row[clauses[0].Target.KeySlot].Bytes, locks.Find(row[clauses[0].Target.KeySlot].Bytes)));
-        List<SqlValue[]>? untried = null;
-        int finished = 0, end = rows.Count;
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
             LockedRow[] locked;
             run.Transaction.Transaction.Rows.Listing = listing;
             try
             {
-                locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run,
-                    surplusFrom: before is null ? int.MaxValue : wanted).ConfigureAwait(false);
+                locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
+                    .ConfigureAwait(false);
             }
             finally
             {
                 run.Transaction.Transaction.Rows.Listing = null;
             }
 
-            if (locked.Length < rows.Count)
-                (untried, rows, end) = (rows[locked.Length..], rows[..locked.Length], locked.Length);
             for (int i = 0; i < locked.Length; i++)
             {
-                finished += locked[i] is { State: RowState.Gone, Written.IsZero: false } ? 1 : 0;
                 if (locked[i].State != RowState.Changed)
                     continue;
                 some[i % some.Length].Target.Of(rows[i / some.Length])
@@ -200,26 +170,16 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         }
 
         List<SqlValue[]> kept = new(rows.Count);
-        for (int i = 0; i < rows.Count && kept.Count < wanted; i++)
+        foreach (SqlValue[] row in rows)
         {
-            if (!changed.Contains(rows[i]) || await recheck.HoldsAsync(rows[i], run).ConfigureAwait(false))
-                kept.Add(rows[i]);
-            else
-                finished++;
-        }
-
-        // A later key can also be that of a kept row, if a join gives the row several times or an update has moved it to that key.
-        if (before is not null)
-        {
-            end = kept.Count < wanted ? end : before.FindIndex(each => each.Row == kept[^1]) + 1;
-            HashSet<byte[]> reached = new(before.Take(end).Select(each => each.Row[clauses[0].Target.KeySlot].Bytes), ByteOrder.Instance);
-            locks.Restore(before.Skip(end).Where(each => !reached.Contains(each.Key)).Select(static each => (each.Key, each.Claim)));
+            if (!changed.Contains(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
+                kept.Add(row);
         }
 
         // A row that no longer matches stays locked, as in PostgreSQL. Nothing rests on its value, so the commit need not validate it.
         if (kept.Count == 0 && unclaimed is not null && locks.Find(unclaimed) is { IsValidatedUnwritten: true } claim)
             locks.Restore([(unclaimed, new KeyClaim(claim.Level, Moment: default, IsValidatedUnwritten: false))]);
 
-        return (kept, finished, untried);
+        return kept;
     }
 }

@@ -32,15 +32,10 @@ internal readonly record struct LockedRow(RowState State, byte[] Key, byte[]? Va
 /// <summary>Locks rows that a statement has read, and finds out whether each was updated or deleted in the meantime (R45).</summary>
 internal static class RowVersions
 {
-    /// <remarks>
-    /// The rows from <paramref name="surplusFrom"/> on may not be needed, so none of them is followed to a new key. The result ends before
-    /// the first one that has moved, and the caller releases the locks of the rest.
-    /// </remarks>
     /// <exception cref="TransactionConflictException">A row has changed since a REPEATABLE READ or SERIALIZABLE snapshot.</exception>
     /// <exception cref="SqlException">27000: a function called by the statement has modified a row that the statement is about to
     /// modify.</exception>
-    public static async ValueTask<LockedRow[]> LockAsync(
-        IReadOnlyList<RowToLock> rows, IWriteRun run, Timestamp? since = null, int surplusFrom = int.MaxValue)
+    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, IWriteRun run, Timestamp? since = null)
     {
         KeyToLock[] keys = new KeyToLock[rows.Count];
         for (int i = 0; i < keys.Length; i++)
@@ -53,8 +48,6 @@ internal static class RowVersions
         {
             byte[] key = rows[i].Key;
             RowLockResult result = results[i];
-            if (i >= surplusFrom && result.MovedTo is not null)
-                return locked[..i];
             while (result.MovedTo is { } moved && run.Transaction.Snapshot.IsZero)
             {
                 if (moved.AsSpan().SequenceEqual(RowTraces.OtherPartition))
@@ -151,7 +144,6 @@ internal static class RowVersions
         // A referential action reads the latest rows, but must not modify a row that is newer than the transaction's snapshot.
         if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && store.IsAfterSnapshot(key, result.Written))))
             throw Conflict();
-        return !result.IsPresent ? gone with { Written = result.Written }
-            : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
+        return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
     }
 }
