@@ -11,7 +11,7 @@ internal enum RowLockStep : byte
     /// <summary>Joins the queue of one key and waits there for a while. The position is kept for the next request.</summary>
     Wait = 1,
 
-    /// <summary>Tells which keys are blocked, without locking or reading any.</summary>
+    /// <summary>Tells which keys are blocked, without locking any. With a snapshot, it also reads the free ones.</summary>
     Peek = 2,
 
     /// <summary>Sets each lock back to <see cref="RowLockItem.Held"/>, and leaves the queue.</summary>

@@ -139,6 +139,8 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         table.TryLock(request, results);
         ShardResponse? refusal = request.Step == RowLockStep.Peek ? PeekStaged(table, request, results)
             : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);
+        if (refusal is null && request.Step == RowLockStep.Peek && request.Snapshot != Timestamp.Max)
+            await ReadFreeAsync(table.Shape, request, results, cancellationToken).ConfigureAwait(false);
         if (refusal is null && request.Step == RowLockStep.Wait && results[0].IsBlocked
             && !(request.Items[0].ReportsNewer && results[0].Value is not null))
         {
@@ -174,6 +176,27 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         }
         return null;
     }
+
+    /// <summary>Adds the committed versions of the free keys, as far as they can be read without waiting for a write.</summary>
+    private async ValueTask ReadFreeAsync(
+        ShardShape shape, RowLockRequest request, RowLockResult[] results, CancellationToken cancellationToken)
+    {
+        long bytes = 0;
+        for (int i = 0; i < results.Length && bytes < AnswerBytesMax; i++)
+        {
+            if (results[i].IsBlocked)
+                continue;
+            (ShardResponse? refusal, RowLockResult newest) =
+                await ReadAsync(shape, request, request.Items[i], cancellationToken).ConfigureAwait(false);
+            if (refusal is null)
+                (results[i], bytes) = (newest, bytes + (newest.Value?.Length ?? 0));
+        }
+    }
+
+    private ValueTask<(ShardResponse? Refusal, RowLockResult Result)> ReadAsync(
+        ShardShape shape, RowLockRequest request, RowLockItem item, CancellationToken cancellationToken) =>
+        reads.DeferAsync((Service: this, Shape: shape, Request: request, Item: item),
+            static call => (call.Service.Read(call.Shape, call.Request, call.Item, out RowLockResult result), result), cancellationToken);
 
     /// <summary>Reads the keys that were granted, and releases the locks that are not to be kept.</summary>
     /// <remarks>
@@ -223,9 +246,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
                 continue;
             }
 
-            (ShardResponse? refusal, results[i]) = await reads.DeferAsync((Service: this, table.Shape, Request: request, Item: item),
-                static call => (call.Service.Read(call.Shape, call.Request, call.Item, out RowLockResult result), result),
-                cancellationToken).ConfigureAwait(false);
+            (ShardResponse? refusal, results[i]) = await ReadAsync(table.Shape, request, item, cancellationToken).ConfigureAwait(false);
             if (refusal is not null)
                 return refusal;
             bytes += results[i].Value?.Length ?? 0;

@@ -104,8 +104,9 @@ internal sealed class TransactionRowLocks
     }
 
     /// <summary>Tells which keys other transactions have locked, and locks none.</summary>
-    public ValueTask<RowLockResult[]> PeekAsync(RowLockItem[] items, CancellationToken cancellationToken) =>
-        LockAsync(RowLockStep.Peek, items, Timestamp.Max, knowsValues: true, TimeSpan.Zero, cancellationToken);
+    /// <remarks>Unless the snapshot is <see cref="Timestamp.Max"/>, the result for a free key may have a version after it.</remarks>
+    public ValueTask<RowLockResult[]> PeekAsync(RowLockItem[] items, Timestamp snapshot, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Peek, items, snapshot, knowsValues: true, TimeSpan.Zero, cancellationToken);
 
     /// <summary>Waits in the queue of a key for at most <paramref name="patience"/>. The position is kept for the next call.</summary>
     public async ValueTask<RowLockResult> WaitAsync(

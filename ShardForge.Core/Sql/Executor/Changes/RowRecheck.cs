@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
@@ -68,6 +69,20 @@ internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList
 
         await SubqueryNode.ComputeAsync(later, row, run).ConfigureAwait(false);
         return true;
+    }
+
+    /// <summary>Whether the row fails a condition that can be checked without any effect, and so without a lock on the row.</summary>
+    public bool FailsWithoutEffects(SqlValue[] row, StatementRun run)
+    {
+        try
+        {
+            return steps.TakeWhile(static step => step is { Queries: [], NullableSide: null } && PureExpressions.AreStable(step.Conditions))
+                .Any(step => !FilterNode.Holds(step.Conditions, row, run));
+        }
+        catch (SqlException)
+        {
+            return false;       // the real check raises the error, if the statement reaches this row
+        }
     }
 
     public static void SetNull(IEnumerable<ScopeTable> tables, SqlValue[] row)

@@ -18,6 +18,8 @@ internal sealed record LockingClause(LockedTable Target, RowLockMode Mode, LockW
 /// An unnecessary lock would hide a row from another session's SKIP LOCKED, so only the first free rows are locked. A shard that refuses a
 /// row lists its locks in that response, and those rows are passed without a request. While there are few locks, the next candidate is
 /// simply tried. Otherwise the next candidates are probed, with one request for each shard.
+/// <para>Other workers of a queue may finish its rows faster than one attempt after another can pass them. The statement would then run
+/// out of candidates although the queue is never empty. So after several finished rows, its probes also read the newest versions.</para>
 /// </remarks>
 internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> clauses, RowRecheck recheck, BoundExpression? limit = null,
     BoundExpression? offset = null) : PlanNode, IRowChange
@@ -26,6 +28,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
     // A probe of all shards costs about as much as this many attempts to lock one row.
     private const int AttemptsPerProbe = 4;
+
+    private const int FinishedBeforeCatchUp = 3;
 
     /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
@@ -53,7 +57,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     {
         (SqlValue[]? row, bool isLocked) = await Lookup.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false);
         return row is null || isLocked ? row
-            : await LockAsync([row], listing: null, run).ConfigureAwait(false) is [var locked] ? locked : null;
+            : await LockAsync([row], listing: null, run).ConfigureAwait(false) is ([var locked], _) ? locked : null;
     }
 
     public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) => Lookup.TryListLock(locks, Level, run, seed);
@@ -61,12 +65,12 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         long left = LimitNode.CountWanted(limit, offset, run, seed);
-        bool skips = clauses.Any(static clause => clause.Wait == LockWait.SkipLocked), hasMore = true;
+        bool skips = clauses.Any(static clause => clause.Wait == LockWait.SkipLocked), hasMore = true, isBehind = false;
         Queue<SqlValue[]> candidates = new();
         LockListing? listing = null;
         IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
-        for (int lookAhead = 0; left > 0;)
+        for (int lookAhead = 0, finished = 0; left > 0;)
         {
             while (candidates.Count <= lookAhead && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
                 batches.Current.ForEach(candidates.Enqueue);
@@ -74,7 +78,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 break;
             if (lookAhead > 0)
             {
-                candidates = await DropLockedAsync(candidates, lookAhead, listing, run).ConfigureAwait(false);
+                candidates = await DropLockedAsync(candidates, lookAhead, listing, isBehind, run).ConfigureAwait(false);
                 listing = null;
             }
 
@@ -90,13 +94,15 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             int tried = rows.Count;
             listing ??= skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
-            rows = await LockAsync(rows, listing, run).ConfigureAwait(false);
+            (rows, int finishedNow) = await LockAsync(rows, listing, run).ConfigureAwait(false);
+            finished = Math.Min(finished + finishedNow, FinishedBeforeCatchUp);
+            isBehind = finished == FinishedBeforeCatchUp && clauses is [var only] && PassesAllLocked(only, run);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             int locksSeen = run.Transaction.Transaction.Rows.LocksSeen;
             long locks = Math.Max(locksSeen, 1L) * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
             bool areMany = listing is not { Count: < AttemptsPerProbe } || locksSeen > AttemptsPerProbe || (tried == 0 && lookAhead > 0);
-            lookAhead = skips && areMany && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
+            lookAhead = skips && (areMany || isBehind) && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
                 ? (int)Math.Min((2 * Math.Max(locks, lookAhead)) + left, CandidatesMax) : 0;
             left -= rows.Count;
             if (rows.Count == 0)
@@ -113,14 +119,16 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         run.Transaction.Snapshot.IsZero && clause.Mode != RowLockMode.KeyShare;
 
     private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(
-        Queue<SqlValue[]> candidates, int count, LockListing? listing, StatementRun run)
+        Queue<SqlValue[]> candidates, int count, LockListing? listing, bool isBehind, StatementRun run)
     {
         List<SqlValue[]> probed = [.. candidates.Take(count)];
         foreach (LockingClause clause in clauses.Where(each =>
             each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table) && each.Target.Leaves is null))
         {
-            bool[] isSkipped =
-                await RowVersions.FindSkippedAsync([.. probed.Select(row => RowOf(clause, row))], listing, run).ConfigureAwait(false);
+            RowToLock[] rows = [.. probed.Select(row => RowOf(clause, row))];
+            bool[] isSkipped = isBehind
+                ? [.. (await RowVersions.PeekAsync(rows, run).ConfigureAwait(false)).Select((now, i) => IsLost(probed[i], now, run))]
+                : await RowVersions.FindSkippedAsync(rows, listing, run).ConfigureAwait(false);
             probed = [.. probed.Where((_, i) => !isSkipped[i])];
         }
 
@@ -129,12 +137,23 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             : new(probed.Concat(candidates.Skip(count)));
     }
 
+    // Whether a lock request would certainly not return the row.
+    private bool IsLost(SqlValue[] row, LockedRow now, StatementRun run)
+    {
+        if (now.State != RowState.Changed)
+            return now.State == RowState.Gone;
+        SqlValue[] newest = Copy(row);
+        clauses[0].Target.ReplaceVersion(now.Key, now.Value!, newest);
+        return recheck.FailsWithoutEffects(newest, run);
+    }
+
     private static RowToLock RowOf(LockingClause clause, SqlValue[] row) =>
         new(clause.Target.Of(row).Table, row[clause.Target.KeySlot].Bytes,
         row[clause.Target.ValueSlot].Bytes, new RowLockLevel(clause.Mode), clause.Wait);
 
     /// <summary>Locks rows, and returns those that were locked and still satisfy the query's conditions.</summary>
-    private async ValueTask<List<SqlValue[]>> LockAsync(List<SqlValue[]> rows, LockListing? listing, StatementRun run)
+    /// <returns>Those rows, and the number of rows that others have deleted or made unfit since the snapshot.</returns>
+    private async ValueTask<(List<SqlValue[]> Kept, int Finished)> LockAsync(List<SqlValue[]> rows, LockListing? listing, StatementRun run)
     {
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
@@ -142,6 +161,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         TransactionRowLocks locks = run.Transaction.Transaction.Rows;
         byte[]? unclaimed = rows is [SqlValue[] only] && clauses is [{ Target.KeySlot: int slot }]
             && locks.Find(only[slot].Bytes) == default ? only[slot].Bytes : null;
+        int deleted = 0;
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
             LockedRow[] locked;
@@ -158,6 +178,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
             for (int i = 0; i < locked.Length; i++)
             {
+                deleted += locked[i] is { State: RowState.Gone, Written.IsZero: false } ? 1 : 0;
                 if (locked[i].State != RowState.Changed)
                     continue;
                 some[i % some.Length].Target.Of(rows[i / some.Length])
@@ -180,6 +201,6 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         if (kept.Count == 0 && unclaimed is not null && locks.Find(unclaimed) is { IsValidatedUnwritten: true } claim)
             locks.Restore([(unclaimed, new KeyClaim(claim.Level, Moment: default, IsValidatedUnwritten: false))]);
 
-        return kept;
+        return (kept, deleted + rows.Count - kept.Count);
     }
 }

@@ -174,10 +174,9 @@ internal sealed class RowLocker(TransactionStore store)
     private static bool HasVersionAfter(RowLockResult[] results, Timestamp snapshot) =>
         Array.Exists(results, result => result.Written > snapshot && result.Written != Timestamp.Max);
 
-    /// <summary>Reports which keys could be locked without waiting, using one request for each shard. Takes no locks.</summary>
-    public async ValueTask<bool[]> PeekAsync(IReadOnlyList<KeyToLock> keys, CancellationToken cancellationToken) => Array.ConvertAll(
-        await Locks.PeekAsync([.. keys.Select(static key => key.Item)], cancellationToken).ConfigureAwait(false),
-        static result => result.Outcome != RowLockOutcome.Blocked);
+    /// <inheritdoc cref="TransactionRowLocks.PeekAsync"/>
+    public ValueTask<RowLockResult[]> PeekAsync(KeyToLock[] keys, Timestamp snapshot, CancellationToken cancellationToken) =>
+        Locks.PeekAsync(Array.ConvertAll(keys, static key => key.Item), snapshot, cancellationToken);
 
     /// <summary>Upgrades the locks on rows that the transaction has already locked, as when an update turns out to change a key.</summary>
     public async ValueTask StrengthenAsync(

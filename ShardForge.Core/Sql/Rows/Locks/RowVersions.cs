@@ -72,9 +72,10 @@ internal static class RowVersions
         TransactionStore store = run.Transaction;
         bool?[] listed = Array.ConvertAll(rows, row => listing?.IsLocked(row.Key));
         KeyToLock[] unlisted = [.. rows.Where((_, i) => listed[i] is null).Select(KeyOf)];
-        bool[] isFree = unlisted.Length == 0 ? [] : await store.Rows.PeekAsync(unlisted, run.Cancellation).ConfigureAwait(false);
+        RowLockResult[] peeked =
+            unlisted.Length == 0 ? [] : await store.Rows.PeekAsync(unlisted, Timestamp.Max, run.Cancellation).ConfigureAwait(false);
         int next = 0;
-        bool[] isSkipped = Array.ConvertAll(listed, isLocked => isLocked ?? !isFree[next++]);
+        bool[] isSkipped = Array.ConvertAll(listed, isLocked => isLocked ?? peeked[next++].Outcome == RowLockOutcome.Blocked);
         if (store.Snapshot.IsZero && rows is not [{ Level.Mode: RowLockMode.KeyShare }, ..])
             return isSkipped;
 
@@ -86,6 +87,19 @@ internal static class RowVersions
         for (int i = 0; i < places.Length; i++)
             isSkipped[places[i]] = UniqueKeys.IsSame(newest[i], rows[places[i]].Value);
         return isSkipped;
+    }
+
+    /// <summary>Tells what SKIP LOCKED would find at READ COMMITTED, and locks nothing. A row counts as unchanged if in doubt.</summary>
+    public static async ValueTask<LockedRow[]> PeekAsync(RowToLock[] rows, IWriteRun run)
+    {
+        RowLockResult[] results =
+            await run.Transaction.Rows.PeekAsync(Array.ConvertAll(rows, KeyOf), run.View.ReadAt, run.Cancellation).ConfigureAwait(false);
+        return [.. results.Select((result, i) => new LockedRow(StateOf(result, rows[i].Key), rows[i].Key, result.Value))];
+
+        RowState StateOf(RowLockResult result, byte[] key) => result.Outcome == RowLockOutcome.Blocked ? RowState.Gone
+            : result.Written <= run.View.ReadAt || result.MovedTo is not null || run.Transaction.Transaction.Writes.Contains(key)
+                ? RowState.Unchanged
+            : result.IsPresent ? RowState.Changed : RowState.Gone;
     }
 
     private static KeyToLock KeyOf(RowToLock row) =>
@@ -144,6 +158,7 @@ internal static class RowVersions
         // A referential action reads the latest rows, but must not modify a row that is newer than the transaction's snapshot.
         if (!store.Snapshot.IsZero && (isNewer || (row.Level.Writes && store.IsAfterSnapshot(key, result.Written))))
             throw Conflict();
-        return !result.IsPresent ? gone : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
+        return !result.IsPresent ? gone with { Written = result.Written }
+            : isNewer ? new LockedRow(RowState.Changed, key, result.Value, result.Written) : unchanged;
     }
 }
