@@ -42,6 +42,10 @@ public sealed class UnusedNumberTests(int nodes)
     [OneTimeTearDown]
     public async Task StopAsync() => await _cluster.DisposeAsync();
 
+    [Test]
+    public async Task A_new_column_with_a_check_on_its_own_sequence_is_refused() => Assert.That(
+        await _cluster[0].RunAsync("alter table whole add n serial check (n <= currval('whole_n_seq'))").StateAsync(), Is.EqualTo("0A000"));
+
     [TestCase("s", $"insert into t (n) {Values}", 3)]
     [TestCase("s", "insert into t (n) values (1), (0), (3), (4)", 2)]
     [TestCase("s", "insert into t (n) values (1), (1), (0), (4)", 2)]

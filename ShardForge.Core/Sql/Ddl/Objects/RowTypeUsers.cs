@@ -20,8 +20,8 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
     /// <summary>Rewrites the expressions for a renamed column, and refuses an action that they cannot follow.</summary>
     public void Follow(AlterAction action)
     {
-        if (context.Catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(relation)) is { } stored && ChangesValues(action))
-            RequireNoColumn(stored.Name);
+        if (action is SetColumnType || (action is DropColumn drop && context.Catalog.FindTable(relation)?.FindColumn(drop.Column) >= 0))
+            RequireNoColumn();
         if (action is RenameColumn renamed && Users.Length > 0)
         {
             _texts.RenameField(Users, _oid, renamed.Column, renamed.NewName);
@@ -35,16 +35,11 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
         }
     }
 
-    private bool ChangesValues(AlterAction action) => action switch
+    /// <summary>Refuses a change that stored values of the row type could not follow, if a table has such values.</summary>
+    public void RequireNoColumn()
     {
-        DropColumn drop => context.Catalog.GetTable(relation).FindColumn(drop.Column) >= 0,
-        AddColumn add => context.Catalog.GetTable(relation).FindColumn(add.Column.Name) < 0
-            && add.Column.Constraints.Any(static each => each is DefaultConstraint { Value: not NullLiteral }),
-        _ => action is SetColumnType,
-    };
-
-    private void RequireNoColumn(string name)
-    {
+        if (context.Catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(relation)) is not { Name: var name })
+            return;
         foreach (Table table in context.Catalog.Tables)
         {
             if (table.Columns.FirstOrDefault(column => column.DeclaredType.Contains(StoredRowTypes.OidOf(relation))) is { } user)

@@ -15,8 +15,8 @@ internal static class TextUsers
         catalog.Links.Mentioning(name)?.Union(catalog.Links.UsersOf(id)).Order() ?? All(catalog);
 
     /// <summary>
-    /// Also returns those that refer to it through views, routines, types and tables that store row types, as <c>(f()).n</c> uses the table
-    /// whose rows f returns.
+    /// Also returns those that refer to it through views, routines, types, and tables that store row types or whose row type is stored,
+    /// as <c>(f()).n</c> uses the table whose rows f returns.
     /// </summary>
     public static IReadOnlyCollection<long> Reaching(CatalogImage catalog, long id, string name)
     {
@@ -26,7 +26,8 @@ internal static class TextUsers
             foreach (long user in Of(catalog, next.Id, next.Name).Where(found.Add))
             {
                 string? storing = catalog.Defined.Types.Rows.Count > 0 && catalog.FindTable(user) is { } table
-                    && table.Columns.Any(static column => StoredRowTypes.AreIn(column.DeclaredType)) ? table.Name : null;
+                    && (catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(user)) is not null
+                        || table.Columns.Any(static column => StoredRowTypes.AreIn(column.DeclaredType))) ? table.Name : null;
                 if ((storing ?? catalog.FindView(user)?.Name ?? catalog.Defined.Find(Oids.Of(user))?.Name) is { } through)
                     open.Enqueue((user, through));
             }

@@ -64,6 +64,7 @@ internal sealed class AlterRunner(DdlContext context)
         RowTypeUsers expressions = new(context, table.Id);
         Array.ForEach(actions, expressions.Follow);
         Array.ForEach(actions, action => new RuleConditions(context).Follow(table.Id, action));
+        Array.ForEach(actions, new RuleArbiters(context, table).Follow);
         if (actions is [RenameColumn])
             table = context.Change.GetCurrent(table.Id);
         if (actions is [RenameColumn renamed])
@@ -213,6 +214,8 @@ internal sealed class AlterRunner(DdlContext context)
         SizeLimits.CheckColumns(table.Columns.Count(static each => !each.IsHidden) + 1);
         TableBuilder builder = new(context, table.Schema, table.Name, table.Id);
         Column column = builder.BuildColumn(add.Column, table.NextPartId);
+        if (column.SequenceId is { } own)
+            SelfReferences.RefuseChecks(add.Column, context.Change.GetSequence(own).Name);
         await DdlCompletion.RenewSequencesAsync(context).ConfigureAwait(false);
         Func<ValueTask<SqlValue>> next = BindDefault(column, out bool differs);
         try
@@ -226,6 +229,9 @@ internal sealed class AlterRunner(DdlContext context)
             differs = true;
         }
 
+        // Stored values of the table's row type get NULL for the new field.
+        if (differs || column is { Missing: not null } or { Generated: not null })
+            new RowTypeUsers(context, table.Id).RequireNoColumn();
         int hidden = table.Columns.Count(static each => each.IsHidden);
         Table changed = table with
         {

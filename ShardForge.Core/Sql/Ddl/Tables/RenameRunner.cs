@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -46,7 +47,11 @@ internal sealed class RenameRunner(DdlContext context)
         if (FindIndexOwner(alter.Name) is not { } table)
             return alter.IfExists ? true : throw PlanError(alter);
         if (action is RenameTo to && context.Catalog.Objects.TryGetRelation(table.Schema, alter.Name.Name, out RelationEntry? renamed))
+        {
             new StoredTexts(context).ApplyRenames(new NewName(renamed.Oid, table.Schema, to.NewName));
+            new RuleArbiters(context, table).Rename(renamed.Name, to.NewName);
+        }
+
         table = context.Change.GetCurrent(table.Id);
         context.Change.Replace(table, table with
         {

@@ -30,13 +30,26 @@ internal static class SelfReferences
             // A check such as kind in ('orders', 'offers') does not mean the table.
             List<Token> tokens = Lexer.Read(ExpressionText.Write(value), null, out _);
             bool mayNameTable = rule is DefaultConstraint || tokens.Exists(static token => token.Text is "regclass");
-            return tokens.Where(static token => token.Kind == TokenKind.String).Select(static token => token.Text.Split('.')[^1].Trim('"'))
-                .Any(name => IsOwnSequence(name) || (mayNameTable && name.Equals(create.Name.Name, StringComparison.OrdinalIgnoreCase)));
+            return NamesIn(tokens).Any(
+                name => IsOwnSequence(name) || (mayNameTable && name.Equals(create.Name.Name, StringComparison.OrdinalIgnoreCase)));
         }
 
         bool IsOwnSequence(string name) => name.StartsWith($"{create.Name.Name}_", StringComparison.OrdinalIgnoreCase)
             && name.EndsWith("_seq", StringComparison.OrdinalIgnoreCase);
     }
+
+    /// <summary>Refuses ADD COLUMN with a check on the column's own sequence, which would have to run as each row is numbered.</summary>
+    public static void RefuseChecks(ColumnDefinition column, string sequence)
+    {
+        if (column.Constraints.OfType<CheckConstraint>().FirstOrDefault(check =>
+            NamesIn(Lexer.Read(ExpressionText.Write(check.Condition), null, out _)).Contains(sequence, StringComparer.Ordinal)) is { } own)
+        {
+            throw SqlException.NotSupported("ADD COLUMN with a CHECK that names the column's own sequence", own.Position);
+        }
+    }
+
+    private static IEnumerable<string> NamesIn(List<Token> tokens) =>
+        tokens.Where(static token => token.Kind == TokenKind.String).Select(static token => token.Text.Split('.')[^1].Trim('"'));
 
     private static AlterAction ActionOf(Constraint rule, string column) => rule is DefaultConstraint @default
         ? new SetColumnDefault(rule.Position, column, @default.Value) : new AddConstraint(rule.Position, rule);
