@@ -50,7 +50,10 @@ internal static class EventTags
     /// <summary>Returns the tag of a DDL statement, or null if it fires no event triggers.</summary>
     public static string? Of(ParsedStatement parsed) => parsed.Statement switch
     {
+        // The node's own statements have no text. It drops a session's temporary schema as a superuser, and nothing may prevent that.
+        _ when parsed.Text.Length == 0 => null,
         Alter alter => Of("ALTER", alter.Kind),
+        DropAbsent drop => $"DROP {drop.Kind.ToUpperInvariant()}",
         Drop drop => Of("DROP", drop.Kind),
         Comment comment => Of("COMMENT", comment.Kind) is null ? null : "COMMENT",
         Grant grant => grant.Kind is null or ObjectKind.Database ? null : grant.IsRevoke ? "REVOKE" : "GRANT",

@@ -20,7 +20,7 @@ internal sealed class CommandReport(DdlOutcome outcome, string tag)
 
     public IReadOnlyList<SqlValue[]> Read() => outcome.Statement switch
     {
-        Drop or DropOwned or DropRowRule or DropStatistics => [],
+        Drop or DropAbsent or DropOwned or DropRowRule or DropStatistics => [],
         Grant grant => [OfPrivileges(grant.Kind!.Value, suffix: "")],
         AlterDefaultPrivileges alter =>
             [OfPrivileges(alter.Grant.Kind is ObjectKind.Routine ? ObjectKind.Function : alter.Grant.Kind!.Value, suffix: "S")],
