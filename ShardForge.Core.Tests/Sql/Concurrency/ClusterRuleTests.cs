@@ -85,6 +85,15 @@ public sealed class ClusterRuleTests
         Assert.That(await holder.RunAsync("select string_agg(t.n || ' ' || log.n, ',') from t, log"), Is.EqualTo("11 1"));
     }
 
+    [Test]
+    public async Task A_natural_join_is_refused_because_a_new_column_would_change_it()
+    {
+        await using ShardForgeConnection owner = await OpenAsync(1);
+
+        Assert.That(await owner.RunAsync("create rule r as on insert to t do also select from t natural join log").StateAsync(),
+            Is.EqualTo("0A000"));
+    }
+
     private async Task<ShardForgeConnection> OpenAsync(int node)
     {
         ShardForgeConnection connection = await _cluster[node].Sql.OpenConnectionAsync();

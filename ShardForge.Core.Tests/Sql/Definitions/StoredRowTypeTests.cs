@@ -24,6 +24,18 @@ public sealed class StoredRowTypeTests
         Assert.That(await node.RunAsync("select ((p).item).name from history"), Is.EqualTo("a"));
     }
 
+    [TestCase("create table r (a int)", "alter table r add b int")]
+    [TestCase("create view r as select 1 as a", "create or replace view r as select 1 as a, 2 as b")]
+    public async Task A_row_type_gains_no_field_while_a_default_lists_its_fields(string create, string widen)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await node.RunAsync($"{create}; create table t (id int); insert into t values (1); alter table t add item r default '(5)'");
+
+        Assert.That(await node.RunAsync(widen).StateAsync(), Is.EqualTo("0A000"));
+        await node.RunAsync($"alter table t alter item drop default; {widen}");
+        Assert.That(await node.RunAsync("select item::text from t"), Is.EqualTo("(5,)"));
+    }
+
     [Test]
     public async Task Stored_rows_are_read_after_a_restart()
     {

@@ -103,7 +103,7 @@ internal sealed class DdlRunner(DdlContext context)
                 await new ReindexRunner(context).RunAsync(reindex).ConfigureAwait(false);
                 return "REINDEX";
             case CreateView create:
-                new ViewBuilder(context).Create(create);
+                await new ViewBuilder(context).RunAsync(create).ConfigureAwait(false);
                 return "CREATE VIEW";
             case AlterSequence alter:
                 await new SequenceRunner(context).AlterAsync(alter).ConfigureAwait(false);

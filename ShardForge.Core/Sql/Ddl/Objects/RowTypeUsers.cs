@@ -14,8 +14,12 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
     private readonly uint _oid = Oids.Of(relation);
     private readonly StoredTexts _texts = new(context);
 
-    private long[] Users => field ??= [.. TextUsers.Reaching(context.Catalog, relation, context.Catalog.Objects.GetRelation(relation).Name)
-        .Where(id => BindAll(id).Any(UsesRowType))];
+    public bool IsStored => context.Catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(relation)) is not null;
+
+    private IReadOnlyCollection<long> Reaching =>
+        field ??= TextUsers.Reaching(context.Catalog, relation, context.Catalog.Objects.GetRelation(relation).Name);
+
+    private long[] Users => field ??= [.. Reaching.Where(id => BindAll(id).Any(UsesRowType))];
 
     /// <summary>Rewrites the expressions for a renamed column, and refuses an action that they cannot follow.</summary>
     public void Follow(AlterAction action)
@@ -53,8 +57,9 @@ internal sealed class RowTypeUsers(DdlContext context, long relation)
     /// <summary>Refuses a finished change after which one of the expressions no longer binds.</summary>
     public async ValueTask VerifyAsync()
     {
-        if (Users.Length > 0)
-            StoredTexts.Verify(context, await context.ReloadAsync().ConfigureAwait(false), Users);
+        // Beside a column of the row type, a literal has that type without naming it.
+        if ((IsStored ? Reaching : Users) is { Count: > 0 } users)
+            StoredTexts.Verify(context, await context.ReloadAsync().ConfigureAwait(false), users);
     }
 
     private bool UsesRowType(BoundText text) => text.Names.Fields.Exists(field => CatalogTypes.SourceOf(field.Row.Oid) == _oid)

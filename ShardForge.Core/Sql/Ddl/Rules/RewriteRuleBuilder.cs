@@ -74,6 +74,9 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
 
     private RuleCondition Store(RuleCondition written)
     {
+        // A column that one of the tables gains would change the condition of such a join.
+        if (Lexer.Read(written.Text, null, out _).Exists(static token => token.Is("natural")))
+            throw SqlException.NotSupported("NATURAL JOIN in a rule");
         written = written with { Text = SpellOut(Bind(written)) };
         BoundText text = context.Use(Bind(written));
         UsedColumn[] uses = [.. text.Names.Columns.Where(static used => used.Table.IsOfCondition)];

@@ -221,7 +221,11 @@ internal sealed class AlterRunner(DdlContext context)
         try
         {
             if (!differs && await next().ConfigureAwait(false) is { IsNull: false } missing)
-                column = column with { Missing = column.Type.Format.Format(missing, EvaluationContext.Default) };
+            {
+                // The text of a row could not be read once its relation has gained a column, so such a value is written to each row.
+                differs = StoredRowTypes.AreIn(column.DeclaredType);
+                column = differs ? column : column with { Missing = column.Type.Format.Format(missing, EvaluationContext.Default) };
+            }
         }
         catch (SqlException error) when (error.SqlState is SqlState.NotNullViolation or SqlState.CheckViolation)
         {

@@ -17,7 +17,14 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// <summary>Runs CREATE VIEW and ALTER VIEW, and finds the views that depend on a column or a primary key.</summary>
 internal sealed class ViewBuilder(DdlContext context)
 {
-    public void Create(CreateView create)
+    public async ValueTask RunAsync(CreateView create)
+    {
+        if (new RowTypeUsers(context, Create(create)) is { IsStored: true } users)
+            await users.VerifyAsync().ConfigureAwait(false);
+    }
+
+    /// <returns>The view's id.</returns>
+    public long Create(CreateView create)
     {
         string name = Identifiers.Quote(create.Name.Name);
         string columns = string.Join(", ", create.Columns.Select(Identifiers.Quote));
@@ -36,8 +43,10 @@ internal sealed class ViewBuilder(DdlContext context)
             view = view with { Columns = [.. old!.Columns, .. view.Columns.Skip(old.Columns.Count)] };
         }
 
-        context.Change.Put(view with { Id = old?.Id ?? context.Change.TakeId() });
+        view = view with { Id = old?.Id ?? context.Change.TakeId() };
+        context.Change.Put(view);
         context.Change.Finish();
+        return view.Id;
     }
 
     /// <summary>Builds a view definition without an id. A view that reads a temporary object is itself temporary.</summary>
