@@ -91,6 +91,25 @@ public sealed class ClusterLockTests
             Does.Match("^602.2399$"));
     }
 
+    [TestCase(0, "state = 'new' and owner <> current_user")]
+    [TestCase(1, "random() >= 0 * id and state = 'new'")]
+    public async Task Skip_locked_does_not_read_far_ahead_to_pass_a_few_finished_rows(int number, string condition)
+    {
+        string jobs = $"near{number}";
+        await _cluster[0].RunAsync($"create table {jobs} (id int primary key, state text, owner text); "
+            + $"insert into {jobs} select i, 'new', '' from generate_series(1, 5000) i");
+        await using ShardForgeConnection gate = await _cluster[0].OpenAsync($"select pg_advisory_lock(73, {number})");
+        await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+        (int workerId, int gateId) = (await worker.PidAsync(), await gate.PidAsync());
+        Task<string> taking = worker.RunAsync($"select id from {jobs} where {condition} and 1 / (id - 3000) < 5 "
+            + $"and (select pg_advisory_xact_lock(73, {number})::text) = '' order by id limit 1 for update skip locked");
+        await _cluster[0].UntilBlockedAsync(workerId, gateId);
+        await gate.RunAsync($"update {jobs} set state = 'done' where id <= 60");
+        await gate.RunAsync("select pg_advisory_unlock_all()");
+
+        Assert.That(await taking, Is.EqualTo("61"));
+    }
+
     [TestCase(0, "update @ set id = id + 1000 where id between 5 and 9", "4")]
     [TestCase(1, "delete from @ where id = 5; update @ set id = 5 where id = 4", "5")]
     [TestCase(2, "update @ set id = 5000 where id = 5", "4")]

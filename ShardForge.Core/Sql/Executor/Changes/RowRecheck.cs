@@ -55,6 +55,10 @@ internal sealed record RecheckStep(
 /// </remarks>
 internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList<Subquery> later)
 {
+    // The conditions that are checked before anything with an effect.
+    private BoundExpression[] FirstConditions => field ??= [.. steps.TakeWhile(static step => step is { Queries: [], NullableSide: null })
+        .SelectMany(static step => step.Conditions).TakeWhile(static condition => PureExpressions.AreStable([condition]))];
+
     public async ValueTask<bool> HoldsAsync(SqlValue[] row, StatementRun run)
     {
         foreach (RecheckStep step in steps)
@@ -76,8 +80,7 @@ internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList
     {
         try
         {
-            return steps.TakeWhile(static step => step is { Queries: [], NullableSide: null } && PureExpressions.AreStable(step.Conditions))
-                .Any(step => !FilterNode.Holds(step.Conditions, row, run));
+            return !FilterNode.Holds(FirstConditions, row, run);
         }
         catch (SqlException)
         {

@@ -29,7 +29,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     // A probe of all shards costs about as much as this many attempts to lock one row.
     private const int AttemptsPerProbe = 4;
 
-    private const int FinishedBeforeCatchUp = 3;
+    private const int FinishedBeforeCatchUp = 3, FirstCatchUpRows = 16;
 
     /// <summary>Whether the consumer may stop at any row, as a cursor does.</summary>
     public bool IsRowByRow { get; init; }
@@ -68,9 +68,10 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         bool skips = clauses.Any(static clause => clause.Wait == LockWait.SkipLocked), hasMore = true, isBehind = false;
         Queue<SqlValue[]> candidates = new();
         LockListing? listing = null;
+        long finished = 0, catchUpAt = FinishedBeforeCatchUp;
         IAsyncEnumerator<List<SqlValue[]>> batches = input.ReadAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = batches.ConfigureAwait(false);
-        for (int lookAhead = 0, finished = 0; left > 0;)
+        for (int lookAhead = 0; left > 0;)
         {
             while (candidates.Count <= lookAhead && hasMore && (hasMore = await batches.MoveNextAsync().ConfigureAwait(false)))
                 batches.Current.ForEach(candidates.Enqueue);
@@ -78,8 +79,12 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 break;
             if (lookAhead > 0)
             {
-                candidates = await DropLockedAsync(candidates, lookAhead, listing, isBehind, run).ConfigureAwait(false);
+                (candidates, bool hasCaughtUp) = await DropLockedAsync(candidates, lookAhead, listing, isBehind, run).ConfigureAwait(false);
                 listing = null;
+
+                // Some conditions cannot be checked without a lock. A probe that has passed no finished row is repeated ever more rarely.
+                if (isBehind && !hasCaughtUp)
+                    catchUpAt = 2 * finished;
             }
 
             while (listing is not null && PassesAllLocked(clauses[0], run) && candidates.TryPeek(out SqlValue[]? next)
@@ -95,15 +100,16 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
             listing ??= skips && left < BatchRowsMax && clauses is [{ Target: { Leaves: null, Table: var table } }]
                 ? new LockListing(RowSnapshot.RowsOf(table).Keys.Start.ToArray()) : null;
             (rows, int finishedNow) = await LockAsync(rows, listing, run).ConfigureAwait(false);
-            finished = Math.Min(finished + finishedNow, FinishedBeforeCatchUp);
-            isBehind = finished == FinishedBeforeCatchUp && clauses is [var only] && PassesAllLocked(only, run);
+            finished += finishedNow;
+            isBehind = finished >= catchUpAt && clauses is [var only] && PassesAllLocked(only, run);
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             int locksSeen = run.Transaction.Transaction.Rows.LocksSeen;
             long locks = Math.Max(locksSeen, 1L) * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
             bool areMany = listing is not { Count: < AttemptsPerProbe } || locksSeen > AttemptsPerProbe || (tried == 0 && lookAhead > 0);
-            lookAhead = skips && (areMany || isBehind) && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
-                ? (int)Math.Min((2 * Math.Max(locks, lookAhead)) + left, CandidatesMax) : 0;
+            long width = areMany && rows.Count + finishedNow < Math.Max(tried, 1) ? locks : isBehind ? FirstCatchUpRows / 2 : 0;
+            lookAhead = skips && width > 0 && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax
+                ? (int)Math.Min((2 * Math.Max(width, lookAhead)) + left, CandidatesMax) : 0;
             left -= rows.Count;
             if (rows.Count == 0)
                 continue;
@@ -118,23 +124,26 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     private static bool PassesAllLocked(LockingClause clause, StatementRun run) =>
         run.Transaction.Snapshot.IsZero && clause.Mode != RowLockMode.KeyShare;
 
-    private async ValueTask<Queue<SqlValue[]>> DropLockedAsync(
+    private async ValueTask<(Queue<SqlValue[]> Left, bool HasPassedFinished)> DropLockedAsync(
         Queue<SqlValue[]> candidates, int count, LockListing? listing, bool isBehind, StatementRun run)
     {
         List<SqlValue[]> probed = [.. candidates.Take(count)];
+        bool hasPassedFinished = false;
         foreach (LockingClause clause in clauses.Where(each =>
             each.Wait == LockWait.SkipLocked && run.Transaction.Rows.LocksRowsOf(each.Target.Table) && each.Target.Leaves is null))
         {
             RowToLock[] rows = [.. probed.Select(row => RowOf(clause, row))];
-            bool[] isSkipped = isBehind
-                ? [.. (await RowVersions.PeekAsync(rows, run).ConfigureAwait(false)).Select((now, i) => IsLost(probed[i], now, run))]
-                : await RowVersions.FindSkippedAsync(rows, listing, run).ConfigureAwait(false);
+            LockedRow[]? newest = isBehind ? await RowVersions.PeekAsync(rows, run).ConfigureAwait(false) : null;
+            bool[] isSkipped = newest is null ? await RowVersions.FindSkippedAsync(rows, listing, run).ConfigureAwait(false)
+                : [.. newest.Select((now, i) => IsLost(probed[i], now, run))];
+            hasPassedFinished |= newest?.Where((now, i) => isSkipped[i] && !now.Written.IsZero).Any() == true;
             probed = [.. probed.Where((_, i) => !isSkipped[i])];
         }
 
         // A cursor reaches the rows after the first free one only with a later fetch, when they may have been released.
-        return (IsRowByRow || run.IsRowByRow) && probed is [var first, ..] ? new(candidates.SkipWhile(row => row != first))
-            : new(probed.Concat(candidates.Skip(count)));
+        IEnumerable<SqlValue[]> left = (IsRowByRow || run.IsRowByRow) && probed is [var first, ..]
+            ? candidates.SkipWhile(row => row != first) : probed.Concat(candidates.Skip(count));
+        return (new Queue<SqlValue[]>(left), hasPassedFinished);
     }
 
     // Whether a lock request would certainly not return the row.

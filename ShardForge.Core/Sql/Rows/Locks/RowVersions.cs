@@ -94,7 +94,7 @@ internal static class RowVersions
     {
         RowLockResult[] results =
             await run.Transaction.Rows.PeekAsync(Array.ConvertAll(rows, KeyOf), run.View.ReadAt, run.Cancellation).ConfigureAwait(false);
-        return [.. results.Select((result, i) => new LockedRow(StateOf(result, rows[i].Key), rows[i].Key, result.Value))];
+        return [.. results.Select((result, i) => new LockedRow(StateOf(result, rows[i].Key), rows[i].Key, result.Value, result.Written))];
 
         RowState StateOf(RowLockResult result, byte[] key) => result.Outcome == RowLockOutcome.Blocked ? RowState.Gone
             : result.Written <= run.View.ReadAt || result.MovedTo is not null || run.Transaction.Transaction.Writes.Contains(key)
