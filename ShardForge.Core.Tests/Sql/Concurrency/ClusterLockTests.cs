@@ -158,6 +158,20 @@ public sealed class ClusterLockTests
         Assert.That(free, Is.EqualTo("26"));
     }
 
+    [TestCase(0, "@ j where pg_try_advisory_xact_lock(74, j.id) and (select 1) = 1")]
+    [TestCase(1, "@ j, lateral (select pg_try_advisory_xact_lock(74, j.id) as got) l where got")]
+    public async Task A_limit_stops_the_advisory_locks_of_a_nested_loop(int number, string from)
+    {
+        string jobs = $"tried{number}";
+        await _cluster[0].RunAsync($"create table {jobs} (id int primary key); insert into {jobs} select generate_series(1, 50)");
+        await using ShardForgeConnection worker = await _cluster[0].OpenAsync("begin");
+
+        Assert.That(await worker.RunAsync($"select id from {from.Replace("@", jobs, StringComparison.Ordinal)} order by id limit 1"),
+            Is.EqualTo("1"));
+        Assert.That(await worker.RunAsync("select count(*) from pg_locks where locktype = 'advisory' and classid = 74"), Is.EqualTo("1"));
+        await worker.RunAsync("commit");
+    }
+
     // With few locks the statement passes those that a shard has listed, and with many it probes all shards.
     [Test]
     public async Task A_cursor_with_skip_locked_returns_the_rows_that_were_released_since_its_last_fetch([Values(9, 40)] int last)

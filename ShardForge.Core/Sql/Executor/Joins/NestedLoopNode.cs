@@ -21,6 +21,9 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
 
     private LookupPrefetcher Prefetcher => field ??= new([(right, Matched != MatchedRows.All)]);
 
+    // A consumer that stops early must not cause calls for rows that it never sees, such as an advisory lock under a LIMIT.
+    private int BatchRowsMin => field > 0 ? field : field = right.AndAllBelow().Any(static node => node.RunsRowByRow) ? 1 : BatchRowsMax;
+
     private TableScanNode? Batchable => (right is AdaptiveLookupNode ? right.Inputs[0] : right) is TableScanNode { CanBeBatched: true } scan
         && (scan.PushedLimit.Limit is null || Matched != MatchedRows.All) ? scan : null;
 
@@ -118,7 +121,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                         }
 
                         joined.AddRange(matches);
-                        if (joined.Count < BatchRowsMax)
+                        if (joined.Count < BatchRowsMin)
                             continue;
                         yield return joined;
                         (joined, before) = ([], null);
@@ -129,7 +132,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                     joined.Add(row);
                 else if (Matched == MatchedRows.None)
                     joined.RemoveAt(joined.Count - 1);
-                if (joined.Count < BatchRowsMax)
+                if (joined.Count < BatchRowsMin)
                     continue;
                 yield return joined;
                 joined = [];
