@@ -265,6 +265,43 @@ internal sealed class RaftClusterTests
     }
 
     [Test]
+    public async Task A_read_barrier_is_not_confirmed_when_another_one_is_cancelled()
+    {
+        RaftNodeOptions options = DotNextHarness.CreateOptions() with
+        {
+            ElectionTimeoutLower = TimeSpan.FromSeconds(20),
+            ElectionTimeoutUpper = TimeSpan.FromSeconds(60),
+        };
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, options);
+        Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
+        Term term = group.Group(0).Status.Term;
+        await group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None);
+        TaskCompletionSource firstRound = new(), laterRounds = new();
+        int appends = 0;
+        group.Hub.After = async (_, _, _, answer) =>
+        {
+            await (Interlocked.Increment(ref appends) <= 2 ? firstRound : laterRounds).Task;
+            return answer;
+        };
+        Task first = group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None).AsTask();
+        await group.WaitUntilAsync(() => Volatile.Read(ref appends) == 2, "the first round to be on its way");
+        using CancellationTokenSource givingUp = new();
+        Task cancelled = group.Group(0).ConfirmLeadershipAsync(term, givingUp.Token).AsTask();
+        Task<LogIndex?> patient = group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None).AsTask();
+        firstRound.SetResult();
+        await group.WaitUntilAsync(() => Volatile.Read(ref appends) == 4, "the second round to be on its way");
+        await givingUp.CancelAsync();
+        await Task.WhenAny(cancelled);
+        await Task.WhenAny(patient, Task.Delay(200));
+        bool wasConfirmedUnanswered = patient.IsCompleted;
+        laterRounds.SetResult();
+        await first;
+
+        Assert.That(wasConfirmedUnanswered, Is.False);
+        Assert.That(await patient, Is.Not.Null);
+    }
+
+    [Test]
     public async Task Groups_first_elect_their_preferred_leaders()
     {
         const int GroupCount = 5;

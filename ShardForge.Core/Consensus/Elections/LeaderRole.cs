@@ -10,6 +10,8 @@ namespace ShardForge.Consensus.Elections;
 /// </remarks>
 internal sealed class LeaderRole(RaftGroup group)
 {
+    private const int RoundsMax = 4;
+
     private readonly long _leaseTicks = Ticks.Of(group.Options.LeaseDuration);
     private readonly Lock _gate = new();
     private RaftLeadership? _latest;
@@ -96,11 +98,17 @@ internal sealed class LeaderRole(RaftGroup group)
             return null;
         if (!group.Members.View.IsAlone)
         {
+            long askedAt = Stopwatch.GetTimestamp();
             Interlocked.Increment(ref _confirmations);
             try
             {
-                if (!await group.Election.RunRoundAsync(cancellationToken).ConfigureAwait(false))
-                    return null;
+                // DotNext may resume a waiter as soon as its round has begun, as when another waiter is cancelled. So only the
+                // followers' own answers count.
+                for (int rounds = 0; rounds == 0 || !leadership.WasAnsweredSince(askedAt); rounds++)
+                {
+                    if (rounds == RoundsMax || !await group.Election.RunRoundAsync(cancellationToken).ConfigureAwait(false))
+                        return null;
+                }
             }
             finally
             {

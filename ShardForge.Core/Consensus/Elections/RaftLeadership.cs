@@ -98,6 +98,9 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         return LeaseEnd(leaseTicks) > now && !IsOver;
     }
 
+    /// <summary>Whether a majority has answered, in this term, requests that were sent at or after a stopwatch time.</summary>
+    public bool WasAnsweredSince(long moment) => LeaseEnd(leaseTicks: 0) >= moment;
+
     /// <summary>Refuses further proposals, so that the target of a leadership transfer can catch up.</summary>
     public void CloseProposals() => _proposalsClosed = true;
 
