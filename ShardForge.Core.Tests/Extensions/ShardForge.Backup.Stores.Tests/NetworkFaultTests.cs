@@ -23,7 +23,14 @@ public sealed class NetworkFaultTests(StoreKind kind)
     private StoreUnderTest _test = null!;
 
     [SetUp]
-    public async Task CreateAsync() => _test = await StoreUnderTest.CreateAsync(kind, timesOutSoon: true);
+    public async Task CreateAsync()
+    {
+        // A server that has just started takes longer for its first write than these tests wait.
+        using StoreUnderTest patient = await StoreUnderTest.CreateAsync(kind);
+        using MemoryStream content = new(new byte[1000]);
+        await patient.Store.PutAsync("first", content, onlyIfAbsent: true);
+        _test = await StoreUnderTest.CreateAsync(kind, timesOutSoon: true);
+    }
 
     [TearDown]
     public void Remove() => _test?.Dispose();
