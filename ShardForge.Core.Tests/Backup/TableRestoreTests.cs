@@ -28,6 +28,18 @@ public sealed class TableRestoreTests
         comment on table shop."Orders" is 'what was bought'
         """;
 
+    private const string Audited = """
+        create table items (id int, name text); create type pair as (item items, n int);
+        create table history (item items); create table pairs (p pair[]);
+        insert into history values (row(1, 'a'));
+        create function label(items) returns text language sql return $1.name;
+        create function label(pair) returns text language sql return ($1.item).name;
+        create function refuse() returns event_trigger language plpgsql as $$ begin raise 'no'; end $$;
+        create event trigger audit on sql_drop execute function refuse();
+        create table notes (kind text check (kind in ('audit', 'label', 'pair'))); insert into notes values ('audit');
+        create rule kept as on delete to notes do instead nothing
+        """;
+
     private const string Orders = "shop.\"Orders\"";
     private static readonly RestoreOptions s_all = new() { Chain = "c" }, s_orders = s_all with { Tables = [Orders] };
 
@@ -84,6 +96,54 @@ public sealed class TableRestoreTests
         await Assert.ThatAsync(() => db.RestoreAsync(store, s_all with { Tables = ["monday"] }), Throws.InvalidOperationException);
         Assert.That(await RunAsync(db, "select count(*) from notes"), Is.EqualTo("2"));
         Assert.That(await RunAsync(db, "set role tenant; select count(*) from notes"), Is.EqualTo("0"));
+    }
+
+    [Test]
+    public async Task A_database_is_restored_with_its_rules_event_triggers_and_stored_row_types()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store, Audited), db = await OpenAsync();
+        await db.RestoreAsync(store, s_all);
+        await RunAsync(db, "delete from notes");
+
+        Assert.That(await RunAsync(db, "select kind, label(item) from notes, history"), Is.EqualTo("audit a"));
+        Assert.That(await StateOfAsync(db, "drop table pairs"), Is.EqualTo("P0001"));
+    }
+
+    [Test]
+    public async Task A_table_comes_without_its_rules_and_without_event_triggers_and_row_types_that_it_seems_to_name()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store, Audited), db = await OpenAsync();
+
+        Assert.That((await db.RestoreAsync(store, s_all with { Tables = ["notes"] })).Warnings, Has.Some.Contains("rule kept"));
+        Assert.That(await RunAsync(db, """
+            select evtname from pg_event_trigger union all select proname from pg_proc where proname = 'label'
+            union all select typname from pg_type where typname = 'pair'
+            """), Is.Empty);
+        Assert.That(await RunAsync(db, "delete from notes returning kind"), Is.EqualTo("audit"));
+    }
+
+    [Test]
+    public async Task A_table_is_restored_into_a_database_that_stores_row_types()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store), db = await OpenAsync();
+        await RunAsync(db, Audited);
+        await db.RestoreAsync(store, s_orders);
+
+        await AssertOrdersAsync(db);
+    }
+
+    [Test]
+    public async Task A_table_that_stores_a_row_type_is_refused([Values("history", "pairs")] string table)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store, Audited), db = await OpenAsync();
+
+        await Assert.ThatAsync(() => db.RestoreAsync(store, s_all with { Tables = ["items", table] }),
+            Throws.InvalidOperationException.With.Message.Contains("row type"));
+        Assert.That(db.GetStatus().Problems, Is.Empty);
     }
 
     [Test]
@@ -201,10 +261,10 @@ public sealed class TableRestoreTests
 
     private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
 
-    private static async Task<ShardForgeCluster> OpenShopAsync(IObjectStore store)
+    private static async Task<ShardForgeCluster> OpenShopAsync(IObjectStore store, string objects = Shop)
     {
         ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
-        await RunAsync(db, Shop);
+        await RunAsync(db, objects);
         await db.PutAsync("key", "value");
         await db.BackupAsync(store, new BackupOptions { Chain = "c", TableBytesMax = 2_000, BytesPerSecond = 0 });
         return db;

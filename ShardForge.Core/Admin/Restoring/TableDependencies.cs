@@ -73,7 +73,7 @@ internal sealed class TableDependencies
     {
         HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf)];
         string text = string.Join(' ', texts);
-        foreach (SchemaObject item in _catalog.Defined.All)
+        foreach (SchemaObject item in _catalog.Defined.All.Where(static each => each is not EventTrigger))
         {
             if ((oids.Contains(item.Oid) || Names(text, item.Name)) && !HasRowType(item) && _objects.TryAdd(item.Id, item))
                 _unread.Enqueue(item);
@@ -83,10 +83,9 @@ internal sealed class TableDependencies
             _sequences[sequence.Id] = sequence;
     }
 
-    // A routine that takes or returns a table's row type belongs to that table, and is not imported as a dependency.
-    private bool HasRowType(SchemaObject item) =>
-        item is Routine routine && TypesOf(routine).Concat(PartsOf(routine))
-            .Any(oid => _catalog.Defined.Types.Find(oid) is null && _catalog.Defined.Find(oid) is null);
+    // A routine or type that is built on a table's row type belongs to that table, and is not imported as a dependency.
+    private bool HasRowType(SchemaObject item) => (item is Routine routine ? TypesOf(routine).Concat(PartsOf(routine)) : [item.Oid])
+        .Any(oid => _catalog.Defined.Types.Find(oid) is { } type ? StoredRowTypes.AreIn(type) : _catalog.Defined.Find(oid) is null);
 
     private bool IsCastOfImported(Routine routine) => routine.IsCast
         && TypesOf(routine).Select(type => _catalog.Defined.Find(CatalogTypes.SourceOf(type))).OfType<SchemaObject>().ToArray()

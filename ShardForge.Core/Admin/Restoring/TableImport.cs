@@ -41,6 +41,12 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
                     + "itself. Restore its database under another name, and copy the rows. No table was restored.");
             }
 
+            if (table.Columns.FirstOrDefault(static column => StoredRowTypes.AreIn(column.DeclaredType)) is { } storing)
+            {
+                throw new InvalidOperationException($"The column {storing.Name} of {table.Name} stores the row type of a table or view. "
+                    + "Restore its database under another name, and copy the rows. No table was restored.");
+            }
+
             RequireFree(table.Schema, table.Name);
             _added[Oids.Of(table.Oid)] = IdOf(table.Id);
         }
@@ -59,7 +65,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
 
     private UserTypes AddObjects(TableDependencies needs)
     {
-        List<UserType> types = [.. target.Defined.Types.Definitions];
+        Dictionary<uint, UserType?> types = [];
         foreach (SchemaObject item in needs.Objects)
         {
             if (FindInTarget(item) is { } there)
@@ -74,14 +80,14 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             if (added is UserType type)
             {
                 RequireFree(type.Schema, type.Name);
-                types.Add(type);
+                types[type.Oid] = type;
             }
 
             AddSchema(item.Schema);
             Put(ObjectTables.RowOf(added));
         }
 
-        return new UserTypes(types);
+        return target.Defined.Types.With(types);
     }
 
     private SchemaObject? FindInTarget(SchemaObject item) => target.Defined.All.FirstOrDefault(there => (item, there) switch

@@ -12,7 +12,7 @@ internal sealed record ObjectImage
 {
     public static ObjectImage Empty { get; } = new();
 
-    public UserTypes Types { get; private init; } = new([]);
+    public UserTypes Types { get; private init; } = new();
 
     public IReadOnlyDictionary<uint, Routine> Routines
     {

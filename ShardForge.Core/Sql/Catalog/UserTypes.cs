@@ -22,9 +22,8 @@ internal sealed class UserTypes
         ImmutableDictionary<(string, string), SqlType>.Empty;
     private ImmutableDictionary<uint, (SqlType Type, int Depth)> _built = ImmutableDictionary<uint, (SqlType, int)>.Empty;
 
-    /// <exception cref="SqlException">54001: types are nested too deeply.</exception>
-    public UserTypes(IEnumerable<UserType> definitions)
-        : this(old: null, definitions.ToDictionary(static type => type.Oid, static UserType? (type) => type))
+    public UserTypes()
+        : this(old: null, ImmutableDictionary<uint, UserType?>.Empty)
     {
     }
 
@@ -68,6 +67,7 @@ internal sealed class UserTypes
     public IReadOnlySet<uint> Replaced { get; }
 
     /// <summary>Returns the next version, which shares the unaffected types. Null stands for a dropped type.</summary>
+    /// <exception cref="SqlException">54001: types are nested too deeply.</exception>
     public UserTypes With(IReadOnlyDictionary<uint, UserType?> changes) => new(this, changes);
 
     public SqlType? Find(string schema, string name)
