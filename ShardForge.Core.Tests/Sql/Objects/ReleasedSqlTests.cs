@@ -53,6 +53,14 @@ public sealed class ReleasedSqlTests
     [TestCase("create table u (a timestamptz, b timestamp generated always as (a) stored)", "0A000")]
     [TestCase("create table u (a int, b text generated always as (a + 1) stored)", "done")]
     [TestCase("create type r as range (subtype = uuid)", "0A000")]
+    [TestCase("create rule r as on insert to t do instead nothing", "0A000")]
+    [TestCase("create event trigger e on sql_drop execute function on_event()", "0A000")]
+    [TestCase("create table u (item t)", "0A000")]
+    [TestCase("create table u (a int); alter table u add items t[]", "0A000")]
+    [TestCase("create type pair as (item t, n int)", "0A000")]
+    [TestCase("create domain d as t", "0A000")]
+    [TestCase("create function roles() returns setof pg_roles language sql as 'select * from pg_roles'", "0A000")]
+    [TestCase("create function items() returns setof t language sql as 'select * from t'", "done")]
     public async Task What_older_nodes_cannot_evaluate_is_refused_during_an_upgrade(string statement, string expected)
     {
         await using ShardForgeCluster node = await OpenBesideOlderNodeAsync();
@@ -88,7 +96,7 @@ public sealed class ReleasedSqlTests
     {
         ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
         await node.RunAsync("""
-            create table t (a int);
+            create table t (a int); create function on_event() returns event_trigger language plpgsql as 'begin end';
             create function undeclared(i int) returns int return i + 1; create function declared(i int) returns int immutable return i + 1;
             create function queried(i int) returns int immutable return (select i);
             create function wrapped(i int) returns int immutable return queried(i);
