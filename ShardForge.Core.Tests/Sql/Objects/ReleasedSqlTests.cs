@@ -49,6 +49,8 @@ public sealed class ReleasedSqlTests
     [TestCase("create table u (a point)", "0A000")]
     [TestCase("create table u (a text check (a is not json))", "0A000")]
     [TestCase("create table u (a json default json_array(1))", "0A000")]
+    [TestCase("create table u (a jsonb check (jsonb_array_element(a, 0) is null))", "0A000")]
+    [TestCase("create table u (a jsonb default jsonb_insert('[]', '{0}', '1'))", "done")]
     [TestCase("create table u (a int4range check (isempty(multirange(a))))", "0A000")]
     [TestCase("create table u (a timestamptz, b timestamp generated always as (a) stored)", "0A000")]
     [TestCase("create table u (a int, b text generated always as (a + 1) stored)", "done")]

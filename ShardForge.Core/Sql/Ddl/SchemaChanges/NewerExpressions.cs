@@ -138,7 +138,7 @@ internal static class NewerExpressions
                 ? Array.Exists(Types, type => type.Name == name)
                 : tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name).Count > 0
                     && Array.Exists(s_functionParts, part => name.Contains(part, StringComparison.Ordinal))
-                    && !name.Contains("_array_elements", StringComparison.Ordinal)));
+                    && name != "jsonb_insert" && !name.Contains("_array_elements", StringComparison.Ordinal)));
 
         bool Follows(int at, string word) => at > 0 && tokens[at - 1].Is(word);
     }
