@@ -24,6 +24,15 @@ public sealed class ReleasedSqlTests
         Assert.That(answer, Is.EqualTo(expected));
     }
 
+    [Test]
+    public async Task A_table_outside_the_search_path_references_itself_by_its_unqualified_name()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await node.RunAsync("create schema app; create table app.tree (id int primary key, parent int references tree)");
+
+        Assert.That(await node.RunAsync("insert into app.tree values (1, 2)").StateAsync(), Is.EqualTo("23503"));
+    }
+
     [TestCase("create table u (id text default pg_current_xact_id()::text)", "0A000")]
     [TestCase("create table u (mac text check (mac::macaddr is not null))", "0A000")]
     [TestCase("create table u (body text check (length(to_tsvector('simple', body)) > 0))", "0A000")]

@@ -118,9 +118,11 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
     {
         ObjectName name = constraint.ReferencedTable;
 
-        // A new table is not in the catalog yet. An unqualified name means it only if the search path reaches it first.
+        // A new table is not in the catalog yet. An unqualified name means it unless the search path reaches another relation first.
+        // PostgreSQL fails if the path reaches neither, but released builds accept that.
         string? schema = name.Schema is { } written ? context.Evaluation.ResolveSchema(written)
-            : context.Evaluation.SearchPath.FirstOrDefault(each => each == table.Schema || context.Catalog.IsTaken(each, name.Name));
+            : context.Evaluation.SearchPath.FirstOrDefault(each => each == table.Schema || context.Catalog.IsTaken(each, name.Name))
+                ?? table.Schema;
         bool isSelf = name.Name == table.Name && (schema == table.Schema || (name.Schema is null && SchemaNames.IsTemporary(table.Schema)));
         return isSelf ? table : context.Change.GetCurrent(context.CreatePlan().GetTable(name).Id);
     }
