@@ -1,32 +1,16 @@
 using ShardForge.Sql;
-using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Rules beside other sessions, on three nodes. Each test has a schema of its own.</summary>
-public sealed class ClusterRuleTests
+public sealed class ClusterRuleTests() : SchemaPerTestFixture(Tables)
 {
-    private ShardForgeTestCluster _cluster = null!;
-    private int _schemaCount;
-
-    [OneTimeSetUp]
-    public async Task StartAsync() => _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
-
-    [OneTimeTearDown]
-    public async Task StopAsync() => await _cluster.DisposeAsync();
-
-    [SetUp]
-    public async Task CreateSchemaAsync()
-    {
-        await TestContext.Out.WriteLineAsync($"seed {_cluster.Seed}");
-        await _cluster[0].RunAsync($"""
-            create schema s{++_schemaCount}; set search_path = s{_schemaCount};
-            create table t (id serial primary key, n int); create table log (n int); create view v as select * from t;
-            insert into t (n) values (0);
-            create function add() returns void language plpgsql as $$ begin insert into t (n) values (1); end $$
-            """);
-    }
+    private const string Tables = """
+        create table t (id serial primary key, n int); create table log (n int); create view v as select * from t;
+        insert into t (n) values (0);
+        create function add() returns void language plpgsql as $$ begin insert into t (n) values (1); end $$
+        """;
 
     [TestCase("insert", "insert into t (n) values (1)")]
     [TestCase("insert", "insert into v (n) values (1)")]
@@ -61,7 +45,7 @@ public sealed class ClusterRuleTests
         await owner.RunAsync($"begin; create rule kept as on delete to {relation} do instead nothing");
         (int waiting, int holding) = (await writer.PidAsync(), await owner.PidAsync());
         Task<string> deleting = writer.RunAsync("delete from v where id = 1");
-        await _cluster[0].UntilBlockedAsync(waiting, holding);
+        await Cluster[0].UntilBlockedAsync(waiting, holding);
         await owner.RunAsync("commit");
         await deleting;
 
@@ -78,7 +62,7 @@ public sealed class ClusterRuleTests
         await holder.RunAsync("begin; update t set n = 10 where id = 1");
         (int waiting, int holding) = (await writer.PidAsync(), await holder.PidAsync());
         Task<string> changing = writer.RunAsync("update t set n = n + 1 where id = 1");
-        await _cluster[0].UntilBlockedAsync(waiting, holding);
+        await Cluster[0].UntilBlockedAsync(waiting, holding);
         await holder.RunAsync("commit");
         await changing;
 
@@ -92,12 +76,5 @@ public sealed class ClusterRuleTests
 
         Assert.That(await owner.RunAsync("create rule r as on insert to t do also select from t natural join log").StateAsync(),
             Is.EqualTo("0A000"));
-    }
-
-    private async Task<ShardForgeConnection> OpenAsync(int node)
-    {
-        ShardForgeConnection connection = await _cluster[node].Sql.OpenConnectionAsync();
-        await connection.RunAsync($"set search_path = s{_schemaCount}");
-        return connection;
     }
 }

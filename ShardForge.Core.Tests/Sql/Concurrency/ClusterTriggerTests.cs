@@ -1,34 +1,17 @@
 using System.Text;
 using ShardForge.Sql;
-using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Triggers and row-level security beside other sessions, on three nodes. Each test has a schema of its own.</summary>
-public sealed class ClusterTriggerTests
+public sealed class ClusterTriggerTests() : SchemaPerTestFixture(Tables)
 {
     private const string Tables = """
         create table t (id int primary key, n int); create table log (old int, new int); insert into t values (1, 0), (2, 0);
         create function note() returns trigger language plpgsql as $$
         begin insert into log values (old.n, new.n); return coalesce(new, old); end $$
         """;
-
-    private ShardForgeTestCluster _cluster = null!;
-    private int _schemaCount;
-
-    [OneTimeSetUp]
-    public async Task StartAsync() => _cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
-
-    [OneTimeTearDown]
-    public async Task StopAsync() => await _cluster.DisposeAsync();
-
-    [SetUp]
-    public async Task CreateSchemaAsync()
-    {
-        await TestContext.Out.WriteLineAsync($"seed {_cluster.Seed}");
-        await _cluster[0].RunAsync($"create schema s{++_schemaCount}; set search_path = s{_schemaCount}; {Tables}");
-    }
 
     [Test]
     public async Task A_trigger_fires_once_with_the_version_that_the_statement_waited_for(
@@ -43,7 +26,7 @@ public sealed class ClusterTriggerTests
         await using ShardForgeConnection holder = await OpenAsync(1, "begin; update t set n = 10 where id = 2");
         (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
         Task<string> changing = waiter.RunAsync(change);
-        await _cluster[2].UntilBlockedAsync(waiting, holding);
+        await Cluster[2].UntilBlockedAsync(waiting, holding);
         await holder.RunAsync("commit");
         await changing;
 
@@ -62,7 +45,7 @@ public sealed class ClusterTriggerTests
         await using ShardForgeConnection holder = await OpenAsync(1, "begin; select from gate for update");
         (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
         Task<string> changing = waiter.RunAsync("update t set id = id, n = n + 1");
-        await _cluster[2].UntilBlockedAsync(waiting, holding);
+        await Cluster[2].UntilBlockedAsync(waiting, holding);
         await holder.RunAsync("update t set n = 10; insert into t values (3, 0); commit");
         await changing;
 
@@ -76,7 +59,7 @@ public sealed class ClusterTriggerTests
             await OpenAsync(0, $"create trigger noted {time} update on t for each row execute function note()");
         await Task.WhenAll(Enumerable.Range(0, 3).Select(async node =>
         {
-            await using ShardForgeConnection session = await OpenAsync(node, "select 1");
+            await using ShardForgeConnection session = await OpenAsync(node);
             for (int i = 0; i < 15; i++)
                 await session.RunAsync("update t set n = n + 1 where id = 1");
         }));
@@ -88,7 +71,7 @@ public sealed class ClusterTriggerTests
     [Test]
     public async Task A_cached_statement_follows_trigger_changes_on_another_node()
     {
-        await using ShardForgeConnection admin = await OpenAsync(0, "select 1"), writer = await OpenAsync(1, "select 1");
+        await using ShardForgeConnection admin = await OpenAsync(0), writer = await OpenAsync(1);
         (string Ddl, string Count)[] steps =
         [
             ("select 1", "0"), ("create trigger noted after update on t for each row execute function note()", "3"),
@@ -107,13 +90,13 @@ public sealed class ClusterTriggerTests
     [Test]
     public async Task A_writer_that_waited_for_create_trigger_fires_it()
     {
-        await using ShardForgeConnection writer = await OpenAsync(1, "select 1");
+        await using ShardForgeConnection writer = await OpenAsync(1);
         await writer.RunAsync("update t set n = n + 1 where id = 1");
         await using ShardForgeConnection admin =
             await OpenAsync(0, "begin; create trigger noted after update on t for each row execute function note()");
         (int waiting, int holding) = (await writer.PidAsync(), await admin.PidAsync());
         Task<string> changing = writer.RunAsync("update t set n = n + 1 where id = 1");
-        await _cluster[2].UntilBlockedAsync(waiting, holding);
+        await Cluster[2].UntilBlockedAsync(waiting, holding);
         await admin.RunAsync("commit");
         await changing;
 
@@ -142,11 +125,11 @@ public sealed class ClusterTriggerTests
     public async Task A_cached_query_shows_each_role_its_own_rows_and_follows_a_new_policy()
     {
         await using ShardForgeConnection admin = await OpenAsync(0, $"""
-            create role one; create role two; grant usage on schema s{_schemaCount} to public; grant all on t to public;
+            create role one; create role two; grant usage on schema {Schema} to public; grant all on t to public;
             alter table t enable row level security; create policy first on t to one using (id = 1)
             """);
         await using ShardForgeConnection one = await OpenAsync(1, "set role one"), two = await OpenAsync(1, "set role two");
-        await using ShardForgeConnection all = await OpenAsync(1, "select 1");
+        await using ShardForgeConnection all = await OpenAsync(1);
         for (int i = 0; i < 3; i++)
             Assert.That(await AskAsync(), Is.EqualTo("0,0,"));
         await admin.RunAsync("alter policy first on t to two");
@@ -162,7 +145,7 @@ public sealed class ClusterTriggerTests
     {
         await using ShardForgeConnection admin = await OpenAsync(0, $"""
             create role early; create table kept as select generate_series(1, 3) id;
-            grant usage on schema s{_schemaCount} to public; grant all on kept to public
+            grant usage on schema {Schema} to public; grant all on kept to public
             """);
         await using ShardForgeConnection reader = await OpenAsync(1, "set role early");
         await reader.RunAsync("begin isolation level repeatable read; select count(*) from kept");
@@ -175,23 +158,16 @@ public sealed class ClusterTriggerTests
     public async Task An_update_skips_a_row_that_has_left_its_policy_during_the_wait()
     {
         await using ShardForgeConnection holder = await OpenAsync(0, $"""
-            create role waiter; grant usage on schema s{_schemaCount} to public; grant all on t to public;
+            create role waiter; grant usage on schema {Schema} to public; grant all on t to public;
             alter table t enable row level security; create policy small on t using (n < 10) with check (true)
             """);
         await using ShardForgeConnection waiter = await OpenAsync(1, "set role waiter");
         await holder.RunAsync("begin; update t set n = 10 where id = 1");
         (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
         Task<string> changing = waiter.RunAsync("update t set n = 5 returning id");
-        await _cluster[2].UntilBlockedAsync(waiting, holding);
+        await Cluster[2].UntilBlockedAsync(waiting, holding);
         await holder.RunAsync("commit");
 
         Assert.That(await changing, Is.EqualTo("2"));
-    }
-
-    private async Task<ShardForgeConnection> OpenAsync(int node, string text)
-    {
-        ShardForgeConnection session = await _cluster[node].OpenAsync($"set search_path = s{_schemaCount}");
-        await session.RunAsync(text);
-        return session;
     }
 }
