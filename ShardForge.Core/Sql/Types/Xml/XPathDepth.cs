@@ -5,8 +5,8 @@ namespace ShardForge.Sql.Types.Xml;
 
 /// <summary>Bounds the depth of an XPath expression, over which .NET recurses without looking at the stack.</summary>
 /// <remarks>
-/// Each step, predicate and operator adds a level to the tree. Those of two brackets side by side do not add up, and names, numbers and
-/// strings add none. So <c>/a[@b='1/2'][c/d]</c> has three levels outside the brackets, and two more inside either.
+/// Each step, predicate and operator nests the syntax tree one deeper. Two brackets side by side do not add up, and names, numbers and
+/// strings add nothing. So <c>/a[@b='1/2'][c/d]</c> has a depth of three outside the brackets, and two more inside either.
 /// </remarks>
 internal static class XPathDepth
 {
