@@ -114,6 +114,29 @@ public sealed class EventLoopTests
         }
     }
 
+    [Test]
+    public async Task A_timer_that_another_thread_starts_wakes_a_waiting_loop()
+    {
+        Assume.That(Epoll.IsSupported);
+        using Link link = await Link.OpenAsync();
+        EventLoop loop = await Task.Run(FindLoopAsync);
+        for (int round = 0; round < 20; round++)
+        {
+            TaskCompletionSource fired = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            if (new LoopTimer(() => fired.TrySetResult()).TryStart(TimeSpan.FromMilliseconds(1), loop))
+                await fired.Task.WaitAsync(s_limit);
+        }
+
+        async Task<EventLoop> FindLoopAsync()
+        {
+            EventLoop? current;
+            while ((current = EventLoop.Current) is null)
+                await link.EchoAsync().ConfigureAwait(false);
+            await ThreadPoolYield.Wait();
+            return current;
+        }
+    }
+
     [TestCase(19, 0, 400, 100, 8, true)]
     [TestCase(19, 0, 400, 100, 2, false)]
     [TestCase(19, 0, 40, 10, 2, true)]

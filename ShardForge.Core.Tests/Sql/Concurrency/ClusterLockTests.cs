@@ -91,6 +91,22 @@ public sealed class ClusterLockTests
             Does.Match("^602.2399$"));
     }
 
+    [Test]
+    public async Task Skip_locked_follows_a_row_to_its_new_key_while_it_catches_up()
+    {
+        await _cluster[0].RunAsync("create table renumbered (id int primary key); insert into renumbered select generate_series(1, 200)");
+        await using ShardForgeConnection gate = await _cluster[0].OpenAsync("select pg_advisory_lock(75, 0)");
+        await using ShardForgeConnection worker = await _cluster[1].OpenAsync("begin");
+        (int workerId, int gateId) = (await worker.PidAsync(), await gate.PidAsync());
+        Task<string> taking = worker.RunAsync(
+            "select id from renumbered where (select pg_advisory_xact_lock(75, 0)::text) = '' order by id limit 1 for update skip locked");
+        await _cluster[0].UntilBlockedAsync(workerId, gateId);
+        await gate.RunAsync("delete from renumbered where id < 10; update renumbered set id = 1010 where id = 10");
+        await gate.RunAsync("select pg_advisory_unlock_all()");
+
+        Assert.That(await taking, Is.EqualTo("1010"));
+    }
+
     [TestCase(0, "state = 'new' and owner <> current_user")]
     [TestCase(1, "random() >= 0 * id and state = 'new'")]
     public async Task Skip_locked_does_not_read_far_ahead_to_pass_a_few_finished_rows(int number, string condition)
