@@ -38,7 +38,7 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
             long now = Timestamps.ToMicroseconds(run.Context.Clock.GetUtcNow());
             double seconds = function switch
             {
-                "pg_sleep" => values[0].Float,
+                "pg_sleep" => double.IsNaN(values[0].Float) ? 0 : values[0].Float,
                 "pg_sleep_for" => ((double)IntervalMath.AddTo(now, values[0].Interval, run.Context.TimeZone) - now) / 1e6,
                 _ => ((double)values[0].Integer - now) / 1e6,
             };
