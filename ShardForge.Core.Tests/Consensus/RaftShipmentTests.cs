@@ -424,9 +424,17 @@ internal sealed class RaftShipmentTests
     }
 
     [Test]
-    public async Task A_lost_acknowledgement_is_detected_even_when_writes_have_stopped()
+    public async Task A_lost_acknowledgement_is_detected_even_when_writes_have_stopped([Values] bool hasPeriodicRounds)
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
+        // Without periodic rounds, only a heartbeat can start the round that finds the loss.
+        RaftNodeOptions options = DotNextHarness.CreateOptions();
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, hasPeriodicRounds ? options
+            : options with
+            {
+                HealthInterval = TimeSpan.FromHours(1),
+                ElectionTimeoutLower = TimeSpan.FromSeconds(2),
+                ElectionTimeoutUpper = TimeSpan.FromSeconds(4),
+            });
         ConcurrentDictionary<string, bool> seen = new(), lost = new();
         bool loses = false;
         group.Hub.Before = (from, to, message) =>

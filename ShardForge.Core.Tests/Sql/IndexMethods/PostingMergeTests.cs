@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Types;
 
@@ -6,6 +7,19 @@ namespace ShardForge.Tests.Sql.IndexMethods;
 
 public sealed class PostingMergeTests
 {
+    [Test]
+    public void A_paused_merge_serves_only_the_page_that_starts_where_it_stopped()
+    {
+        (PausedMerges paused, object shard) = (new(), new());
+        PostingMerge merge = new(new OneToken([1]), head: [], rowHeadBytes: 0, start: [7], blockMin: 1, default);
+        paused.Keep(shard, merge);
+        Assert.That(paused.Take(new object(), [7]), Is.Null, "another shard");
+        Assert.That(paused.Take(shard, [7]), Is.SameAs(merge));
+        Assert.That(paused.Take(shard, [7]), Is.Null, "a second request for the same page");
+        paused.Keep(shard, merge);
+        Assert.That(paused.Take(shard, [3]), Is.Null, "a repeated request for an earlier page");
+    }
+
     [Test]
     public void A_range_of_tokens_with_more_rows_than_a_block_gives_each_row_once()
     {
