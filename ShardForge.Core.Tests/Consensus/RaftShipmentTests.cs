@@ -427,14 +427,13 @@ internal sealed class RaftShipmentTests
     public async Task A_lost_acknowledgement_is_detected_even_when_writes_have_stopped([Values] bool hasPeriodicRounds)
     {
         // Without periodic rounds, only a heartbeat can start the round that finds the loss.
-        RaftNodeOptions options = DotNextHarness.CreateOptions();
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, hasPeriodicRounds ? options
-            : options with
-            {
-                HealthInterval = TimeSpan.FromHours(1),
-                ElectionTimeoutLower = TimeSpan.FromSeconds(2),
-                ElectionTimeoutUpper = TimeSpan.FromSeconds(4),
-            });
+        RaftNodeOptions options = DotNextHarness.CreateOptions() with
+        {
+            HealthInterval = hasPeriodicRounds ? TimeSpan.FromMilliseconds(50) : TimeSpan.FromHours(1),
+            ElectionTimeoutLower = TimeSpan.FromSeconds(2),
+            ElectionTimeoutUpper = TimeSpan.FromSeconds(4),
+        };
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, options);
         ConcurrentDictionary<string, bool> seen = new(), lost = new();
         bool loses = false;
         group.Hub.Before = (from, to, message) =>
