@@ -32,6 +32,7 @@ public sealed class UnusedNumberTests(int nodes)
             create trigger keeping before insert on quiet for each row execute function keep();
             create trigger reading before insert on reading for each row execute function read();
             create function loud(n int) returns int immutable language plpgsql as 'begin raise notice ''%'', n; return n; end';
+            create function draw() returns int stable language plpgsql as 'begin raise notice ''%'', nextval(''s''); return 0; end';
             create table first (id int); create table second (id int);
             create trigger showing after insert on first for each row execute function show();
             create trigger showing after insert on second for each row execute function show();
@@ -160,6 +161,17 @@ public sealed class UnusedNumberTests(int nodes)
                 Assert.That(await session.RunAsync("select currval('s'), nextval('s')"), Is.EqualTo("2|3"));
             }
         }
+    }
+
+    [TestCase("with a as (insert into t (n) values (1), (2), (0), (4), (5), (6) returning -n) select draw() from a", "23514")]
+    public async Task R111_a_number_that_a_notice_has_shown_is_not_issued_again(string insert, string state)
+    {
+        await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('s', 1, false)");
+        List<string> shown = [];
+        session.Notice += (_, notice) => shown.Add(notice.Message);
+
+        Assert.That(await session.RunAsync(insert).StateAsync(), Is.EqualTo(state));
+        Assert.That(shown, Is.Not.Empty.And.No.Member(await session.RunAsync("select nextval('s')")));
     }
 
     [Test]

@@ -17,7 +17,7 @@ internal sealed class InsertDraws
     // The sequences that each row calls in the operator itself, and those that its source calls.
     private readonly uint[] _own;
     private readonly SourceCalls[] _ofSource;
-    private long[] _beforeBatch = [];
+    private long[] _beforeBatch = [], _afterBatch = [];
     private List<SqlValue[]> _batch = [];
 
     private InsertDraws(ISequences sequences, uint[] own, SourceCalls[] ofSource) =>
@@ -106,6 +106,9 @@ internal sealed class InsertDraws
         _beforeBatch = Array.ConvertAll(_own, _sequences.CountCalls);
     }
 
+    /// <summary>Notes that the batch has been written or has failed. Later calls are made by whatever reads its rows.</summary>
+    public void EndBatch() => _afterBatch = Array.ConvertAll(_own, _sequences.CountCalls);
+
     /// <summary>Gives back the numbers of the rows after <paramref name="failed"/>, which is a source row of the current batch.</summary>
     public Task GiveBackAsync(SqlValue[]? failed)
     {
@@ -113,8 +116,9 @@ internal sealed class InsertDraws
         Dictionary<uint, long> undone = [];
         foreach ((int i, uint oid) in _own.Index())
         {
-            long calls = _own.Count(each => each == oid), made = _sequences.CountCalls(oid) - _beforeBatch[i];
-            undone[oid] = made > count * calls ? 0 : Math.Max(made - (begun * calls), 0);
+            long calls = _own.Count(each => each == oid), made = _afterBatch[i] - _beforeBatch[i];
+            bool areLast = made <= count * calls && _sequences.CountCalls(oid) == _afterBatch[i];
+            undone[oid] = areLast ? Math.Max(made - (begun * calls), 0) : 0;
         }
 
         // The source's numbers are the session's last ones only if nothing has called the sequence since. Those of an earlier statement

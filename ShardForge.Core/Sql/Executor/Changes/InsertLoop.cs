@@ -35,6 +35,7 @@ internal static class InsertLoop
                     written = error is SqlException ? written : null;
                 }
 
+                draws?.EndBatch();
                 SqlValue[]? failed = run.InsertedRow;
                 if (draws is not null && insert.OutputMayFail)
                 {
