@@ -33,6 +33,9 @@ public sealed class UnusedNumberTests(int nodes)
             create trigger reading before insert on reading for each row execute function read();
             create function loud(n int) returns int immutable language plpgsql as 'begin raise notice ''%'', n; return n; end';
             create function draw() returns int stable language plpgsql as 'begin raise notice ''%'', nextval(''s''); return 0; end';
+            create operator @! (rightarg = int, function = loud); create table operated (like t including all);
+            create function operate() returns trigger language plpgsql as 'begin new.id := @! new.id; return new; end';
+            create trigger operating before insert on operated for each row execute function operate();
             create table first (id int); create table second (id int);
             create trigger showing after insert on first for each row execute function show();
             create trigger showing after insert on second for each row execute function show();
@@ -164,6 +167,7 @@ public sealed class UnusedNumberTests(int nodes)
     }
 
     [TestCase("with a as (insert into t (n) values (1), (2), (0), (4), (5), (6) returning -n) select draw() from a", "23514")]
+    [TestCase($"insert into operated (n) {Values}", "23505")]
     public async Task R111_a_number_that_a_notice_has_shown_is_not_issued_again(string insert, string state)
     {
         await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('s', 1, false)");

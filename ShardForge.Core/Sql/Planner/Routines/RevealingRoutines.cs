@@ -34,7 +34,8 @@ internal static class RevealingRoutines
                 return null;
             }
 
-            if (next.Is("(") && token.Kind != TokenKind.Symbol)
+            // A user-defined operator is a routine whose name is its symbol.
+            if (next.Is("(") || token.Kind == TokenKind.Symbol)
                 calls.Add(new ObjectName(0, at > 1 && tokens[at - 1].Is(".") ? tokens[at - 2].Text : null, token.Text));
         }
 
