@@ -15,6 +15,10 @@ namespace ShardForge.Sql.Planner.Routines;
 internal sealed class AggregateFoldNode(RoutineInstance aggregate, UserAggregate.Functions functions, BoundExpression inputs, int slot)
     : PlanNode
 {
+    /// <summary>The last call's outcome. A window frame that starts with the same rows continues from it, as in PostgreSQL.</summary>
+    /// <remarks>A collector creates each record once, so the same instance in the same place means the same rows before it.</remarks>
+    private sealed record Folded(int Count, SqlRecord Last, SqlValue State, bool HasState, SqlValue Result);
+
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
 
     public override bool RunsRowByRow => functions.Transition.Call?.IsVolatile == true || functions.Final?.Call?.IsVolatile == true;
@@ -34,11 +38,27 @@ internal sealed class AggregateFoldNode(RoutineInstance aggregate, UserAggregate
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        (SqlValue state, bool hasState) = (functions.Initial, !functions.Initial.IsNull);
-        foreach (SqlValue each in inputs.Evaluate(seed, run) is { IsNull: false } all ? all.Array.Elements : [])
+        SqlValue[] row = Copy(seed);
+        row[slot] = await FoldAsync(inputs.Evaluate(seed, run) is { IsNull: false } all ? all.Array.Elements : [], run)
+            .ConfigureAwait(false);
+        yield return [row];
+    }
+
+    private async ValueTask<SqlValue> FoldAsync(SqlValue[] rows, StatementRun run)
+    {
+        (int first, SqlValue state, bool hasState) = (0, functions.Initial, !functions.Initial.IsNull);
+        if (run.FindResult<Folded>(this) is { } known && known.Count <= rows.Length
+            && ReferenceEquals(rows[known.Count - 1].Record, known.Last))
+        {
+            if (known.Count == rows.Length)
+                return known.Result;
+            (first, state, hasState) = (known.Count, known.State, known.HasState);
+        }
+
+        for (int i = first; i < rows.Length; i++)
         {
             run.Cancellation.ThrowIfCancellationRequested();
-            SqlValue[] arguments = each.Record.Values;
+            SqlValue[] arguments = rows[i].Record.Values;
             if (functions.Skips(arguments))
                 continue;
             state = functions.IsStrict && !hasState ? arguments[0]
@@ -46,9 +66,11 @@ internal sealed class AggregateFoldNode(RoutineInstance aggregate, UserAggregate
             hasState = true;
         }
 
-        SqlValue[] row = Copy(seed);
-        row[slot] = functions.Final is { } final ? await CallAsync(final, functions.FinalRow(state), run).ConfigureAwait(false) : state;
-        yield return [row];
+        SqlValue result = functions.Final is { } final
+            ? await CallAsync(final, functions.FinalRow(state), run).ConfigureAwait(false) : state;
+        if (rows.Length > 0)
+            run.KeepResult(this, new Folded(rows.Length, rows[^1].Record, state, hasState, result));
+        return result;
     }
 
     private static async ValueTask<SqlValue> CallAsync(UserAggregate.Part part, SqlValue[] row, StatementRun run) =>
