@@ -70,6 +70,20 @@ public sealed class ClusterRuleTests() : SchemaPerTestFixture(Tables)
     }
 
     [Test]
+    public async Task An_action_gets_only_the_rows_that_the_policies_show_to_the_user()
+    {
+        await using ShardForgeConnection session = await OpenAsync(1);
+        await session.RunAsync($"""
+            create role limited; grant usage on schema s{_schemaCount} to limited; grant select, delete on t to limited;
+            insert into t (n) values (1); alter table t enable row level security; create policy shown on t using (n = 0);
+            create rule logged as on delete to t do also insert into log values (old.n)
+            """);
+        await session.RunAsync("set role limited; delete from t; reset role");
+
+        Assert.That(await session.RunAsync("select string_agg(n::text, ',') from log"), Is.EqualTo("0"));
+    }
+
+    [Test]
     public async Task A_natural_join_is_refused_because_a_new_column_would_change_it()
     {
         await using ShardForgeConnection owner = await OpenAsync(1);

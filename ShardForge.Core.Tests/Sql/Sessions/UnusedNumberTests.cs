@@ -179,6 +179,17 @@ public sealed class UnusedNumberTests(int nodes)
     }
 
     [Test]
+    public async Task R111_an_insert_fails_before_a_reader_gets_any_of_its_numbers([Values("id", "id + 0")] string item)
+    {
+        await using ShardForgeConnection session = await _cluster[nodes - 1].OpenAsync("select setval('s', 1, false)");
+        await using ShardForgeCommand insert = session.CreateCommand();
+        insert.CommandText = $"insert into t (n) select least(g, 2500) from generate_series(1, 3000) g returning {item}";
+
+        Assert.That(await insert.ExecuteReaderAsync().StateAsync(), Is.EqualTo("23505"));
+        Assert.That(await session.RunAsync("select nextval('s')"), Is.EqualTo("2502"));
+    }
+
+    [Test]
     public async Task A_copy_that_meets_a_duplicate_has_begun_all_rows_of_its_batch()
     {
         await using ShardForgeConnection session = await _cluster[0].OpenAsync("select setval('s', 1, false)");
