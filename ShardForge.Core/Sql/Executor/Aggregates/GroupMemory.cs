@@ -110,7 +110,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
         AggregateCall call = calls[number];
         ReadOnlySpan<SqlValue> arguments = entry.AsSpan(1 + call.OrderBy.Count);
         if (call.Collects)
-            _memory.Add(16L + arguments[0].HeapBytes + (arguments.Length > 1 ? arguments[1].HeapBytes : 0));
+            _memory.Add(16L + (arguments.IsEmpty ? 0 : arguments[0].HeapBytes) + (arguments.Length > 1 ? arguments[1].HeapBytes : 0));
         _groups![(int)entry[0].Integer][number].Add(arguments, run.Context);
     }
 
