@@ -74,7 +74,7 @@ public sealed class ClusterRuleTests() : SchemaPerTestFixture(Tables)
     {
         await using ShardForgeConnection session = await OpenAsync(1);
         await session.RunAsync($"""
-            create role limited; grant usage on schema s{_schemaCount} to limited; grant select, delete on t to limited;
+            create role limited; grant usage on schema {Schema} to limited; grant select, delete on t to limited;
             insert into t (n) values (1); alter table t enable row level security; create policy shown on t using (n = 0);
             create rule logged as on delete to t do also insert into log values (old.n)
             """);
