@@ -283,6 +283,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public bool TryGetNow(KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value) =>
         _pointReads.TryGetNow(known, epoch, readAt, out value);
 
+    /// <inheritdoc cref="PointReads.TryGetBeside"/>
+    public bool TryGetBeside(ReadOnlySpan<byte> key, Epoch epoch, OperationId own, out byte[]? value) =>
+        _pointReads.TryGetBeside(key, epoch, own, out value);
+
     /// <summary>Reads the newest version that this replica has applied. On a follower it may be out of date.</summary>
     /// <remarks>A commit validates only the version's timestamp, so a replica that may have wrong data gives none (R66).</remarks>
     public bool TryPeek(ReadOnlySpan<byte> key, Epoch epoch, out VersionRead version) =>

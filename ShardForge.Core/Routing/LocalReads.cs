@@ -48,6 +48,14 @@ internal sealed class LocalReads(IShardMapSource maps, Func<ShardId, ShardReplic
             && replica.TryGetNow(known, route.Epoch, readAt, out value);
     }
 
+    /// <inheritdoc cref="PointReads.TryGetBeside"/>
+    public bool TryGetBeside(ReadOnlySpan<byte> key, OperationId own, out byte[]? value)
+    {
+        value = null;
+        return maps.Current?.Find(key) is { } route && findReplica(route.Shard) is { } replica
+            && replica.TryGetBeside(key, route.Epoch, own, out value);
+    }
+
     /// <summary>Guesses whether a key has no value. The local replica may lag, and without one the guess is yes.</summary>
     /// <param name="key">The key.</param>
     /// <param name="since">If the guess is wrong, the key has a version above this timestamp. It is never zero.</param>

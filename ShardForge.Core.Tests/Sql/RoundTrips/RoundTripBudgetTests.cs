@@ -70,8 +70,18 @@ public sealed class RoundTripBudgetTests
     public Task An_autocommit_change(string text) => RequireAsync(1, OneShardCommit, budget: 3, connection => connection.RunAsync(text));
 
     [Test]
-    public Task An_insert_with_an_identity_column() =>
-        RequireAsync(1.7, OneShardCommit, budget: 4, connection => connection.RunAsync("insert into note (body) values ('a')"));
+    public async Task An_insert_with_an_identity_column()
+    {
+        // Every node inserts the row 3, so exactly one of them leads it. Its request to the oracle is already part of OneShardCommit.
+        Table notes = (await _cluster[0].UntilLeasedAsync()).Tables.Single(static table => table.Name == "note");
+        byte[] key = notes.Storage.KeyOf([SqlValue.From(3L), default]);
+        await RequireMeanAsync(3 - OneShardCommit, async connection =>
+        {
+            int trips = await TripCalls.CountAsync(() => connection.RunAsync("insert into note (body) values ('a')"));
+            TransactionContext context = connection.Session.Engine.Client.Context;
+            return context.IsLocal(key) && context.Timestamps.NextAtOnce().IsZero ? trips - 1 : trips;
+        }, "delete from note; select setval('note_id_seq', 1), nextval('note_id_seq')");
+    }
 
     [Test]
     public Task An_autocommit_insert() => RequireAsync(1, OneShardCommit, budget: 3,

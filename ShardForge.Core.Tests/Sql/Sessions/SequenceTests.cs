@@ -3,8 +3,10 @@ using System.Globalization;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.RoundTrips;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
 
@@ -82,6 +84,59 @@ public sealed class SequenceTests
         await cluster.StopAsync(leader);
         await cluster.RestartAsync(leader);
         Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("7 8 9"));
+    }
+
+    [Test]
+    public async Task R113_the_block_is_extended_before_it_is_used_up_and_a_crash_skips_at_most_its_size()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
+        await UntilExtendedAsync(cluster);
+        long last = long.Parse(await cluster[0].RunAsync("select last_value from s"), CultureInfo.InvariantCulture);
+        Assert.That((await ReadRowAsync(cluster[0])).Last, Is.InRange(last + 1, last + 32));
+
+        int leader = LeaderOf(cluster);
+        await cluster.KillAsync(leader);
+        Assert.That(
+            long.Parse(await cluster[(leader + 1) % 3].RunAsync(Next), CultureInfo.InvariantCulture), Is.InRange(last + 1, last + 33));
+    }
+
+    [Test]
+    public async Task R113_a_call_does_not_wait_for_the_replication_of_an_extension()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
+        SequenceRule rule = SequenceRule.Of((await cluster[0].UntilLeasedAsync()).Sequences.Single());
+        byte[] key = SequenceState.KeyOf(rule.StateId);
+        cluster.DelayLinks(TimeSpan.FromMilliseconds(5));
+        await SqlCalls.UntilAsync(async () =>
+        {
+            ShardForgeCluster leader = cluster[LeaderOf(cluster)];
+            await leader.RunAsync(Next);
+
+            // An ordinary read fails while a write of the row is on its way.
+            return !IsSettled() && leader.Node.Sql.Sequences.Server.TryTakeNow(rule, SequenceScope.Committed, 1, out _) && !IsSettled();
+
+            bool IsSettled() => leader.Node.Client.Context.Local!.TryGet(key, Timestamp.Max, out _);
+        }, "a call beside the write");
+    }
+
+    [TestCase("", 1, 1)]
+    [TestCase("increment -3", -1, -3)]
+    [TestCase("maxvalue 90", 1, 1)]
+    [TestCase("start 9223372036854775718", long.MaxValue - 89, 1)]
+    public async Task R113_setval_and_restart_win_over_an_extension_and_no_number_is_skipped(string options, long first, long increment)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync($"create sequence s {options}");
+        string[] rewinds = [$"select setval('s', {first}, false)", "alter sequence s restart"];
+        int round = 0;
+
+        // The sixteenth call starts an extension, which the rewind then meets.
+        foreach (int calls in (int[])[16, 16, 16, 17, 33, 16, 90])
+        {
+            await using ShardForgeConnection session = await cluster[round % 3].OpenAsync("select 1");
+            for (int i = 0; i < calls; i++)
+                Assert.That(await session.RunAsync(Next), Is.EqualTo((first + (i * increment)).ToString(CultureInfo.InvariantCulture)));
+            await cluster[round / 2 % 3].RunAsync(rewinds[round++ % 2]);
+        }
     }
 
     [Test]
@@ -193,6 +248,19 @@ public sealed class SequenceTests
                 }
             }
         }
+    }
+
+    // Draws numbers until the row's end has moved while its reservation stayed the same.
+    private static async Task UntilExtendedAsync(ShardForgeTestCluster cluster)
+    {
+        SequenceState before = default;
+        await SqlCalls.UntilAsync(async () =>
+        {
+            await cluster[0].RunAsync(Next);
+            SequenceState earlier = before;
+            before = await ReadRowAsync(cluster[0]);
+            return before.Reservation == earlier.Reservation && before.Last > earlier.Last;
+        }, "an extension");
     }
 
     private static int LeaderOf(ShardForgeTestCluster cluster)

@@ -263,6 +263,9 @@ internal sealed class LeaderState(
     /// <summary>Whether any write is registered on a key.</summary>
     public bool IsRegisteredLocked(ulong keyHash) => _latches.Contains(keyHash);
 
+    /// <summary>Whether a write of any transaction but one is registered on a key.</summary>
+    public bool HasOtherWriteLocked(ReadOnlySpan<byte> key, OperationId own) => _latches.On(key).Any(write => write.Request.Id != own);
+
     /// <summary>Whether any write is registered in a range.</summary>
     public bool IsRegisteredLocked(KeyRange range)
     {

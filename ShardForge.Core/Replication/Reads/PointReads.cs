@@ -96,6 +96,26 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         return isRead;
     }
 
+    /// <summary>Reads the newest version of a key on its leader (R08), without waiting for one transaction's write of it.</summary>
+    /// <remarks>The result may or may not be that write, so the caller must treat both values alike.</remarks>
+    public bool TryGetBeside(ReadOnlySpan<byte> key, Epoch epoch, OperationId own, out byte[]? value)
+    {
+        value = null;
+        ShardShape shape = Core.Shape;
+        if (FindLeader(Timestamp.Max) is not { } leader)
+            return false;
+        lock (Core.Gate)
+        {
+            if (leader.HasOtherWriteLocked(key, own))
+                return false;
+        }
+
+        if (!IsSettled(leader: null, shape, key, epoch, Timestamp.Max) || !TryRead(key, Timestamp.Max, out VersionRead version))
+            return false;
+        value = version.Value;
+        return IsStillRight(leader, shape, Timestamp.Max);
+    }
+
     /// <summary>
     /// Reads what this replica has applied, whether it leads or not, unless the key is locked. The result is final only if the timestamp is
     /// closed here (R13).

@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Transactions;
 using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Rows.Sequences;
@@ -8,8 +9,14 @@ namespace ShardForge.Sql.Rows.Sequences;
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class SequenceBlock(long stateId)
 {
+    // A block starts with as many numbers as PostgreSQL may lose in a crash, and grows to an eighth of those handed out so far.
+    private const int NumbersMin = 32, NumbersMax = 16_384;
+
     private readonly Lock _gate = new();
     private byte[]? _stored;
+
+    // The extension that is being written, or whose write has failed and may still have been committed.
+    private volatile BlockExtension? _extension;
     private Guid _reservation, _series;
     private bool _isSurrendered;
     private SequenceRule _rule;
@@ -18,20 +25,26 @@ internal sealed class SequenceBlock(long stateId)
 
     public SharedKey Row { get; } = new(SequenceState.KeyOf(stateId));
 
-    /// <summary>The semaphore that lets only one call at a time reserve the next block.</summary>
+    /// <summary>The semaphore that lets only one call at a time reserve the next block, or extend this one.</summary>
     public SemaphoreSlim Reserving { get; } = new(1, 1);
 
     /// <summary>How many numbers this node has given out since it started.</summary>
     public long GivenCount { get; private set; }
+
+    /// <summary>The extension whose commit is not known, if any.</summary>
+    public BlockExtension? Extension => _extension;
 
     public bool HasNumbers
     {
         get
         {
             lock (_gate)
-                return _left.Count > 0;
+                return _left.Count > 0 || _extension is not null;
         }
     }
+
+    /// <summary>Returns how many numbers may be reserved and unused: at most half of the rest, so that a crash cannot exhaust it.</summary>
+    public long SizeWithin(NumberRun rest) => Math.Min(Math.Clamp(GivenCount / 8, NumbersMin, NumbersMax), rest.Count / 2);
 
     /// <summary>Takes numbers if the block has that many, and the sequence's row is still the one that reserved it.</summary>
     /// <remarks><paramref name="stored"/> must have been read after the call began, or be null if no other session can call.</remarks>
@@ -40,7 +53,7 @@ internal sealed class SequenceBlock(long stateId)
         lock (_gate)
         {
             numbers = default;
-            if (_left.Count < count || _rule != rule || (stored is not null && !stored.AsSpan().SequenceEqual(_stored)))
+            if (_left.Count < count || _rule != rule || (stored is not null && !IsOwn(stored)))
                 return false;
             numbers = Take(count);
             return true;
@@ -56,8 +69,37 @@ internal sealed class SequenceBlock(long stateId)
             if (replaced != _reservation || rule != _rule || numbers.First != (Int128)_given + rule.Increment)
                 _series = reserved.Reservation;
             (_rule, _stored, _reservation, _isSurrendered) = (rule, reserved.Write(), reserved.Reservation, false);
-            _left = numbers with { Series = _series };
+            (_left, _extension) = (numbers with { Series = _series }, null);
             return Take(count);
+        }
+    }
+
+    /// <summary>Plans to top the block up to its size, if half of it is used and calls of this size can live on the other half.</summary>
+    /// <returns>The extension, for which the caller now holds <see cref="Reserving"/>, or null if none is due.</returns>
+    public BlockExtension? BeginExtension(long callCount, string node)
+    {
+        lock (_gate)
+        {
+            if (_isSurrendered || _extension is not null || _left.Count > Math.Clamp(GivenCount / 8, NumbersMin, NumbersMax) / 2)
+                return null;
+            NumberRun rest = (_rule with { IsCycle = false }).After(new SequenceState(_given, IsCalled: true));
+            long size = SizeWithin(rest);
+            if (Math.Max(_left.Count, callCount) > size / 2 || !Reserving.Wait(0, CancellationToken.None))
+                return null;
+            SequenceState extended = new(rest.Split(size).Taken.Last, IsCalled: true) { Node = node, Reservation = _reservation };
+            return _extension = new BlockExtension(_stored!, extended.Write(), size - _left.Count);
+        }
+    }
+
+    /// <summary>Adds the numbers of the extension that was just committed, unless the block has been surrendered meanwhile.</summary>
+    public void Extend(BlockExtension extension)
+    {
+        lock (_gate)
+        {
+            Invariant.Check(extension == _extension);
+            (_stored, _extension) = (extension.After, null);
+            if (!_isSurrendered)
+                _left = _left with { Count = _left.Count + extension.Count };
         }
     }
 
@@ -96,6 +138,9 @@ internal sealed class SequenceBlock(long stateId)
             (_left, _isSurrendered) = (default, true);
     }
 
+    private bool IsOwn(ReadOnlySpan<byte> stored) =>
+        stored.SequenceEqual(_stored) || (_extension is { } extension && stored.SequenceEqual(extension.After));
+
     private NumberRun Take(long count)
     {
         (NumberRun taken, _left) = _left.Split(count);
@@ -103,4 +148,14 @@ internal sealed class SequenceBlock(long stateId)
         GivenCount += Math.Min(taken.Count, int.MaxValue);
         return taken;
     }
+}
+
+/// <summary>A write that moves the end of a block forward, and keeps its reservation id (R113).</summary>
+/// <param name="Before">The value that the sequence's row must still have.</param>
+/// <param name="After">The row's new value.</param>
+/// <param name="Count">How many numbers the block gains.</param>
+internal sealed record BlockExtension(byte[] Before, byte[] After, long Count)
+{
+    /// <summary>The transaction that last tried to write it, or null before the first one.</summary>
+    public ClientTransaction? Writer { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 }

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -15,11 +16,10 @@ namespace ShardForge.Sql.Rows.Sequences;
 /// number from memory if the row is unchanged. That read is local on the row's leader, so calls are sent there. Any other node may serve
 /// too: its reservation changes the row, which invalidates n1's block. It first asks n1 to surrender the block, and continues after the
 /// last number that n1 handed out. If n1 does not answer, it continues at 33.
+/// <para>When n1 has handed out 16, it moves the end to 48 in the background, and serves 17 to 32 meanwhile (R113).</para>
 /// </remarks>
 internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : IPeerRequestHandler
 {
-    // A block starts with as many numbers as PostgreSQL may lose in a crash, and grows to an eighth of those handed out so far.
-    private const int BlockNumbersMin = 32, BlockNumbersMax = 16_384;
     private const int ForgetAtMin = 1_024, UnknownOutcomesMax = 3;
 
     private readonly ConcurrentDictionary<long, SequenceBlock> _blocks = new();
@@ -44,9 +44,12 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         }
 
         byte[]? stored = null;
-        return _blocks.TryGetValue(rule.StateId, out SequenceBlock? block)
-            && (scope == SequenceScope.Private || (block.Row.TryGet(client.Context, Timestamp.Max, out stored) && stored is not null))
-            && block.TryTake(rule, stored, count, out numbers);
+        if (!_blocks.TryGetValue(rule.StateId, out SequenceBlock? block)
+            || (scope != SequenceScope.Private && (stored = ReadNow(block)) is null) || !block.TryTake(rule, stored, count, out numbers))
+            return false;
+        if (scope == SequenceScope.Committed && block.BeginExtension(count, peers.NodeId) is { } extension)
+            client.Context.Background.Track(ExtendAsync(block, extension));
+        return true;
     }
 
     /// <summary>
@@ -191,6 +194,42 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         return true;
     }
 
+    /// <summary>Reads a block's row if that needs no wait. The block's own extension is no reason to wait (R113).</summary>
+    private byte[]? ReadNow(SequenceBlock block) =>
+        block.Row.TryGet(client.Context, Timestamp.Max, out byte[]? stored)
+        || (block.Extension?.Writer is { } writer && client.Context.Local?.TryGetBeside(block.Row.Key, writer.Id, out stored) == true)
+            ? stored : null;
+
+    private async Task ExtendAsync(SequenceBlock block, BlockExtension extension)
+    {
+        try
+        {
+            RoundTripCounter.Leave();
+            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            if (await client.RunSystemTransactionAsync(WriteAsync, SystemTransactions.Options, client.Context.Stopping)
+                .ConfigureAwait(false))
+                block.Extend(extension);
+        }
+        catch (Exception error) when (SystemTransactions.IsOutage(error))
+        {
+            // The block keeps its end. The call that finds it empty reserves the next one, and gets the error if it persists.
+        }
+        finally
+        {
+            block.Reserving.Release();
+        }
+
+        async Task<bool> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
+        {
+            byte[]? value = (await transaction.GetForUpdateAsync([block.Row.Key], cancellation).ConfigureAwait(false))[0];
+            if (!value.AsSpan().SequenceEqual(extension.Before))
+                return false;
+            extension.Writer = transaction;
+            transaction.Put(block.Row.Key, extension.After);
+            return true;
+        }
+    }
+
     private async Task<NumberRun> ReserveAsync(SequenceRule rule, SequenceBlock block, long count, CancellationToken cancellationToken)
     {
         for (int attempt = 1; ; attempt++)
@@ -220,9 +259,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             if (numbers.Count == 0)
                 return default;
 
-            // A block takes at most half of the sequence's remaining numbers, so that a crash cannot exhaust a small sequence.
-            long size = Math.Min(Math.Clamp(block.GivenCount / 8, BlockNumbersMin, BlockNumbersMax), numbers.Count / 2);
-            numbers = numbers.Split(Math.Max(count, size)).Taken;
+            numbers = numbers.Split(Math.Max(count, block.SizeWithin(numbers))).Taken;
             state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };
             transaction.Put(block.Row.Key, state.Write());
             return (before, state, numbers);
