@@ -43,6 +43,9 @@ public sealed record StorageEngineContext
     /// <summary>The metric instruments that the engine reports to.</summary>
     internal NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
+    /// <summary>The prefix of keys that are mostly read in order, if any. They get larger blocks, and so a smaller index.</summary>
+    internal ReadOnlyMemory<byte> ScannedPrefix { get; init; }
+
     /// <summary>The source of compaction filters. If null, compactions drop only overwritten and deleted entries.</summary>
     internal ICompactionFilterSource? CompactionFilter { get; init; }
 }

@@ -121,6 +121,7 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         StorageEngineContext context = ContextOf(options, DirectoryOf(options, generation)) with
         {
             CompactionFilter = new VersionFilter(options.Shard, new ShardShape(options.Epoch, options.Slots, options.PartitionRule)),
+            ScannedPrefix = StagedKey.All.Start,
         };
         IStorageEngine engine = await options.StorageEngine.OpenAsync(context, cancellationToken).ConfigureAwait(false);
         return new EngineHandle(engine, generation, options.Damaged);

@@ -51,7 +51,10 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
             {
                 ulong number = contents.Versions.NewFileNumber();
                 file = environment.FileSystem.Open(_files.TablePath(number), FileOpenMode.CreateNew);
-                return (number, new SstWriter(file, number, environment.Options, contents.SuffixBytes, written, buffers));
+                return (number, new SstWriter(file, number, environment.Options, contents.SuffixBytes, written, buffers)
+                {
+                    ScannedPrefix = environment.Context.ScannedPrefix,
+                });
             }, (number, summary) =>
             {
                 edit.Added.Add((level, number, summary));

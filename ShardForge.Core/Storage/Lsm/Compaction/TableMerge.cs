@@ -20,8 +20,9 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter W
     private readonly List<RangeTombstone> _kept = [];
     private readonly int[] _deeperAt = new int[task.Deeper.Length];
 
-    // An SSTable of tiny entries ends at this many keys, because the writer's hashes would take nearly as much memory as the file.
-    private readonly long _keysMax = Math.Max(task.TableBytes / 32, 2 * 1024 * 1024);
+    // An SSTable of tiny entries ends at this many keys, because the writer's hashes would take nearly as much memory as the file,
+    // and because its Bloom filter is loaded as a whole.
+    private readonly long _keysMax = Math.Max(task.TableBytes / 64, 1024 * 1024);
     private byte[] _lastKey = new byte[64];
     private int _lastKeyBytes;
     private ulong _lastStripe;

@@ -21,6 +21,9 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
 
     /// <summary>1/N of the budget is reserved for evicted blocks that readers may still see, and for fragmentation in slabs.</summary>
     private const int SlackShare = 16;
+
+    /// <summary>Bloom filters that nobody probes may take 1/N of the budget.</summary>
+    private const int IdleFilterShare = 32;
     private readonly BlockMemory _memory;
     private readonly BlockCacheShard[] _shards;
     private readonly int _shift;
@@ -31,6 +34,7 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
     {
         _budgetBytes = budgetBytes;
         _memory = new BlockMemory(budgetBytes);
+        Filters = new FilterCache(budgetBytes / IdleFilterShare, AddFixed);
         int bits = 0;
         while (bits < 4 && (ShardBytesMin << (bits + 1)) <= budgetBytes)
             bits++;
@@ -41,6 +45,8 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
     }
 
     ~BlockCache() => Close(clearsCells: false);
+
+    public FilterCache Filters { get; }
 
     /// <summary>Bytes of blocks held now.</summary>
     public long UsedBytes

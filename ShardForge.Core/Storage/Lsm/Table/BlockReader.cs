@@ -7,7 +7,7 @@ namespace ShardForge.Storage.Lsm.Table;
 internal static unsafe class BlockReader
 {
     /// <summary>
-    /// Reads a block into its own <see cref="NativeMemory"/> allocation, outside the cache. Used for Bloom filters, properties and indexes.
+    /// Reads a block into its own <see cref="NativeMemory"/> allocation, outside the cache. Used for properties and indexes.
     /// </summary>
     /// <exception cref="CorruptionException">The block is corrupt.</exception>
     public static byte* Read(IFile file, ulong tableId, BlockHandle handle, out int bytes)

@@ -21,6 +21,8 @@ internal sealed class SstWriter(
     // cost of writing.
     private const int ProbeBlocks = 16;
 
+    private const int ScannedBlockFactor = 4;
+
     private long _plainBlocks;
     private readonly TableBuffers _buffers = (buffers ?? new TableBuffers()).Begin(options.RestartInterval);
     private byte[] _lastKey = new byte[64];
@@ -29,6 +31,9 @@ internal sealed class SstWriter(
     private int _lastKeyBytes;
     private long _offset, _entries, _deletes, _tombstones, _blocks, _keyBytes, _valueBytes;
     private ulong _lastTrailer, _smallestSequence = ulong.MaxValue, _largestSequence;
+
+    /// <inheritdoc cref="StorageEngineContext.ScannedPrefix"/>
+    public ReadOnlyMemory<byte> ScannedPrefix { get; init; }
 
     /// <summary>The approximate size of the file if it were finished now.</summary>
     public long EstimatedBytes => _offset + _buffers.Pending.Count + _buffers.Data.EstimatedBytes + _buffers.Index.EstimatedBytes
@@ -47,7 +52,7 @@ internal sealed class SstWriter(
     {
         Invariant.Check(_tombstones == 0);
         Invariant.Check(_entries == 0 || EntryTrailer.Compare(LastKey, _lastTrailer, key, trailer) < 0);
-        if (!_buffers.Data.IsEmpty && _buffers.Data.EstimatedBytes + key.Length + value.Length > options.BlockBytes)
+        if (!_buffers.Data.IsEmpty && IsBlockFull(key, _buffers.Data.EstimatedBytes + key.Length + value.Length))
             FinishDataBlock(key, trailer);
         if (_entries == 0)
             _smallest = key.ToArray();
@@ -138,6 +143,9 @@ internal sealed class SstWriter(
         return new TableSummary(
             _offset, _smallest, _largest, _largestIsExclusive, _smallestSequence, _largestSequence, _entries, _deletes, _tombstones);
     }
+
+    private bool IsBlockFull(ReadOnlySpan<byte> nextKey, long bytes) => bytes > options.BlockBytes
+        && (bytes > (long)ScannedBlockFactor * options.BlockBytes || ScannedPrefix.IsEmpty || !nextKey.StartsWith(ScannedPrefix.Span));
 
     private void NoteSequence(ulong sequence)
     {

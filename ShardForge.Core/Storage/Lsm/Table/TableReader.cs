@@ -6,7 +6,7 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>An open SSTable. The index and Bloom filter stay in native memory, and data blocks are read through the block cache.</summary>
+/// <summary>An open SSTable. The index stays in native memory, and the Bloom filter and data blocks are cached.</summary>
 /// <remarks>
 /// Thread-safe. Every reader is in an epoch or holds a version that contains the SSTable, so it cannot be disposed during a read.
 /// </remarks>
@@ -21,8 +21,8 @@ internal sealed unsafe class TableReader : IDisposable
     private readonly BlockCache _cache;
     private readonly LsmCounters _counters;
     private readonly ulong _tableId, _sequenceBase;
-    private byte* _filter;
-    private int _filterBytes, _tagRoom, _suffixBytes;
+    private TableFilter? _filter;
+    private int _tagRoom, _suffixBytes;
     private long _dataEndOffset;
     private SstIndex? _index;
 
@@ -93,14 +93,20 @@ internal sealed unsafe class TableReader : IDisposable
     }
 
     /// <summary>Prefetches the cache line that <see cref="MayContain"/> reads.</summary>
-    public void PrefetchFilter(ulong hash)
-    {
-        if (_filter != null)
-            Prefetch.Line(BloomFilter.LineOf(_filter, _filterBytes, hash));
-    }
+    public void PrefetchFilter(ulong hash) => _filter?.PrefetchLine(hash);
 
     /// <summary>Probes the Bloom filter. Returns false if the SSTable has no key with this hash.</summary>
-    public bool MayContain(ulong hash) => _filter == null || BloomFilter.MayContain(_filter, _filterBytes, hash);
+    /// <remarks>The caller is in a read epoch. Like the first read of an SSTable, the call may block to read the filter.</remarks>
+    public bool MayContain(ulong hash)
+    {
+        if (_filter is not { } filter)
+            return true;
+
+        // A cold SSTable has its filter in the local stub, and a lookup without it would go to the object store.
+        if (filter.IsAbsent && (_file is ColdFile || filter.IsWorthLoading()))
+            LoadFilter(isNeeded: true);
+        return filter.MayContain(hash);
+    }
 
     /// <summary>
     /// Finds the first entry of the key's group at or after (key, trailer). The result may belong to another group, which the caller must
@@ -428,7 +434,7 @@ internal sealed unsafe class TableReader : IDisposable
         _suffixBytes = Properties.VersionSuffixBytes;
         _tagRoom = BlockTags.RoomFor(Properties.Entries, Properties.DataBlocks, Properties.KeyBytes + Properties.ValueBytes);
         if (!Properties.Filter.IsNone)
-            LoadFilter();
+            LoadFilter(isNeeded: false);
         if (!Properties.Tombstones.IsNone)
             Tombstones = LoadTombstones(Properties.Tombstones);
 
@@ -465,19 +471,29 @@ internal sealed unsafe class TableReader : IDisposable
         }
 
         _index = index;
-        _cache.AddFixed(index.MemoryBytes + _filterBytes);
+        _cache.AddFixed(index.MemoryBytes);
     }
 
-    private void LoadFilter()
+    private void LoadFilter(bool isNeeded)
     {
         TableFormat.CheckHandle(Path, _fileBytes, Properties.Filter);
-        byte* block = BlockReader.Read(_file, _tableId, Properties.Filter, out _filterBytes);
-        _filter = NativeHeap.AllocateAligned(_filterBytes, 64);
-        NativeMemory.Copy(block, _filter, (nuint)_filterBytes);
-        NativeMemory.Free(block);
-        if (!BloomFilter.IsWellFormed(new(_filter, _filterBytes)))
-            throw new CorruptionException(
-                Path, Properties.Filter.Offset, "the Bloom filter has a valid checksum, but its content is malformed.");
+        using ReadBuffer buffer = new();
+        StoredBlock stored = buffer.Read(_file, _tableId, Properties.Filter, endOffset: 0);
+        byte* bits = NativeHeap.AllocateAligned(stored.ContentBytes, 64);
+        try
+        {
+            stored.Decode(new Span<byte>(bits, stored.ContentBytes));
+            if (!BloomFilter.IsWellFormed(new(bits, stored.ContentBytes)) || (_filter is not null && _filter.Bytes != stored.ContentBytes))
+                throw new CorruptionException(
+                    Path, Properties.Filter.Offset, "the Bloom filter has a valid checksum, but its content is malformed.");
+        }
+        catch
+        {
+            NativeHeap.FreeAligned(bits);
+            throw;
+        }
+
+        _cache.Filters.Offer(_filter ??= new TableFilter(stored.ContentBytes), bits, isNeeded);
     }
 
     private RangeTombstone[] LoadTombstones(BlockHandle handle)
@@ -508,14 +524,14 @@ internal sealed unsafe class TableReader : IDisposable
     {
         if (_index is not null)
         {
-            _cache.AddFixed(-(_index.MemoryBytes + _filterBytes));
+            _cache.AddFixed(-_index.MemoryBytes);
             _cache.RemoveAll(_index.Cells, _index.BlockCount);
             _index.Dispose();
             _index = null;
         }
 
-        if (_filter != null)
-            NativeHeap.FreeAligned(_filter);
+        if (_filter is not null)
+            _cache.Filters.Remove(_filter);
         _filter = null;
     }
 
