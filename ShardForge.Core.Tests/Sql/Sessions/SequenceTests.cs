@@ -106,14 +106,22 @@ public sealed class SequenceTests
         await using ShardForgeTestCluster cluster = await StartAsync("create sequence s");
         SequenceRule rule = SequenceRule.Of((await cluster[0].UntilLeasedAsync()).Sequences.Single());
         byte[] key = SequenceState.KeyOf(rule.StateId);
-        cluster.DelayLinks(TimeSpan.FromMilliseconds(5));
+        cluster.DelayLinks(TimeSpan.FromMilliseconds(10));
         await SqlCalls.UntilAsync(async () =>
         {
             ShardForgeCluster leader = cluster[LeaderOf(cluster)];
-            await leader.RunAsync(Next);
+            SequenceServer server = leader.Node.Sql.Sequences.Server;
+            using PeriodicTimer pace = new(TimeSpan.FromMilliseconds(1));
+            for (int call = 0; call < 100 && await pace.WaitForNextTickAsync(); call++)
+            {
+                await server.TakeAsync(rule, SequenceScope.Committed, 1, default);
 
-            // An ordinary read fails while a write of the row is on its way.
-            return !IsSettled() && leader.Node.Sql.Sequences.Server.TryTakeNow(rule, SequenceScope.Committed, 1, out _) && !IsSettled();
+                // An ordinary read fails while a write of the row is on its way.
+                if (!IsSettled() && server.TryTakeNow(rule, SequenceScope.Committed, 1, out _) && !IsSettled())
+                    return true;
+            }
+
+            return false;
 
             bool IsSettled() => leader.Node.Client.Context.Local!.TryGet(key, Timestamp.Max, out _);
         }, "a call beside the write");
