@@ -37,7 +37,7 @@ public sealed class ObjectTests
     [Test]
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
-            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "EventTriggers", "Functions",
+            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "Evaluation", "EventTriggers", "Functions",
             "InternalTriggers", "Operators", "Plpgsql", "Rights", "Rules", "Temporary", "Triggers", "Values", "Views")]
         string name)
     {

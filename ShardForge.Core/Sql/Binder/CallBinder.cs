@@ -162,12 +162,14 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         try
         {
             // The WITHIN GROUP sort expressions follow the direct arguments.
+            int firstStep = scope.Subqueries.Count;
             BoundExpression[] arguments = [.. call.Arguments.Select(argument => argument.Value).Concat(
                 call.WithinGroup.Select(static item => item.Value)).Select(value => expressions.Bind(value, scope))];
             bool isHypothetical = HypotheticalRank.Has(call.Name.Name);
             (ResolvedFunction function, arguments) = isHypothetical ? BindHypothetical(call, arguments) : BindArguments(call, arguments);
             CheckOrderedSet(call);
-            SortKey[] order = [.. call.OrderBy.Select(item => SortKeyBinder.Bind(item, expressions.BindValue(item.Value, scope))),
+            SortKey[] order = [.. call.OrderBy.Select(item =>
+                    SortKeyBinder.Bind(item, expressions.BindOnce(item.Value, scope, key => Array.Find(arguments, key.Matches)))),
                 .. call.WithinGroup.Select((item, i) => SortKeyBinder.Bind(item, arguments[call.Arguments.Count + i]))];
             if (call.IsDistinct)
                 CheckDistinct(call, arguments, order);
@@ -182,7 +184,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                     ? () => new HypotheticalRank(call.Name.Name, order) : function.Function.BindAggregate!(function.Arguments),
                 Arguments = arguments,
                 IsDistinct = call.IsDistinct,
-                Filter = call.Filter is null ? null : expressions.BindCondition(call.Filter, scope, "FILTER"),
+                Filter = BindFilter(call, scope, firstStep),
                 OrderBy = order,
                 Slot = plan.Layout.Allocate(),
             };
@@ -193,6 +195,10 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups) = (list, windows, sets, groups);
         }
     }
+
+    /// <summary>Binds FILTER. The steps of the arguments start at <paramref name="firstStep"/>, and run only for rows that pass.</summary>
+    public BoundExpression? BindFilter(FunctionCall call, Scope scope, int firstStep) => call.Filter is not { } filter ? null
+        : new BranchGuards(plan, scope).BindAfter(firstStep, () => expressions.BindCondition(filter, scope, "FILTER"));
 
     private static void CheckDistinct(FunctionCall call, BoundExpression[] arguments, SortKey[] order)
     {

@@ -17,13 +17,18 @@ internal static class Conjunction
         if (condition is not LogicValue { IsAnd: false })
             return [condition];
         List<BoundExpression>[] choices = [.. condition.Operands.Select(Split)];
-        List<BoundExpression> common = choices[0].FindAll(part => Array.TrueForAll(choices, choice => choice.Exists(part.Matches)));
+        List<BoundExpression> common = choices[0].FindAll(part =>
+            Array.TrueForAll(choices, choice => choice.Exists(part.Matches)) && (part == choices[0][0] || !HasStep(part)));
         if (common.Count == 0)
             return [condition];
         foreach (List<BoundExpression> choice in choices)
             choice.RemoveAll(part => common.Exists(part.Matches));
         return Array.Exists(choices, static choice => choice.Count == 0) ? common
             : [.. common, new LogicValue(isAnd: false, [.. choices.Select(static choice => Of(choice))])];
+
+        // A step is guarded by the operands before it, so it has no value outside its branch.
+        static bool HasStep(BoundExpression part) =>
+            part is RoutineValue or SlotValue { Subquery: not null } || part.Operands.Any(HasStep);
     }
 
     /// <summary>

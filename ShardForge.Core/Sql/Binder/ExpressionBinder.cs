@@ -19,6 +19,9 @@ internal sealed class ExpressionBinder
     private readonly BindContext _plan;
     private readonly CallBinder _calls;
 
+    // The operands of a condition that the planner splits. It decides their order, so they do not guard each other.
+    private IReadOnlyList<Expression>? _conjuncts;
+
     public ExpressionBinder(BindContext plan)
     {
         _plan = plan;
@@ -32,7 +35,13 @@ internal sealed class ExpressionBinder
 
     /// <summary>Binds a boolean condition, as in WHERE, ON, HAVING or CHECK.</summary>
     public BoundExpression BindCondition(Expression expression, Scope scope, string clause) =>
-        Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
+        BindCondition(expression, scope, clause, isSplit: clause is "WHERE" or "JOIN/ON" or "POLICY");
+
+    public BoundExpression BindCondition(Expression expression, Scope scope, string clause, bool isSplit)
+    {
+        _conjuncts = isSplit ? (expression as AndExpression)?.Operands : null;
+        return Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
+    }
 
     /// <summary>Binds an expression whose context does not supply a type. An untyped literal or parameter gets its default type.</summary>
     public BoundExpression BindValue(Expression expression, Scope scope) => Types.ResolveUnknown(Bind(expression, scope));
@@ -57,7 +66,7 @@ internal sealed class ExpressionBinder
         StackGuard.Check();
         int firstSubquery = scope.Subqueries.Count;
         BoundExpression bound = BindAsWritten(expression, scope);
-        if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsCall: true }]))
+        if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsVolatileCall: true }]))
             _plan.SideEffects++;
         if (scope.Groups?.Replace(bound) is not { } grouped || grouped == bound)
             return bound;
@@ -66,6 +75,20 @@ internal sealed class ExpressionBinder
         // dropped.
         scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
         return grouped;
+    }
+
+    /// <summary>
+    /// Binds a key. If it is volatile and <paramref name="findSame"/> knows an equal expression, that one is returned, so that it is
+    /// computed once.
+    /// </summary>
+    public BoundExpression BindOnce(Expression key, Scope scope, Func<BoundExpression, BoundExpression?> findSame)
+    {
+        int firstSubquery = scope.Subqueries.Count;
+        BoundExpression bound = BindValue(key, scope);
+        if (!VolatilityCheck.MayDiffer(bound) || findSame(bound) is not { } same)
+            return bound;
+        scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
+        return same;
     }
 
     private BoundExpression BindStored(Expression expression, Scope scope)
@@ -104,8 +127,8 @@ internal sealed class ExpressionBinder
         CastExpression cast => BindCast(cast, scope),
         BinaryOperation operation => BindOperator(operation, scope),
         UnaryOperation operation => Operate(operation.Operator, null, Bind(operation.Operand, scope)),
-        AndExpression and => BindLogic(isAnd: true, and.Operands, scope),
-        OrExpression or => BindLogic(isAnd: false, or.Operands, scope),
+        AndExpression and => TypeBinder.Fold(new LogicValue(isAnd: true, BindAnd(and.Operands, scope))),
+        OrExpression or => TypeBinder.Fold(new LogicValue(isAnd: false, BindOr(or.Operands, scope))),
         NotExpression not => new NotValue(BindCondition(not.Operand, scope, "NOT")),
         NullTest test => new NullTestValue(BindValue(test.Operand, scope), test.IsNegated),
         BooleanTest test => new BooleanTestValue(BindCondition(test.Operand, scope, NameOf(test)), test.Value, test.IsNegated),
@@ -317,10 +340,15 @@ internal sealed class ExpressionBinder
         return result;
     }
 
-    private BoundExpression BindLogic(bool isAnd, IReadOnlyList<Expression> operands, Scope scope) =>
-        TypeBinder.Fold(new LogicValue(isAnd, isAnd ? [.. operands.Select(operand => BindCondition(operand, scope, "AND"))]
-            : new BranchGuards(_plan, scope).BindInTurn(operands, operand => BindCondition(operand, scope, "OR"),
-                static value => new BooleanTestValue(value, expected: true, isNegated: true))));
+    // A volatile operand guards nothing, because it could give another answer when the AND itself is evaluated.
+    private BoundExpression[] BindAnd(IReadOnlyList<Expression> operands, Scope scope) => ReferenceEquals(operands, _conjuncts)
+        ? [.. operands.Select(operand => BindCondition(operand, scope, "AND", isSplit: true))]
+        : new BranchGuards(_plan, scope).BindInTurn(operands, operand => BindCondition(operand, scope, "AND"),
+            static value => VolatilityCheck.IsVolatile(value) ? null : new BooleanTestValue(value, expected: false, isNegated: true));
+
+    private BoundExpression[] BindOr(IReadOnlyList<Expression> operands, Scope scope) => new BranchGuards(_plan, scope).BindInTurn(
+        operands, operand => BindCondition(operand, scope, "OR"),
+        static value => new BooleanTestValue(value, expected: true, isNegated: true));
 
     private BoundExpression BindDistinct(DistinctTest test, Scope scope)
     {

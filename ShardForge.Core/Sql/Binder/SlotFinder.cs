@@ -83,6 +83,15 @@ internal static class VolatilityCheck
         expression is FunctionValue { Function: { Volatility: Volatility.Volatile } and ({ Name: "set_config" } or { Schema: not null }) }
         || expression.Operands.Any(MayChangeSettings);
 
+    /// <summary>Returns whether two copies of an expression may give different values, because a call or a subquery is volatile.</summary>
+    public static bool MayDiffer(BoundExpression value) => value.Operands.Any(MayDiffer)
+        || value is FunctionValue { Function.Volatility: Volatility.Volatile } or RoutineValue { Routine.Volatility: Volatility.Volatile }
+            or SlotValue { Subquery.HasSideEffects: true };
+
+    /// <summary>Returns whether two lists of equal length always give the same values. Null stands for a clause that is absent.</summary>
+    public static bool AreSame(IEnumerable<BoundExpression?> left, IEnumerable<BoundExpression?> right) => left.Zip(right).All(
+        static pair => pair is ({ } one, { } other) ? one.Matches(other) && !MayDiffer(one) : pair is (null, null));
+
     /// <summary>
     /// Returns whether an expression calls a volatile function, and so must be evaluated exactly as often as the statement specifies.
     /// </summary>

@@ -21,8 +21,11 @@ internal static class BoundOperators
     public static PlanNode ApplySubqueries(this AggregateList aggregates, PlanNode node) =>
         aggregates.Subqueries.Count == 0 ? node : new SubqueryNode(node, aggregates.Subqueries);
 
+    public static PlanNode Apply(this PinnedKeys keys, PlanNode node) =>
+        keys.Values.Count == 0 ? node : new ProjectNode(node, keys.Values, [.. keys.Slots.Select(static slot => slot.Slot)]);
+
     public static PlanNode Apply(this WindowList windows, PlanNode node) =>
-        windows.Calls.Aggregate(node, static (input, call) => new WindowNode(input, call));
+        windows.Calls.Aggregate(windows.Pinned.Apply(node), static (input, call) => new WindowNode(input, call));
 
     public static PlanNode Apply(this SetReturningCallList functions, PlanNode node, SubquerySet pending)
     {

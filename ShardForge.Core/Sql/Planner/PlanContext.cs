@@ -126,6 +126,9 @@ internal sealed class PlanContext : BindContext
     public override (ResolvedFunction Function, BoundExpression[] Arguments)? TryResolveAggregate(
         FunctionCall call, BoundExpression[] arguments) => new RoutineBinder(this).TryResolveAggregate(call, arguments);
 
+    /// <summary>The user-defined aggregates that have been bound. Equal calls get the same function, and so share their state.</summary>
+    public Dictionary<string, ResolvedFunction> UserAggregates => field ??= new(StringComparer.Ordinal);
+
     /// <summary>The aggregates that use tables, by the instance of the array type in which a call collects its arguments.</summary>
     public Dictionary<SqlType, (RoutineInstance Aggregate, UserAggregate.Functions Functions)> FoldedAggregates =>
         field ??= new(ReferenceEqualityComparer.Instance);

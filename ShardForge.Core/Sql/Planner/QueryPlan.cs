@@ -67,23 +67,23 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
         List<BoundExpression> rest = [];
         foreach (BoundExpression condition in conditions)
         {
-            if (Translate(condition) is { } inner)
+            if (Translate(condition, isCondition: true) is { } inner)
                 pushed.AddRange(Conjunction.Split(inner));
             else
                 rest.Add(condition);
         }
 
-        SortKey[] order = [.. goal.Order.Select(key => Translate(key.Value) is { } value ? key with { Value = value } : null)
-            .OfType<SortKey>()];
+        SortKey[] order = [.. goal.Order
+            .Select(key => Translate(key.Value, isCondition: false) is { } value ? key with { Value = value } : null).OfType<SortKey>()];
         goal = order.Length < goal.Order.Count ? RowGoal.All : rest.Count > 0 ? new RowGoal(order) : goal with { Order = order };
         if ((pushed.Count == 0 && goal.IsAll) || !plan.TryReplan() || Source?.PushDown(pushed, goal) is not { } narrowed)
             return (Access, [.. conditions]);
         PlanVerifier.VerifyRewrite(plan.Layout, this, narrowed.Node, Columns, pushed);
         return (narrowed, rest);
 
-        BoundExpression? Translate(BoundExpression outer) => Source is { } source && SlotFinder.Replace(outer, valueOf) is { } inner
-            && inner.Size <= (long)outer.Size + PushedGrowthMax
-            && !VolatilityCheck.IsVolatile(inner) && source.Accepts(inner) ? inner : null;
+        BoundExpression? Translate(BoundExpression outer, bool isCondition) => Source is { } source
+            && SlotFinder.Replace(outer, valueOf) is { } inner && inner.Size <= (long)outer.Size + PushedGrowthMax
+            && !VolatilityCheck.IsVolatile(inner) && source.Accepts(inner, isCondition) ? inner : null;
     }
 
     /// <summary>

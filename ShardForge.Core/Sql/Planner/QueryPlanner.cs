@@ -228,4 +228,28 @@ internal static class OutputNames
 
         return found.Length == 0 ? null : found[0].Value;
     }
+
+    /// <summary>
+    /// Binds a key that is an expression. If the select list or <paramref name="keys"/> has the same expression, it is computed once.
+    /// </summary>
+    public static BoundExpression BindExpression(
+        PlanContext plan, Expression key, Scope scope, IReadOnlyList<OutputColumn> columns, IEnumerable<BoundExpression> keys)
+    {
+        if (key.RepeatedItem == 0 || columns.FirstOrDefault(column => column.Position == key.RepeatedItem)?.Value
+            is not { Type.Category: not TypeCategory.Unknown } same)
+        {
+            return plan.Expressions.BindOnce(
+                key, scope, value => columns.Select(static column => column.Value).Concat(keys).FirstOrDefault(value.Matches));
+        }
+
+        // A text that is being stored is bound throughout, because the positions of its names are needed.
+        if (plan.OnlyBinds)
+        {
+            int firstSubquery = scope.Subqueries.Count;
+            plan.Expressions.BindValue(key, scope);
+            scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
+        }
+
+        return same;
+    }
 }

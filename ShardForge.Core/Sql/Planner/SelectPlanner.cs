@@ -80,15 +80,17 @@ internal sealed class SelectPlanner(PlanContext plan)
             throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
         Begin();
         List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
+        scope.SetFunctions!.IsComplete = true;
         GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
-        if (scope.AsksForGrouping || groups?.Sets is not null)
+        if (scope.AsksForGrouping || groups is { Sets: not null } or { Pinned.Values.Count: > 0 })
         {
-            // Bind the select list again, so that expressions which match GROUP BY read the grouping set's slots. Output columns that GROUP
-            // BY referenced keep their first binding.
+            // Bind the select list again, so that expressions which match GROUP BY read the group's slots. Output columns that GROUP BY
+            // referenced keep their first binding.
             scope.Groups = groups ??= new GroupList();
             List<OutputColumn> first = columns;
             SetReturningCallList functions = scope.SetFunctions!;
-            HashSet<int> needed = [.. new SubquerySet(scope.Subqueries).NeededBy(groups.Values).Select(static query => query.Slot)];
+            HashSet<int> needed = [.. new SubquerySet(scope.Subqueries).NeededBy(groups.Values.Concat(functions.Arguments))
+                .Select(static query => query.Slot)];
             scope.Subqueries.RemoveAll(query => !needed.Contains(query.Slot));
             Begin();
             scope.SetFunctions = functions;
@@ -106,17 +108,38 @@ internal sealed class SelectPlanner(PlanContext plan)
         AggregateList aggregates = scope.Aggregates!;
         WindowList windows = scope.Windows!;
         SetReturningCallList sets = scope.SetFunctions!;
+        ShareWindowKeys(windows.Pinned, columns, scope);
         (scope.Windows, scope.SetFunctions) = (null, null);
         BoundExpression? having = select.Having is null ? null : plan.Expressions.BindCondition(select.Having, scope, "HAVING");
         (scope.Windows, scope.SetFunctions) = (windows, sets);
-        List<SortKey> order = BindOrder(syntax.OrderBy, scope, columns);
-        List<BoundExpression> distinctOn = select.DistinctOn.ToList()
-            .ConvertAll(value => BindKey(value, scope, columns, "SELECT DISTINCT ON"));
+        List<BoundExpression> keys = [];
+        List<SortKey> order = [.. syntax.OrderBy.Select(item => SortKeyBinder.Bind(item, BindKey(item.Value, "ORDER BY")))];
+        List<BoundExpression> distinctOn = [.. select.DistinctOn.Select(value => BindKey(value, "SELECT DISTINCT ON"))];
         (SetReturningCallList early, SetReturningCallList late) = sets.SplitAt(groups?.Values ?? []);
         return new SelectOutput(columns, groups, having, order, distinctOn, aggregates, windows, late) { GroupedFunctions = early };
 
         void Begin() => (scope.Aggregates, scope.Windows, scope.SetFunctions) =
             (new AggregateList(), new WindowList(select.Windows), new SetReturningCallList(plan.Layout));
+
+        // A bare name means an output column if there is one, and an input column otherwise.
+        BoundExpression BindKey(Expression value, string clause)
+        {
+            keys.Add(OutputNames.Find(value, columns, clause) ?? OutputNames.BindExpression(plan, value, scope, columns, keys));
+            return keys[^1];
+        }
+    }
+
+    /// <summary>Makes the first output column that repeats a volatile key of a window show the value that the window has used.</summary>
+    private static void ShareWindowKeys(PinnedKeys pinned, List<OutputColumn> columns, Scope scope)
+    {
+        foreach ((BoundExpression key, SlotValue slot) in pinned.Values.Zip(pinned.Slots))
+        {
+            if (columns.FindIndex(column => column.Value.Matches(key)) is not (>= 0 and int index))
+                continue;
+            List<Subquery> unused = new SubquerySet(scope.Subqueries).NeededBy([columns[index].Value]);
+            scope.Subqueries.RemoveAll(query => unused.Exists(each => each.Slot == query.Slot));
+            columns[index] = columns[index] with { Value = slot };
+        }
     }
 
     // ---- the select list
@@ -135,7 +158,7 @@ internal sealed class SelectPlanner(PlanContext plan)
             else if (item.Value is AllFields)
                 columns.AddRange(new RowBinder(plan).BindAllFields(Bind(item.Value), item.Position));
             else
-                columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)));
+                columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)) { Position = item.Position });
         }
 
         return columns;
@@ -176,29 +199,22 @@ internal sealed class SelectPlanner(PlanContext plan)
 
     // ---- order
 
-    private List<SortKey> BindOrder(IReadOnlyList<SortItem> items, Scope scope, List<OutputColumn> columns) =>
-        items.ToList().ConvertAll(item => SortKeyBinder.Bind(item, BindKey(item.Value, scope, columns, "ORDER BY")));
-
-    /// <summary>
-    /// Binds an ORDER BY or DISTINCT ON item. A bare name means an output column if there is one, and an input column otherwise.
-    /// </summary>
-    private BoundExpression BindKey(Expression value, Scope scope, List<OutputColumn> columns, string clause) =>
-        OutputNames.Find(value, columns, clause) ?? plan.Expressions.BindValue(value, scope);
-
     private static void CheckDistinct(
         SelectBody select, List<OutputColumn> columns, List<SortKey> order, List<BoundExpression> distinctOn, Query syntax)
     {
+        List<BoundExpression> missing = [.. distinctOn];
         for (int i = 0; i < order.Count; i++)
         {
             if (distinctOn.Count > 0)
             {
-                if (i < distinctOn.Count && !distinctOn.Exists(value => value == order[i].Value || value.Matches(order[i].Value)))
+                missing.RemoveAll(order[i].Value.Matches);
+                if (missing.Count > 0 && !distinctOn.Exists(order[i].Value.Matches))
                 {
                     throw new SqlException(SqlState.InvalidColumnReference,
                         "SELECT DISTINCT ON expressions must match initial ORDER BY expressions", select.DistinctOn[0].Position);
                 }
             }
-            else if (!columns.Exists(column => column.Value == order[i].Value || column.Value.Matches(order[i].Value)))
+            else if (!columns.Exists(column => column.Value.Matches(order[i].Value)))
             {
                 throw new SqlException(SqlState.InvalidColumnReference,
                     "for SELECT DISTINCT, ORDER BY expressions must appear in select list", syntax.OrderBy[i].Value.Position);

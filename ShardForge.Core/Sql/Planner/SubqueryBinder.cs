@@ -66,6 +66,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
     private QueryPlan PlanExists(Query query, Scope scope)
     {
         QueryPlan inner = plan.Queries.Plan(query, scope);
+        if ((inner.Source as SelectSource)?.WithoutOutput() is { } bare && plan.TryReplan())
+            inner = new QueryPlan(bare, [], inner.IsCorrelated) { HasSideEffects = inner.HasSideEffects };
         return inner is { IsCorrelated: false, HasSideEffects: false, Source: SelectSource { Items.Count: > 1 } }
             ? inner with { Node = inner.PushDown(plan, [], new RowGoal([], Rows: 1), static _ => null).Access.Node } : inner;
     }

@@ -60,23 +60,7 @@ internal sealed class AggregateCall
     /// Returns whether one accumulator can serve both calls. Calls with volatile arguments never share, because each must draw its own
     /// values.
     /// </summary>
-    public bool IsSame(AggregateCall other)
-    {
-        if ((Function.Template ?? Function) != (other.Function.Template ?? other.Function)
-            || IsDistinct != other.IsDistinct || OrderBy.Count + other.OrderBy.Count > 0
-            || Arguments.Count != other.Arguments.Count || Filter is null != other.Filter is null
-                || Filter?.Matches(other.Filter!) == false)
-            return false;
-        for (int i = 0; i < Arguments.Count; i++)
-        {
-            if (!Arguments[i].Matches(other.Arguments[i]))
-                return false;
-        }
-
-        return !Reads.Any(static value => value is not null && IsVolatile(value));
-    }
-
-    private static bool IsVolatile(BoundExpression value) => value.Operands.Any(IsVolatile)
-        || value is FunctionValue { Function.Volatility: Volatility.Volatile } or RoutineValue { Routine.Volatility: Volatility.Volatile }
-            or SlotValue { Subquery.HasSideEffects: true };
+    public bool IsSame(AggregateCall other) => (Function.Template ?? Function) == (other.Function.Template ?? other.Function)
+        && IsDistinct == other.IsDistinct && Arguments.Count == other.Arguments.Count && SortKey.AllMatch(OrderBy, other.OrderBy)
+        && VolatilityCheck.AreSame(Reads, other.Reads);
 }

@@ -30,6 +30,9 @@ internal sealed class GroupList
     /// <summary>The slot that holds the index of a row's grouping set.</summary>
     public int SetSlot { get; private set; } = -1;
 
+    /// <summary>The volatile expressions of an ordinary GROUP BY.</summary>
+    public PinnedKeys Pinned { get; } = new();
+
     /// <summary>The expressions that are in every grouping set.</summary>
     public List<BoundExpression> Common => Sets is null
         ? _values : [.. _values.Where((_, i) => Sets.All(set => set.Contains(i)))];
@@ -54,10 +57,15 @@ internal sealed class GroupList
             _slots.Add(value is SlotValue slot ? slot.Slot : layout.Allocate());
     }
 
+    public void PinVolatile(RowLayout layout) => _values.ForEach(value => Pinned.Add(value, layout));
+
+    /// <summary>Returns the slot in which a group has the value of an expression, or else the expression.</summary>
     public BoundExpression Replace(BoundExpression value)
     {
-        if (Sets is null || value is SlotValue { Subquery: null })
+        if (value is SlotValue { Subquery: null })
             return value;
+        if (Sets is null)
+            return Pinned.Find(value) ?? value;
         int index = _values.FindIndex(other => other.Matches(value));
         return index < 0 ? value : _values[index] as SlotValue ?? new SlotValue(value.Type, value.Modifier, _slots[index]);
     }

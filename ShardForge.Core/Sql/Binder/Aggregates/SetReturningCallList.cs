@@ -16,6 +16,9 @@ internal sealed class SetReturningCallList(RowLayout layout)
         public bool Owns(int slot) => Array.Exists(Columns, column => column.UsedSlot == slot);
     }
 
+    /// <summary>Whether the select list is bound. Its items share no call with volatile arguments, but later clauses do.</summary>
+    public bool IsComplete { get; set; }
+
     /// <summary>The arguments, which are evaluated before the functions run.</summary>
     public IEnumerable<BoundExpression> Arguments => _entries.SelectMany(static entry => entry.Call.Arguments);
 
@@ -24,8 +27,9 @@ internal sealed class SetReturningCallList(RowLayout layout)
     /// </summary>
     public BoundExpression Add(SetReturningCall call, IReadOnlyList<(string Name, SqlType Type)> columns)
     {
-        Entry? entry = _entries.Find(other => other.Call.Name == call.Name && other.Call.Arguments.Count == call.Arguments.Count
-            && other.Call.Arguments.Zip(call.Arguments).All(static pair => pair.First.Matches(pair.Second)));
+        Entry? entry = !IsComplete && call.Arguments.Any(VolatilityCheck.MayDiffer) ? null
+            : _entries.Find(other => other.Call.Name == call.Name && other.Call.Arguments.Count == call.Arguments.Count
+                && other.Call.Arguments.Zip(call.Arguments).All(static pair => pair.First.Matches(pair.Second)));
         if (entry is null)
         {
             int level = _entries.Where(inner => call.Arguments.Any(argument => SlotFinder.Any(argument, inner.Owns)))

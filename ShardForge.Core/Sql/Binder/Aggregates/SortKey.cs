@@ -16,6 +16,9 @@ internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool Is
     public bool Matches(SortKey other) =>
         IsDescending == other.IsDescending && IsNullsFirst == other.IsNullsFirst && Value.Matches(other.Value);
 
+    public static bool AllMatch(IReadOnlyList<SortKey> left, IReadOnlyList<SortKey> right) =>
+        left.Count == right.Count && left.Zip(right).All(static pair => pair.First.Matches(pair.Second));
+
     public int Compare(SqlValue left, SqlValue right)
     {
         if (left.IsNull || right.IsNull)

@@ -11,6 +11,9 @@ internal sealed class WindowList(IReadOnlyList<NamedWindow> names)
 {
     public List<WindowCall> Calls { get; } = [];
 
+    /// <summary>The volatile partition keys and sort keys. Windows that have the same key share its value.</summary>
+    public PinnedKeys Pinned { get; } = new();
+
     /// <summary>Resolves a window reference, merging in the clauses of the named windows that it is based on.</summary>
     public WindowDefinition Resolve(WindowReference reference)
     {
@@ -45,8 +48,8 @@ internal sealed class WindowList(IReadOnlyList<NamedWindow> names)
         ?? throw new SqlException(SqlState.UndefinedObject, $"window \"{name}\" does not exist", position);
 
     /// <summary>The arguments, partition keys and sort keys. In a grouped query, each must have a single value for each group.</summary>
-    public IEnumerable<BoundExpression> Values =>
-        Calls.SelectMany(static call => call.Arguments.Concat(call.PartitionBy).Concat(call.OrderBy.Select(static key => key.Value)));
+    public IEnumerable<BoundExpression> Values => Pinned.Values.Concat(
+        Calls.SelectMany(static call => call.Arguments.Concat(call.PartitionBy).Concat(call.OrderBy.Select(static key => key.Value))));
 }
 
 /// <summary>Binds a call with OVER. Like an aggregate, the call gets a slot for its result.</summary>
@@ -65,6 +68,7 @@ internal static class WindowBinder
         (scope.Windows, scope.SetFunctions) = (null, null);
         try
         {
+            int firstStep = scope.Subqueries.Count;
             BoundExpression[] given = [.. call.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
             (ResolvedFunction function, BoundExpression[] arguments) = calls.BindArguments(call, given);
             if (function.Function.Kind is not (FunctionKind.Aggregate or FunctionKind.Window))
@@ -73,25 +77,30 @@ internal static class WindowBinder
                     $"OVER specified, but {call.Name.Name} is not a window function nor an aggregate function", call.Position);
             }
 
-            SortKey[] order = [.. window.OrderBy.Select(item => SortKeyBinder.Bind(item, plan.Expressions.BindValue(item.Value, scope)))];
+            BoundExpression? filter = calls.BindFilter(call, scope, firstStep);
+            SortKey[] order = [.. window.OrderBy.Select(item => SortKeyBinder.Bind(item, BindKey(item.Value)))];
             WindowCall bound = new()
             {
                 Function = function.Function,
                 Create = function.Function.BindAggregate?.Invoke(function.Arguments),
                 Arguments = arguments,
-                Filter = call.Filter is null ? null : plan.Expressions.BindCondition(call.Filter, scope, "FILTER"),
-                PartitionBy = [.. window.PartitionBy.Select(value => plan.Expressions.BindValue(value, scope))],
+                Filter = filter,
+                PartitionBy = [.. window.PartitionBy.Select(BindKey)],
                 OrderBy = order,
                 Frame = BindFrame(plan, window.Frame, order, scope),
                 Slot = plan.Layout.Allocate(),
             };
-            list.Calls.Add(bound);
-            return new SlotValue(function.Result, TypeModifier.None, bound.Slot);
+            WindowCall? same = list.Calls.Find(bound.IsSame);
+            if (same is null)
+                list.Calls.Add(bound);
+            return new SlotValue(function.Result, TypeModifier.None, (same ?? bound).Slot);
         }
         finally
         {
             (scope.Windows, scope.SetFunctions) = (list, sets);
         }
+
+        BoundExpression BindKey(Expression key) => list.Pinned.Add(plan.Expressions.BindOnce(key, scope, list.Pinned.Find), plan.Layout);
     }
 
     private static Frame BindFrame(BindContext plan, WindowFrame? frame, SortKey[] order, Scope scope)

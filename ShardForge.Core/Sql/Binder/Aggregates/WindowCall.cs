@@ -24,6 +24,16 @@ internal sealed class WindowCall
 
     /// <summary>The slot that receives the result.</summary>
     public required int Slot { get; init; }
+
+    private IEnumerable<BoundExpression?> Reads =>
+        [Filter, Frame.StartOffset, Frame.EndOffset, .. Arguments, .. PartitionBy, .. OrderBy.Select(static key => key.Value)];
+
+    /// <summary>Returns whether one result can serve both calls.</summary>
+    public bool IsSame(WindowCall other) => (Function.Template ?? Function) == (other.Function.Template ?? other.Function)
+        && (Frame.Unit, Frame.Start, Frame.End, Frame.Exclusion)
+            == (other.Frame.Unit, other.Frame.Start, other.Frame.End, other.Frame.Exclusion)
+        && (Arguments.Count, PartitionBy.Count) == (other.Arguments.Count, other.PartitionBy.Count)
+        && SortKey.AllMatch(OrderBy, other.OrderBy) && VolatilityCheck.AreSame(Reads, other.Reads);
 }
 
 /// <summary>A window frame: the rows around the current row that a window function sees.</summary>

@@ -64,11 +64,13 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
             && Operands.Zip(other.Operands).All(pair => pair.First.Matches(pair.Second, slotInOther));
 
     /// <summary>
-    /// Returns whether two expressions over the same row are structurally equal, and so give the same value. GROUP BY matches expressions
-    /// this way.
+    /// Returns whether two expressions over the same row are structurally equal, and so give the same value unless they are volatile.
+    /// GROUP BY matches expressions this way.
     /// </summary>
     public virtual bool Matches(BoundExpression other)
     {
+        if (other == this)
+            return true;
         if (GetType() != other.GetType() || !HasSameType(other) || Operands.Count != other.Operands.Count || !HasSameData(other))
             return false;
         for (int i = 0; i < Operands.Count; i++)

@@ -116,8 +116,7 @@ internal sealed class FunctionValue : BoundExpression
 
     protected override bool HasSameData(BoundExpression other) =>
         ((FunctionValue)other).Function is var theirs && Function.Schema is null
-            ? theirs == Function && Function.Volatility != Volatility.Volatile
-            : theirs.Schema == Function.Schema && theirs.Name == Function.Name;
+            ? theirs == Function : theirs.Schema == Function.Schema && theirs.Name == Function.Name;
 }
 
 /// <summary>A cast to another type, or a length coercion to another type modifier.</summary>

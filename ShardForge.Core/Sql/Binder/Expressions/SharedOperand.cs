@@ -11,6 +11,15 @@ internal sealed class SharedOperand(BoundExpression operand, BoundExpression bod
     // Repeating an operand doubles the work with each nesting level. A small operand is still repeated, so that the planner can see it.
     private const int RepeatedNodesMax = 1_000;
 
+    private static readonly SqlFunction s_read = new()
+    {
+        Name = "operand",
+        Arguments = [],
+        Result = SqlTypes.Unknown,
+        Volatility = Volatility.Volatile,
+        Bind = static _ => static (_, _) => s_threadValue,
+    };
+
     // Evaluation is synchronous, so a thread-local can hold the value while the body runs.
     [ThreadStatic]
     private static SqlValue s_threadValue;
@@ -24,15 +33,7 @@ internal sealed class SharedOperand(BoundExpression operand, BoundExpression bod
     {
         if (!VolatilityCheck.IsVolatile(operand) && operand.Size <= RepeatedNodesMax)
             return bindBody(operand);
-        SqlFunction read = new()
-        {
-            Name = "operand",
-            Arguments = [],
-            Result = operand.Type,
-            Volatility = Volatility.Volatile,
-            Bind = static _ => static (_, _) => s_threadValue,
-        };
-        return new SharedOperand(operand, bindBody(new FunctionValue(new ResolvedFunction(read, [], operand.Type), [])));
+        return new SharedOperand(operand, bindBody(new FunctionValue(new ResolvedFunction(s_read, [], operand.Type), [])));
     }
 
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)

@@ -6,8 +6,8 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Binder.Subqueries;
 
 /// <summary>
-/// Guards function calls in the branches of CASE, COALESCE and OR. A call that is a plan step runs before the expression that uses it, so
-/// without a guard it would run even if its branch is not taken, and a recursive function would never end.
+/// Guards function calls in the branches of CASE, COALESCE, AND and OR. A call that is a plan step runs before the expression that uses
+/// it, so without a guard it would run even if its branch is not taken, and a recursive function would never end.
 /// </summary>
 /// <remarks>
 /// A branch is guarded by the failure of all earlier conditions, which would make n branches cost n squared. So once there are several, a
@@ -50,23 +50,49 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
 
     private void StorePassed(int position)
     {
-        SlotValue passed = new(SqlTypes.Boolean, TypeModifier.None, plan.Layout.Allocate());
-        scope.Subqueries.Insert(position,
-            new Subquery(SubqueryKind.Exists, plan.PlanSingleRow(), passed.Slot) { Guards = [new LogicValue(isAnd: true, [.. _passed])] });
+        SlotValue passed = Store(new LogicValue(isAnd: true, [.. _passed]), position);
         _passed.Clear();
         _passed.Add(new BooleanTestValue(passed, expected: true, isNegated: false));
         _stableCount = 1;
     }
 
+    /// <summary>Inserts a step that evaluates a condition. Its slot is true or NULL.</summary>
+    private SlotValue Store(BoundExpression condition, int position)
+    {
+        SlotValue result = new(SqlTypes.Boolean, TypeModifier.None, plan.Layout.Allocate());
+        scope.Subqueries.Insert(position, new Subquery(SubqueryKind.Exists, plan.PlanSingleRow(), result.Slot) { Guards = [condition] });
+        return result;
+    }
+
+    /// <summary>
+    /// Binds a condition that is written after the expressions that it guards, such as FILTER. Their steps start at
+    /// <paramref name="first"/>.
+    /// </summary>
+    public BoundExpression? BindAfter(int first, Func<BoundExpression?> bind)
+    {
+        List<Subquery> steps = scope.Subqueries[first..];
+        if (bind() is not { } condition)
+            return null;
+        if (steps.Count > 0 && VolatilityCheck.IsVolatile(condition))
+            condition = Store(condition, scope.Subqueries.Count);
+        scope.Subqueries.RemoveRange(first, steps.Count);
+        scope.Subqueries.AddRange(steps.Select(step => step with { Guards = [condition, .. step.Guards] }));
+        return condition;
+    }
+
     /// <summary>Records that later branches are reached only if <paramref name="passed"/> is true.</summary>
     public void Pass(BoundExpression passed) => _passed.Add(passed);
 
-    public BoundExpression[] BindInTurn(IReadOnlyList<Expression> operands, Func<Expression, BoundExpression> bind, Func<BoundExpression,
-        BoundExpression> isPassed)
+    public BoundExpression[] BindInTurn(IReadOnlyList<Expression> operands, Func<Expression, BoundExpression> bind,
+        Func<BoundExpression, BoundExpression?> isPassed)
     {
         BoundExpression[] bound = new BoundExpression[operands.Count];
         foreach ((int index, Expression operand) in operands.Index())
-            Pass(isPassed(bound[index] = Bind(() => bind(operand))));
+        {
+            if (isPassed(bound[index] = Bind(() => bind(operand))) is { } passed)
+                Pass(passed);
+        }
+
         return bound;
     }
 }

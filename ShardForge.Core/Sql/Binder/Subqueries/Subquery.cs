@@ -54,6 +54,11 @@ internal sealed record Subquery(SubqueryKind Kind, IBoundQuery Query, int Slot)
     /// <summary>Whether this is a function that is called again for each row.</summary>
     public bool IsCall => Arguments is not null && Query.IsCorrelated;
 
+    /// <summary>Whether the function is declared stable or immutable, so that a call whose result is not read may be left out.</summary>
+    public bool IsStable { get; init; }
+
+    public bool IsVolatileCall => IsCall && !IsStable;
+
     public bool HasSideEffects => IsCall || Query.HasSideEffects;
 
     /// <summary>Whether the subquery has the same value for all rows of the enclosing query.</summary>

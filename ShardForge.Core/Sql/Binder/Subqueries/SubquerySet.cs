@@ -49,9 +49,13 @@ internal sealed class SubquerySet(IEnumerable<Subquery> queries)
     }
 
     /// <summary>
-    /// Takes the subqueries for the final operator, along with all remaining function calls. The calls run in the order in which they were
-    /// written.
+    /// Takes the subqueries for the final operator, along with all remaining volatile calls. Those with side effects run in the order in
+    /// which they were written.
     /// </summary>
-    public List<Subquery> TakeRest(IEnumerable<BoundExpression> expressions) => Take([.. _bySlot.Values.Where(static query => query.IsCall)
-        .Select(static query => new SlotValue(SqlTypes.Unknown, TypeModifier.None, query.Slot)), .. expressions]);
+    public List<Subquery> TakeRest(IEnumerable<BoundExpression> expressions)
+    {
+        HashSet<int> needed = [.. NeededBy(expressions).Select(static query => query.Slot)];
+        return Take([.. _bySlot.Values.Where(query => query.IsVolatileCall || (query.HasSideEffects && needed.Contains(query.Slot)))
+            .Select(static query => new SlotValue(SqlTypes.Unknown, TypeModifier.None, query.Slot)), .. expressions]);
+    }
 }

@@ -36,5 +36,7 @@ internal sealed class CommentRunner(DdlContext context)
 
     private uint? FindConstraint(NamedObject target, string name) => target.Definition is UserType domain
         ? domain.Checks.Where(check => check.Name == name).Select(static check => (uint?)Oids.Of(check.Id)).FirstOrDefault()
-        : target.Relation?.Constraints.FirstOrDefault(each => each.Name == name)?.Oid;
+        : target.Relation?.Constraints.FirstOrDefault(each => each.Name == name)?.Oid
+            ?? context.Catalog.FindRules(Oids.IdOf(target.Oid))?.Triggers.Where(each => each.Constraint > 0 && each.Name == name)
+                .Select(static each => (uint?)Oids.Of(each.Constraint)).FirstOrDefault();
 }

@@ -47,12 +47,12 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
     {
         AggregateCall call = calls[number];
         Waiting waiting = _waiting[number] ??= new Waiting(call, run);
-        SqlValue[] entry = waiting.Entry;
+        (SqlValue[] entry, int[] keys) = (waiting.Entry, waiting.KeyIndexes);
         entry[0] = SqlValue.From((long)group);
         for (int i = 0; i < call.OrderBy.Count; i++)
             entry[1 + i] = call.OrderBy[i].Value.Evaluate(row, run);
         for (int i = 0; i < call.Arguments.Count; i++)
-            entry[1 + call.OrderBy.Count + i] = call.Arguments[i].Evaluate(row, run);
+            entry[1 + call.OrderBy.Count + i] = keys[i] >= 0 ? entry[1 + keys[i]] : call.Arguments[i].Evaluate(row, run);
         if (call.OrderBy.Count > 0)
         {
             waiting.Sorter.Add([.. entry]);
@@ -121,6 +121,10 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
 
         /// <summary>A scratch buffer for the entry being built.</summary>
         public SqlValue[] Entry { get; } = new SqlValue[1 + call.OrderBy.Count + call.Arguments.Count];
+
+        /// <summary>For each argument, the index of the sort key that is the same expression, or -1. It is evaluated only once.</summary>
+        public int[] KeyIndexes { get; } =
+            [.. call.Arguments.Select(argument => call.OrderBy.ToList().FindIndex(key => key.Value == argument))];
 
         public KeyTable Seen => field ??= new(Array.ConvertAll(Order, static key => key.Value));
 

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
@@ -52,13 +53,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         Scope both = new(scope.Outer);
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
         BoundExpression?[] assigned = new ModifyPlanner(plan).BindAssignments(target, clause.Assignments, both);
-        BoundExpression? where = clause.UpdateWhere is null ? null : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE");
-        if (target.BindConditions(both, isOfScan: false) is [_, ..] conditions)
-        {
-            VisibleRowValue visible = new(new LogicValue(isAnd: true, conditions), target.ViewName!);
-            where = where is null ? visible : new LogicValue(isAnd: true, [visible, where]);
-        }
-
+        BoundExpression? where = new BranchGuards(plan, both).BindAfter(first: 0, () => BindUpdateCondition(both));
         target.RequireStoredColumns(both.Tables[1]);
         plan.HideWritesFrom(both);
         return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)
@@ -68,6 +63,16 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
             Policies = target.Security?.CheckNew(PolicyCommand.Update),
             OldRowPolicies = target.Security?.CheckOld(PolicyCommand.Update, "new row"),
         });
+    }
+
+    private BoundExpression? BindUpdateCondition(Scope both)
+    {
+        BoundExpression? where = clause.UpdateWhere is null ? null
+            : plan.Expressions.BindCondition(clause.UpdateWhere, both, "WHERE", isSplit: false);
+        if (target.BindConditions(both, isOfScan: false) is not [_, ..] conditions)
+            return where;
+        VisibleRowValue visible = new(new LogicValue(isAnd: true, conditions), target.ViewName!);
+        return where is null ? visible : new LogicValue(isAnd: true, [visible, where]);
     }
 
     /// <summary>Infers the arbiter indexes from the conflict target. Returns null if the clause has no conflict target.</summary>

@@ -27,6 +27,7 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
         {
             foreach (GroupingItem item in select.GroupBy)
                 BindElement(item);
+            _groups.PinVolatile(plan.Layout);
         }
         else
         {
@@ -115,6 +116,6 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
             && OutputNames.Find(value, columns, "GROUP BY") is { } output)
             return output;
         return value is NumberLiteral or StringLiteral or NullLiteral or BooleanLiteral
-            ? OutputNames.Find(value, columns, "GROUP BY")! : plan.Expressions.BindValue(value, scope);
+            ? OutputNames.Find(value, columns, "GROUP BY")! : OutputNames.BindExpression(plan, value, scope, columns, _groups.Values);
     }
 }

@@ -110,7 +110,10 @@ internal sealed class RoutineBinder(PlanContext plan)
             throw new SqlException(
                 SqlState.FeatureNotSupported, $"aggregate function {call.Name} does not support use as a window function");
         Use(instance.Routine, call);
-        return (UserAggregate.Bind(plan, instance), inputs);
+        string key = RoutinePlan.KeyOf(instance, plan.Evaluation);
+        if (!plan.UserAggregates.TryGetValue(key, out ResolvedFunction? function))
+            plan.UserAggregates[key] = function = UserAggregate.Bind(plan, instance);
+        return (function, inputs);
     }
 
     /// <summary>See <see cref="PlanContext.TryBindPart"/>.</summary>
@@ -202,7 +205,7 @@ internal sealed class RoutineBinder(PlanContext plan)
             || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
         QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = [.. inputs] });
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = [.. inputs], IsStable = !node.IsVolatile });
         return new RoutineValue(instance.Routine, inputs, new SlotValue(type, TypeModifier.None, result));
     }
 }

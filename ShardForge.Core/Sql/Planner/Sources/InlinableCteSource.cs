@@ -25,7 +25,7 @@ internal sealed class InlinableCteSource(QuerySource query, CteScanNode shared) 
 
     public override bool IsKnownEmpty(ConstantFoldingEffects constants) => shared.ReaderCount == 1 && Query.IsKnownEmpty(constants);
 
-    public override bool Accepts(BoundExpression expression) => Query.Accepts(expression);
+    public override bool Accepts(BoundExpression expression, bool isCondition) => Query.Accepts(expression, isCondition);
 
     public override AccessPath? PushDown(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         Query.PushDown(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2)

@@ -25,7 +25,7 @@ internal abstract class QuerySource
     public virtual bool IsKnownEmpty(ConstantFoldingEffects constants) => false;
 
     /// <summary>Returns whether a condition on the query's columns can be pushed down without changing the result.</summary>
-    public abstract bool Accepts(BoundExpression expression);
+    public abstract bool Accepts(BoundExpression expression, bool isCondition);
 
     /// <summary>
     /// Plans the query with additional conditions and a row goal. Returns null if filtering <see cref="Whole"/> is the better plan.

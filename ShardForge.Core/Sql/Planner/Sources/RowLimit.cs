@@ -38,9 +38,12 @@ internal sealed record RowLimit(BoundExpression? Limit, BoundExpression? Offset,
         _ => CountDefault,
     };
 
-    public AccessPath Apply(AccessPath input, IReadOnlyList<SortKey> order)
+    public AccessPath Apply(AccessPath input, IReadOnlyList<SortKey> order, bool givesSkipped = false)
     {
-        LimitNode node = new(IsFixed ? PushDown(input.Node) : input.Node, Limit, Offset, WithTies ? order : []);
+        LimitNode node = new(IsFixed ? PushDown(input.Node) : input.Node, Limit, Offset, WithTies ? order : [])
+        {
+            GivesSkipped = givesSkipped,
+        };
         AccessPath limited = input.Then(node, rows: Math.Min(input.Rows, Rows));
         return Queries.Count == 0 ? limited : limited.After(new SubqueryNode(new SingleRowNode(), Queries));
     }

@@ -24,24 +24,29 @@ internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Group
         [.. Columns.Select(static column => column.Value), .. Order.Select(static key => key.Value), .. DistinctOn,
             .. Having is null ? [] : new[] { Having }, .. Windows.Values, .. Functions.Arguments, .. Aggregates.DirectArguments];
 
-    /// <summary>Stores volatile output columns in slots, so that ORDER BY, DISTINCT and every consumer see the same value.</summary>
+    /// <summary>Stores volatile columns and keys in slots, so that ORDER BY, DISTINCT and every consumer see the same value.</summary>
     public List<(BoundExpression Value, int Slot)> PinVolatileColumns(RowLayout layout)
     {
         List<(BoundExpression, int)> pinned = [];
         for (int i = 0; i < Columns.Count; i++)
         {
-            BoundExpression value = Columns[i].Value;
-            if (!VolatilityCheck.IsVolatile(value))
-                continue;
+            if (VolatilityCheck.IsVolatile(Columns[i].Value))
+                Columns[i] = Columns[i] with { Value = Pin(Columns[i].Value) };
+        }
+
+        while (Order.Select(static each => each.Value).Concat(DistinctOn).FirstOrDefault(VolatilityCheck.IsVolatile) is { } key)
+            Pin(key);
+        return pinned;
+
+        SlotValue Pin(BoundExpression value)
+        {
             SlotValue place = new(value.DeclaredType, value.Modifier, layout.Allocate());
             pinned.Add((value, place.Slot));
-            Columns[i] = Columns[i] with { Value = place };
             for (int k = 0; k < Order.Count; k++)
                 Order[k] = Order[k].Value == value ? Order[k] with { Value = place } : Order[k];
             for (int k = 0; k < DistinctOn.Count; k++)
                 DistinctOn[k] = DistinctOn[k] == value ? place : DistinctOn[k];
+            return place;
         }
-
-        return pinned;
     }
 }

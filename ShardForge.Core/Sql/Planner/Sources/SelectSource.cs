@@ -53,7 +53,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     /// </summary>
     private bool GivesRowsLast => output is { DistinctOn: [_, ..], Order: [_, ..] }
         && !SlotFinder.All(output.Order.Select(static key => key.Value).Concat(output.DistinctOn)).Any(slot => output.Functions.Owns(slot)
-            || queries.Any(query => query.Slot == slot) || _pinned.Exists(each => each.Slot == slot));
+            || queries.Any(query => query.Slot == slot) || IsPinned(slot));
 
     public override QuerySource? WithColumns(List<OutputColumn> columns)
     {
@@ -81,14 +81,18 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public override ColumnEstimate? Describe(BoundExpression column) => _selectivity.Describe(column);
 
-    public override bool Accepts(BoundExpression expression) => Limit is null && !IsVolatile
+    // A volatile query must run once and to its end, so it takes neither an order nor a condition on the rows of another table.
+    public override bool Accepts(BoundExpression expression, bool isCondition) => Limit is null
+        && (!IsVolatile || (isCondition && SlotFinder.All([expression]).All(IsOwned)))
         && (!output.IsGrouped || output.Groups is { Sets: null }) && !SlotFinder.Any(expression, IsComputed)
         && output.Windows.Calls.TrueForAll(call => IsMadeOf(expression, call.PartitionBy))
         && (output.DistinctOn.Count == 0 || IsMadeOf(expression, output.DistinctOn));
 
     private bool IsComputed(int slot) => output.Aggregates.Calls.Any(call => call.Slot == slot) || queries.Any(query => query.Slot == slot)
         || output.Windows.Calls.Exists(call => call.Slot == slot) || output.Functions.Owns(slot) || _groupedFunctions.Owns(slot)
-        || _pinned.Exists(each => each.Slot == slot);
+        || IsPinned(slot);
+
+    private bool IsPinned(int slot) => _pinned.Exists(each => each.Slot == slot);
 
     public bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
 
@@ -104,6 +108,20 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         && (Limit is null || (query.Kind == SubqueryKind.Exists
             && Limit is { Offset: null, Limit: ConstantValue { Value: { IsNull: false, Integer: > 0 } } }));
 
+    /// <summary>
+    /// Returns the query of EXISTS without its select list and order, which PostgreSQL does not evaluate. Returns null if they compute
+    /// nothing, or if they affect whether there is a row.
+    /// </summary>
+    public SelectSource? WithoutOutput() =>
+        !output.Streams || Locks?.IsEmpty == false || Limit is not (null or { Offset: null }) || queries.Count + _pinned.Count == 0 ? null
+        : new(plan, items, conditions, output with { Columns = [], Order = [], DistinctOn = [] }, queries: [])
+        {
+            Limit = Limit,
+            IsVolatile = IsVolatile,
+            OuterUses = OuterUses,
+            HasWith = HasWith,
+        };
+
     /// <summary>Returns the query with other conditions and columns, and without its order, DISTINCT and limit.</summary>
     public SelectSource WithoutCorrelation(IReadOnlyList<BoundExpression> own, List<OutputColumn> columns) =>
         new(plan, items, own, output with { Columns = columns, Order = [] }, queries);
@@ -111,16 +129,16 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     public override AccessPath PushDown(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
     {
         IReadOnlyList<SortKey> order = output.Order.Count > 0 ? output.Order : goal.Order;
-        RowGoal wanted = !output.Streams || order.Any(static key => VolatilityCheck.IsVolatile(key.Value)) ? RowGoal.All
+        RowGoal wanted = !output.Streams || order.Any(key => SlotFinder.Any(key.Value, IsPinned)) ? RowGoal.All
             : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
-        BoundExpression[] all = [.. conditions, .. pushed];
+        ILookup<bool, BoundExpression> having = (output.Having is null ? [] : Conjunction.Split(output.Having)).ToLookup(AppliesToRows);
+        BoundExpression[] all = [.. conditions, .. pushed, .. having[true]];
         AccessPath access = JoinPlanner.Plan(plan, items, all, wanted);
         access = TryFirstRows(all, access, order, Limit?.Rows ?? goal.Rows) ?? access;
         SubquerySet pending = new(queries);
         if (output.IsGrouped)
             access = Group(TryMinMaxIndexScan(all, access) ?? access, pending);
-        if (output.Having is { } having)
-            access = access.Compute(pending.Take([having])).Filter(Conjunction.Split(having), Selectivity.Unknown);
+        access = access.Compute(pending.Take(having[false])).Filter([.. having[false]], Selectivity.Unknown);
         access = access.Compute(pending.Take(output.Windows.Values.Concat(WindowClauses)));
         access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
@@ -129,12 +147,16 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         return finished with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
     }
 
+    /// <summary>Returns whether a condition of HAVING reads only grouping columns, so that it can be applied before grouping.</summary>
+    private bool AppliesToRows(BoundExpression condition) =>
+        output.Groups is { Sets: null } && !VolatilityCheck.IsVolatile(condition) && SlotFinder.All([condition]).All(IsOwned);
+
     private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
     {
         List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
         BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
-        bool pinsEarly = _pinned.Exists(each => SlotFinder.All(keys).Contains(each.Slot));
-        access = (pinsEarly ? Pin(access, pending) : access).Compute(pending.Take(keys));
+        ILookup<bool, (BoundExpression Value, int Slot)> isEarly = _pinned.ToLookup(each => SlotFinder.All(keys).Contains(each.Slot));
+        access = Pin(access, [.. isEarly[true]], pending).Compute(pending.Take(keys));
 
         // Plain DISTINCT runs before the sort, which leaves less to sort. DISTINCT ON depends on the order, so it runs after.
         if (IsDistinct && output.DistinctOn.Count == 0)
@@ -153,33 +175,39 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
                 isRowByRow: plan.CursorQuery is not null || (Limit is null && !isReadWhole)));
         }
 
-        access = Limit?.Apply(access, output.Order) ?? access;
+        // As in PostgreSQL, volatile functions are called for the rows that OFFSET skips too.
+        bool skipsLast = Limit is { Offset: { } offset, Queries: [] } && !VolatilityCheck.IsVolatile(offset)
+            && (isEarly[false].Any() || queries.Any(query => query.IsVolatileCall && pending.Find(query.Slot) is not null));
+        access = Limit?.Apply(access, output.Order, givesSkipped: skipsLast) ?? access;
         access = access.Compute(pending.TakeRest(Outputs.Concat(_pinned.Select(static each => each.Value))));
-        return pinsEarly ? access : Pin(access, pending);
+        access = Pin(access, [.. isEarly[false]], pending);
+        return skipsLast ? access.Then(new LimitNode(access.Node, limit: null, Limit!.Offset, tieKeys: [])) : access;
     }
 
     private AccessPath Deduplicate(AccessPath access, List<BoundExpression> values, bool isReadWhole) =>
         access.Then(new DistinctNode(access.Node, values) { IsReadWhole = isReadWhole }, access.Rows * CostModel.HashProbe,
             _selectivity.CountGroups(values, access.Rows));
 
-    private AccessPath Pin(AccessPath access, SubquerySet pending)
+    private static AccessPath Pin(AccessPath access, List<(BoundExpression Value, int Slot)> pinned, SubquerySet pending)
     {
-        if (_pinned.Count == 0)
+        if (pinned.Count == 0)
             return access;
-        List<BoundExpression> values = _pinned.ConvertAll(static each => each.Value);
+        List<BoundExpression> values = pinned.ConvertAll(static each => each.Value);
         access = access.Compute(pending.Take(values));
-        return access.Then(new ProjectNode(access.Node, values, [.. _pinned.Select(static each => each.Slot)]));
+        return access.Then(new ProjectNode(access.Node, values, [.. pinned.Select(static each => each.Slot)]));
     }
 
     private AccessPath Group(AccessPath access, SubquerySet pending)
     {
         IReadOnlyList<BoundExpression> values = output.Groups?.Values ?? [];
         access = access.Then(_groupedFunctions.Apply(access.Node, pending)).Compute(pending.Take(values));
+        if (output.Groups is { Pinned: { Values.Count: > 0 } pinned })
+            (access, values) = (access.Then(pinned.Apply(access.Node)), [.. values.Select(output.Groups.Replace)]);
         PlanNode input = output.Aggregates.ApplySubqueries(access.Node);
         PlanNode node = output.Groups is { Sets: not null } sets
             ? new GroupingSetsNode(input, sets, output.Aggregates.Calls)
             : access.IsOrdered ? new OrderedAggregateNode(input, values, output.Aggregates.Calls)
-            : new AggregateNode(input, output.Groups?.Values, output.Aggregates.Calls) { Carried = FindCarried() };
+            : new AggregateNode(input, output.Groups is null ? null : values, output.Aggregates.Calls) { Carried = FindCarried() };
         return access.Then(node, access.Rows * CostModel.HashProbe, _selectivity.CountGroups(values, access.Rows));
     }
 

@@ -28,7 +28,7 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, List<Q
 
     /// <summary>EXCEPT keeps a condition out that could tell equal values apart. Pushed down, <c>extract(month from i) = 1</c> would take
     /// <c>'30 days'</c> out of the right side, so that <c>'1 month'</c> of the left side would stay.</summary>
-    public override bool Accepts(BoundExpression expression) => operation.Kind != SetOperationKind.Except
+    public override bool Accepts(BoundExpression expression, bool isCondition) => operation.Kind != SetOperationKind.Except
         || !SlotFinder.Any(expression, slot => Array.Exists(columns, column => column.Slot == slot && HasSeveralForms(column.Type)));
 
     private static bool HasSeveralForms(SqlType type) => type.IsRow || type.Element is not null || type.Category == TypeCategory.Range

@@ -163,7 +163,7 @@ internal sealed class QueryParser(Grammar grammar)
     private SelectBody ParseSelect(int position)
     {
         bool isDistinct = _tokens.Accept("distinct");
-        List<Expression> distinctOn = isDistinct && _tokens.Accept("on") ? _tokens.ListInBrackets(_grammar.Expressions.Parse) : [];
+        List<(Expression, Range)> distinctOn = isDistinct && _tokens.Accept("on") ? _tokens.ListInBrackets(ParseWithTokens) : [];
         if (!isDistinct)
             _tokens.Accept("all");
         List<SelectItem> items = isDistinct || !IsEndOfItems() ? ParseItems() : [];
@@ -179,13 +179,13 @@ internal sealed class QueryParser(Grammar grammar)
             isGroupingDistinct = _tokens.Accept("distinct");
             if (!isGroupingDistinct)
                 _tokens.Accept("all");
-            groupBy = _tokens.List(ParseGroupingItem);
+            groupBy = _tokens.List(() => ParseGroupingItem(items));
         }
 
         return new SelectBody(position, items)
         {
             IsDistinct = isDistinct,
-            DistinctOn = distinctOn,
+            DistinctOn = distinctOn.ConvertAll(key => Link(key, items)),
             Into = into,
             From = from,
             Where = where,
@@ -207,11 +207,21 @@ internal sealed class QueryParser(Grammar grammar)
         int position = _tokens.Position;
         if (_tokens.Accept("*"))
             return new SelectItem(position, new AllColumns(position, []), null);
-        Expression value = _grammar.Expressions.Parse();
-        if (_tokens.Accept("as"))
-            return new SelectItem(position, value, _tokens.Label());
-        return new SelectItem(position, value, TokenReader.IsBareLabel(_tokens.Current) ? _tokens.Take().Text : null);
+        (Expression value, Range tokens) = ParseWithTokens();
+        string? alias = _tokens.Accept("as") ? _tokens.Label() : TokenReader.IsBareLabel(_tokens.Current) ? _tokens.Take().Text : null;
+        return new SelectItem(position, value, alias) { Tokens = tokens };
     });
+
+    private (Expression Value, Range Tokens) ParseWithTokens()
+    {
+        int first = _tokens.Index;
+        return (_grammar.Expressions.Parse(), first.._tokens.Index);
+    }
+
+    /// <summary>Marks a key that repeats a select item. As in PostgreSQL, the two are computed once, even if they are volatile.</summary>
+    private Expression Link((Expression Value, Range Tokens) key, IReadOnlyList<SelectItem> items) =>
+        key.Value is not ColumnReference && items.FirstOrDefault(item => _tokens.AreAlike(item.Tokens, key.Tokens)) is { } repeated
+            ? key.Value with { RepeatedItem = repeated.Position } : key.Value;
 
     private IntoTable ParseInto()
     {
@@ -221,7 +231,7 @@ internal sealed class QueryParser(Grammar grammar)
         return new IntoTable(position, _tokens.ObjectName(), persistence);
     }
 
-    private GroupingItem ParseGroupingItem()
+    private GroupingItem ParseGroupingItem(List<SelectItem> items)
     {
         int position = _tokens.Position;
         if (_tokens.Accept("(", ")"))
@@ -229,18 +239,19 @@ internal sealed class QueryParser(Grammar grammar)
         if (_tokens.Is("rollup", "(") || _tokens.Is("cube", "("))
         {
             GroupingSetKind kind = _tokens.Take().Text == "rollup" ? GroupingSetKind.Rollup : GroupingSetKind.Cube;
-            return new GroupingSet(position, kind, _tokens.ListInBrackets(ParseGroupingExpression));
+            return new GroupingSet(position, kind, _tokens.ListInBrackets(() => ParseGroupingExpression(items)));
         }
 
         if (!_tokens.Accept("grouping", "sets"))
-            return ParseGroupingExpression();
+            return ParseGroupingExpression(items);
         int neighbours = _grammar.Height.Open(position);
-        GroupingSet sets = new(position, GroupingSetKind.Sets, _tokens.ListInBrackets(ParseGroupingItem));
+        GroupingSet sets = new(position, GroupingSetKind.Sets, _tokens.ListInBrackets(() => ParseGroupingItem(items)));
         _grammar.Height.Close(neighbours);
         return sets;
     }
 
-    private GroupingItem ParseGroupingExpression() => new GroupingExpression(_tokens.Position, _grammar.Expressions.Parse());
+    private GroupingItem ParseGroupingExpression(List<SelectItem> items) =>
+        new GroupingExpression(_tokens.Position, Link(ParseWithTokens(), items));
 
     private NamedWindow ParseNamedWindow()
     {
@@ -252,13 +263,13 @@ internal sealed class QueryParser(Grammar grammar)
 
     // ---- ORDER BY, LIMIT and locking clauses
 
-    public List<SortItem> ParseOrderBy()
+    public List<SortItem> ParseOrderBy(IReadOnlyList<SelectItem>? items = null)
     {
         _tokens.Expect("order", "by");
         return _tokens.List(() =>
         {
             int position = _tokens.Position;
-            Expression value = _grammar.Expressions.Parse();
+            Expression value = Link(ParseWithTokens(), items ?? []);
             OperatorName? @operator = _tokens.Accept("using") ? _grammar.Expressions.ParseOperatorName() : null;
             bool isDescending = @operator is null && ParseDescending();
             return new SortItem(position, value, isDescending, ParseNullsFirst()) { Using = @operator };
@@ -278,7 +289,7 @@ internal sealed class QueryParser(Grammar grammar)
     private Query ParseOptions(Query query)
     {
         if (_tokens.Is("order"))
-            query = query with { OrderBy = ParseOrderBy() };
+            query = query with { OrderBy = ParseOrderBy((((query.Body as NestedQuery)?.Query ?? query).Body as SelectBody)?.Items) };
         List<RowLock> locks = ParseLocks();
         query = ParseLimitAndOffset(query);
         if (locks.Count == 0)

@@ -37,6 +37,22 @@ internal sealed class TokenReader
 
     public ReadOnlySpan<Token> TakenSince(int index) => CollectionsMarshal.AsSpan(_tokens)[index.._index];
 
+    /// <summary>Returns whether two ranges of tokens are known to be spelled alike.</summary>
+    public bool AreAlike(Range one, Range other)
+    {
+        Span<Token> all = CollectionsMarshal.AsSpan(_tokens);
+        ReadOnlySpan<Token> left = all[one], right = all[other];
+        if (left.Length != right.Length)
+            return false;
+        for (int i = 0; i < left.Length; i++)
+        {
+            if (left[i].Kind != right[i].Kind || left[i].Text != right[i].Text || left[i].Kind == TokenKind.MoreRows)
+                return false;
+        }
+
+        return true;
+    }
+
     /// <summary>Returns the highest n of any <c>$n</c> among the tokens that were taken since an index, or 0.</summary>
     public int HighestParameterSince(int index)
     {

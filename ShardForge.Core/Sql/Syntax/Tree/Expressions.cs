@@ -8,6 +8,9 @@ internal abstract record Expression(int Position) : SyntaxNode(Position)
 {
     /// <summary>Whether this is the whole of an expression that the catalog stores.</summary>
     internal bool IsStoredRoot { get; init; }
+
+    /// <summary>For a key of GROUP BY, ORDER BY or DISTINCT ON: the position of the select item that it repeats, or 0.</summary>
+    internal int RepeatedItem { get; init; }
 }
 
 // ---- values

@@ -83,7 +83,11 @@ internal enum SetOperationKind
 /// <summary>
 /// An item of a select list. If <paramref name="Alias"/> is null, <see cref="ColumnNames"/> derives the name from the expression.
 /// </summary>
-internal sealed record SelectItem(int Position, Expression Value, string? Alias) : SyntaxNode(Position);
+internal sealed record SelectItem(int Position, Expression Value, string? Alias) : SyntaxNode(Position)
+{
+    /// <summary>The tokens of the value, as indexes into those of the parsed text.</summary>
+    internal Range Tokens { get; init; }
+}
 
 internal sealed record IntoTable(int Position, ObjectName Name, TablePersistence Persistence) : SyntaxNode(Position);
 
