@@ -35,6 +35,9 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
     /// <summary>Whether the plan relies on the order of the probe rows.</summary>
     public bool KeepsOrder { get; init; }
 
+    /// <summary>Whether the probe side is read even if the hash table is empty, because reading it has effects.</summary>
+    public bool AlwaysProbes { get; init; }
+
     public override IReadOnlyList<PlanNode> Inputs => [probe, build.Node];
 
     public override IEnumerable<BoundExpression?> Reads => [.. keys, .. build.Keys, .. conditions];
@@ -96,7 +99,7 @@ internal sealed class HashJoinNode(PlanNode probe, BoundExpression[] keys, JoinS
 
     private async IAsyncEnumerable<List<SqlValue[]>> ProbeAsync(JoinTable table, bool[]? matched, StatementRun run, SqlValue[] seed)
     {
-        if (table.Count == 0 && !KeepsProbe)
+        if (table.Count == 0 && !KeepsProbe && !AlwaysProbes)
             yield break;
 
         // Most probe rows of a right semi-join have no match. A stage drops them on the shards, and only the rest are matched here.

@@ -20,7 +20,8 @@ internal sealed class JoinGraph
     private readonly IReadOnlyList<Subquery> _computed;
 
     /// <summary>Builds the graph. <paramref name="computed"/> are the subqueries that are evaluated before the join starts.</summary>
-    public JoinGraph(PlanContext plan, IReadOnlyList<JoinItem> items, IEnumerable<BoundExpression> given, IReadOnlyList<Subquery> computed)
+    public JoinGraph(
+        PlanContext plan, IReadOnlyList<JoinItem> items, IEnumerable<BoundExpression> given, IReadOnlyList<Subquery> computed, RowGoal goal)
     {
         _plan = plan;
         _computed = computed;
@@ -39,6 +40,10 @@ internal sealed class JoinGraph
             relation is { IsLateral: false, Item: DerivedItem or FunctionItem, Item.IsCorrelated: true })
             || SlotFinder.All(conditions.Concat(Relations.SelectMany(static relation => relation.On)))
                 .Any(slot => !_owners.ContainsKey(slot) && plan.Subqueries.ConditionSubqueries.Find(slot) is null);
+
+        // Under a LIMIT the calls stay after the joins, so that a routine takes no lock for the rows that only fill a hash table.
+        if (double.IsInfinity(goal.Rows))
+            ScanCalls.Move(plan, this, conditions);
         conditions.RemoveAll(condition => TryAddFilter(condition, all));
         Equalities = new EqualityClasses(conditions, slot => _owners.GetValueOrDefault(slot));
         foreach (BoundExpression condition in conditions.Concat(Equalities.Derive(plan)))

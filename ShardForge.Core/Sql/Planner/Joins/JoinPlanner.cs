@@ -48,7 +48,7 @@ internal sealed class JoinPlanner
             return Check(conditions, plan.Subqueries.ConditionSubqueries.NeededBy(conditions));
         if (items is [TableItem table] && goal.IsAll && conditions.All(condition => condition is FunctionValue && table.IsOwn(condition)))
             return table.Plan(plan, conditions, goal);
-        JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: []));
+        JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: [], goal));
         AccessPath access = lazy.Plan(goal);
 
         // An uncorrelated scalar subquery can supply an index key if it is evaluated before the scan. Unless that is much cheaper, it is
@@ -58,7 +58,7 @@ internal sealed class JoinPlanner
         if (first.Length == 0 || conditions.Any(static condition => condition is ConstantValue { Value.Boolean: false }))
             return access;
         AccessPath start = Check([], first);
-        AccessPath eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first)).Plan(goal, start.Node);
+        AccessPath eager = new JoinPlanner(plan, new JoinGraph(plan, items, conditions, first, goal)).Plan(goal, start.Node);
         return lazy.Rank(eager, goal) < lazy.Rank(access with { Setup = access.Setup - start.Setup }, goal) / 2
             ? eager with { Setup = eager.Setup + start.Setup, Cost = eager.Cost + start.Cost } : access;
     }

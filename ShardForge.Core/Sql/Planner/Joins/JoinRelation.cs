@@ -28,6 +28,9 @@ internal sealed class JoinRelation(int number, JoinItem? item)
     /// <summary>The subqueries in <see cref="On"/>.</summary>
     public List<Subquery> Queries { get; set; } = [];
 
+    /// <summary>The conditions that <see cref="ScanCalls"/> has moved here, each with the calls and subqueries to run before it.</summary>
+    public List<(BoundExpression Condition, List<Subquery> Queries)> Calls { get; } = [];
+
     /// <summary>Whether the item has LATERAL references to other relations, so that only a nested loop can join it.</summary>
     public bool IsLateral { get; set; }
 

@@ -52,7 +52,9 @@ internal sealed class JoinStep
 
     private double Runs => _graph.IsRepeated ? CostModel.CorrelatedRuns : 1;
 
-    private AccessPath Whole => field ??= Item.Plan(_plan, _local, RowGoal.All);
+    private AccessPath Scanned => field ??= Item.Plan(_plan, _local, RowGoal.All);
+
+    private AccessPath Whole => field ??= WithCalls(Scanned);
 
     private ParameterizedLookup Lookup => field ??=
         new ParameterizedLookup(_plan, Item, _matching, RowGoal.All, stopsAtFirst: _matched != MatchedRows.All);
@@ -66,8 +68,12 @@ internal sealed class JoinStep
 
     /// <summary>Plans the relation as the first in the join order.</summary>
     public AccessPath Start(RowGoal goal) => _graph.IsRepeated
-        ? (goal.IsAll ? Lookup : new ParameterizedLookup(_plan, Item, _local, goal)).For(Runs)
-        : goal.IsAll ? Whole : Item.Plan(_plan, _local, goal);
+        ? WithCalls((goal.IsAll ? Lookup : new ParameterizedLookup(_plan, Item, _local, goal)).For(Runs))
+        : goal.IsAll ? Whole : WithCalls(Item.Plan(_plan, _local, goal));
+
+    /// <summary>Checks <see cref="JoinRelation.Calls"/> for each row that is scanned, or that a lookup has found.</summary>
+    private AccessPath WithCalls(AccessPath access) => _relation.Calls.Aggregate(
+        access, static (before, call) => before.Compute(call.Queries).Filter([call.Condition], Selectivity.Unknown));
 
     /// <summary>
     /// Joins the relation to <paramref name="left"/>. If <paramref name="streams"/> is true, the join must preserve the order of the left
@@ -97,12 +103,13 @@ internal sealed class JoinStep
         if (_relation.IsLateral || isKept || (_joining.Count > 0 && !Item.HasSideEffects && !Item.IsCorrelated))
         {
             AccessPath? batched = Lookup.Batched;
+            double found = _relation.Calls.Count == 0 ? rows : rows * Scanned.Rows / Whole.Rows;
             if (batched is not null)
-                yield return Loop(left, batched, rows, isKept ? 0 : CostModel.BatchedRow);
+                yield return WithCalls(Loop(left, batched, found, isKept ? 0 : CostModel.BatchedRow));
             if (_relation.IsLateral || isKept)
-                yield return Loop(left, Lookup.For(left.Rows * Runs), rows, CostModel.Rerun);
+                yield return WithCalls(Loop(left, Lookup.For(left.Rows * Runs), found, CostModel.Rerun));
             else if (batched is null && (streams || !Lookup.IsFullScan))
-                yield return Loop(left, Lookup.For(left.Rows, streams ? 1 : CostModel.LookupFactor), rows, CostModel.Rerun);
+                yield return WithCalls(Loop(left, Lookup.For(left.Rows, streams ? 1 : CostModel.LookupFactor), found, CostModel.Rerun));
         }
 
         // In a query that runs many times, a hash join would rebuild its hash table each time.
@@ -141,6 +148,9 @@ internal sealed class JoinStep
         {
             KeepsProbe = _relation.IsOuter,
             KeepsOrder = streams,
+
+            // Without keys this is a nested loop, which calls the routines of its outer side whether or not the inner side has rows.
+            AlwaysProbes = Keys.Own.Length == 0 && _graph.Relations.Exists(each => each != _relation && each.Calls.Count > 0),
             Matched = _matched,
         };
         return left.Then(node, built.Cost - Whole.Cost + HashCost(left.Rows, built.Rows, rows), rows);
@@ -171,7 +181,7 @@ internal sealed class JoinStep
         if (Keys is not { Own: [var own], Outer: [var outer] } || _graph.IsRepeated)
             return null;
         AccessPath left = first.Start(new RowGoal([SortKey.Ascending(outer)]));
-        AccessPath right = Item.Plan(_plan, _local, new RowGoal([SortKey.Ascending(own)]));
+        AccessPath right = WithCalls(Item.Plan(_plan, _local, new RowGoal([SortKey.Ascending(own)])));
         if (!left.IsOrdered || !right.IsOrdered)
             return null;
         PlanNode node = new MergeJoinNode(left.Node, outer, new JoinSide(right.Node, [own], Item.Tables), Keys.Rest, _relation.IsOuter);

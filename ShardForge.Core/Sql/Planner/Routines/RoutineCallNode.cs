@@ -13,6 +13,8 @@ internal sealed class RoutineCallNode(RoutineInstance instance, CatalogImage cat
 {
     public IReadOnlyList<BoundExpression> Arguments => arguments;
 
+    public Routine Routine => instance.Routine;
+
     public bool IsVolatile => instance.Routine.Volatility == Volatility.Volatile;
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
