@@ -232,6 +232,7 @@ internal sealed class TypeBinder(BindContext plan)
             {
                 ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or GreatestLeastValue
                     ? new ConstantFoldingEffects(0, 0).ModifierOf(expression) : null,
+                WasArrayConstructor = expression is ArrayValue { Operands: [{ Type.IsArray: false }, ..] },
             };
         }
         catch (Exception error) when (error is SqlException or OperationCanceledException)

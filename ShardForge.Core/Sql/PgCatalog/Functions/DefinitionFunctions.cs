@@ -31,14 +31,15 @@ internal static class DefinitionFunctions
             GetSequence(arguments, server, context));
         foreach (string option in (string[])["", ", bool", ", int4"])
         {
-            Add(catalog, $"pg_get_viewdef(oid{option}) text", static (arguments, server, context) =>
-                Text(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? view) ? TextOf(view, context) : null));
+            Add(catalog, $"pg_get_viewdef(oid{option}) text", (arguments, server, context) =>
+                Text(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? view)
+                    ? TextOf(view, option == ", int4" || FlagOf(arguments, 1), context) : null));
         }
 
         foreach (string option in (string[])["", ", bool"])
         {
             Add(catalog, $"pg_get_viewdef(text{option}) text", static (arguments, server, context) =>
-                Text(TextOf(NameFunctions.GetRelation(arguments[0].Text, server, context), context)));
+                Text(TextOf(NameFunctions.GetRelation(arguments[0].Text, server, context), FlagOf(arguments, 1), context)));
         }
 
         RoutineText.AddTo(catalog);
@@ -62,8 +63,8 @@ internal static class DefinitionFunctions
         AddProperties(catalog);
     }
 
-    private static string? TextOf(RelationEntry relation, EvaluationContext context) =>
-        relation.View is { } view ? ViewText.Of(view, context) : null;
+    private static string? TextOf(RelationEntry relation, bool isPretty, EvaluationContext context) =>
+        relation.View is { } view ? ViewText.Of(view, isPretty, context) : null;
 
     /// <summary>Implements <c>pg_get_indexdef</c>. With a column number, it returns only that column.</summary>
     private static SqlValue GetIndex(SqlValue[] arguments, ServerView server, EvaluationContext context)

@@ -46,7 +46,7 @@ internal static class RewriteRelations
         (uint oid, bool isPretty) = (OidOf(arguments[0]), FlagOf(arguments, 1));
         return Text(server.Objects.TryGetRelation(oid, out RelationEntry? relation) && relation.View is { } view
             ? $"CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {NameOf(relation, isPretty, context)} DO INSTEAD "
-                + ViewText.Of(view, context)
+                + ViewText.Of(view, isPretty, context)
             : Read(server.LimitTo(server.Catalog.Links.WithPart(oid).Select(Oids.Of))).Where(each => Oids.Of(each.Rule.Id) == oid)
                 .Select(each => TextOf(each, isPretty, context)).FirstOrDefault());
     }

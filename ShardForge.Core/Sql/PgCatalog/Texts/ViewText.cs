@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -11,20 +12,23 @@ namespace ShardForge.Sql.PgCatalog.Texts;
 
 /// <summary>Formats a view's query for <c>pg_get_viewdef</c>, so that a view created from it now has the same columns and rows.</summary>
 /// <remarks>
-/// The text is returned as written, unless the view has a column list or the columns that it reads have changed:
+/// A view that <see cref="ViewPrinter"/> cannot deparse is returned as written, unless it has a column list or the columns that it reads
+/// have changed:
 /// <code>
 /// create view v (x) as select a from t      SELECT * FROM (select a from public.t) v (x)
 /// after a was renamed to b                  select a from (SELECT b AS a FROM public.t) t
 /// </code></remarks>
 internal static class ViewText
 {
-    public static string Of(View view, EvaluationContext context)
+    public static string Of(View view, bool isPretty, EvaluationContext context)
     {
         CatalogImage catalog = context.Server!.Catalog;
         PlanContext plan =
             new(catalog, context.As(Role.Administrator) with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = ViewExpander.Plan(plan, view);
+        if (ViewPrinter.TryPrint(view, plan, isPretty, context) is { } printed)
+            return $"{printed};";
         TokenEdits edits = new(view.Text);
         List<Token> tokens = edits.Tokens;
         bool readsAll = tokens.Index().Any(each => each.Item.Is("natural") || (each.Item.Is("*") && IsBeforeStar(tokens[each.Index - 1])));

@@ -129,9 +129,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         return $"({operand} {(step.Kind == SubqueryKind.All ? $"{symbol} ALL" : symbol == "=" ? "IN" : $"{symbol} ANY")} ({query}))";
     }
 
-    private string PrintCollate(string operand, Collation collation) => $"({operand} COLLATE "
-        + (collation.Schema is null ? Identifiers.Quote(collation.Name!) : SearchPaths.Qualify(collation.Schema, collation.Name!, context))
-        + ")";
+    private string PrintCollate(string operand, Collation collation) => Bracket($"{operand} COLLATE " + (collation.Schema is null
+        ? Identifiers.Quote(collation.Name!) : SearchPaths.Qualify(collation.Schema, collation.Name!, context)));
 
     // Otherwise each dump and restore would add a pair of parentheses.
     private static string Enclose(string text)
@@ -169,7 +168,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         DomainValue { DeclaredType.Parent: null } or CastValue { Cast.IsCollation: true, Type.IsCollationExplicit: false } =>
             IsClosed(expression.Operands[0]),
         LogicValue or NotValue or NullTestValue or BooleanTestValue or DistinctTestValue or ArrayComparisonValue => false,
-        SlotValue { Subquery: not null } => false,
+        SlotValue { Subquery: not null } or CastValue { Cast.IsCollation: true } or ConstantValue { Type.IsCollationExplicit: true } =>
+            false,
         _ => SymbolOf(expression) is null,
     };
 
@@ -227,9 +227,12 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
 
     private string PrintConstant(ConstantValue constant)
     {
+        StackGuard.Check();
         string type = NameOf(constant.Type, TypeModifier.None);
         if (constant.Value.IsNull)
             return $"NULL::{type}";
+        if (constant is { WasArrayConstructor: true, Type.Element: { IsPseudo: false } element })
+            return $"ARRAY[{string.Join(", ", constant.Value.Array.Elements.Select(each => PrintConstant(new(element, each))))}]";
         string text = constant.Type.Format.Format(constant.Value, context);
         if (constant.Type == SqlTypes.Boolean)
             return constant.Value.Boolean ? "true" : "false";

@@ -9,11 +9,17 @@ namespace ShardForge.Sql.Planner.Printing;
 
 /// <summary>Deparses one subquery of a policy as <c>pg_get_expr</c> does, if it has only a select list, tables, joins and WHERE.</summary>
 /// <remarks>A planned query no longer has the form in which it was written, so its expressions are bound again, one by one.</remarks>
-internal sealed class SubqueryPrinter(PlanContext plan, Scope outer, bool isPretty, EvaluationContext context)
+internal class SubqueryPrinter(PlanContext plan, Scope outer, bool isPretty, EvaluationContext context)
 {
-    private readonly Scope _scope = new(outer);
+    protected PlanContext Plan => plan;
 
-    private IEnumerable<ScopeTable> Tables => _scope.Tables.Concat(outer.Tables);
+    /// <summary>The query's tables, with their columns as they are named now.</summary>
+    protected Scope Scope { get; } = new(outer);
+
+    /// <summary>Whether columns are printed with the name of their table.</summary>
+    protected bool Qualifies { get; init; } = true;
+
+    private IEnumerable<ScopeTable> Tables => Scope.Tables.Concat(outer.Tables);
 
     /// <exception cref="SqlException">0A000: the query has another form.</exception>
     public string Print(Query query)
@@ -25,12 +31,14 @@ internal sealed class SubqueryPrinter(PlanContext plan, Scope outer, bool isPret
         }
 
         string[] from = [.. select.From.Select(PrintSource)];
-        return " SELECT" + string.Join(",\n   ", select.Items.Select(item => $" {PrintItem(item)}"))
+        return " SELECT" + string.Join(",\n   ", PrintItems(select.Items).Select(static item => $" {item}"))
             + (from.Length == 0 ? "" : $"\n   FROM {string.Join(",\n    ", from)}")
             + (select.Where is null ? "" : $"\n  WHERE {Print(select.Where, isCondition: true)}");
     }
 
-    private static SqlException Unsupported() => SqlException.NotSupported("The text of this subquery");
+    protected static SqlException Unsupported() => SqlException.NotSupported("The text of this subquery");
+
+    protected virtual IEnumerable<string> PrintItems(IReadOnlyList<SelectItem> items) => items.Select(PrintItem);
 
     private string PrintItem(SelectItem item) => Print(item.Value, isCondition: false) + (ColumnNames.Of(item) is var name
         && name == ((item.Value as ColumnReference)?.Name ?? ColumnNames.Unknown) ? "" : $" AS {Identifiers.Quote(name)}");
@@ -55,32 +63,48 @@ internal sealed class SubqueryPrinter(PlanContext plan, Scope outer, bool isPret
         string name = named.Alias?.Name ?? relation.Name;
         if (Tables.Any(table => table.Name == name))
             throw Unsupported();
-        _scope.Tables.Add(new ScopeTable(name,
+        Scope.Tables.Add(new ScopeTable(name,
             [.. relation.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        OnTable(name, relation);
         return (named.IsOnly ? "ONLY " : "") + SqlTypes.RegClass.Format.Format(SqlValue.From((long)relation.Oid), context)
             + (named.Alias is null ? "" : $" {Identifiers.Quote(name)}");
     }
 
-    private string Print(Expression expression, bool isCondition)
+    /// <summary>Called after a table was added to <see cref="Scope"/>.</summary>
+    protected virtual void OnTable(string name, RelationEntry relation)
     {
-        BoundExpression bound;
+    }
+
+    protected virtual string Print(Expression expression, bool isCondition) => Print(Bind(expression, Scope, isCondition), Scope);
+
+    protected BoundExpression Bind(Expression expression, Scope scope, bool isCondition)
+    {
         try
         {
-            bound = isCondition ? plan.Expressions.BindCondition(expression, _scope, "WHERE")
-                : plan.Expressions.BindValue(expression, _scope);
+            return isCondition ? plan.Expressions.BindCondition(expression, scope, "WHERE") : plan.Expressions.BindValue(expression, scope);
         }
         catch (SqlException error) when (error.SqlState != SqlState.StatementTooComplex)
         {
             // An aggregate, for example, needs the rest of its query.
             throw Unsupported();
         }
-
-        return new ExpressionPrinter(outer.Tables[0], isPretty, context) { Steps = _scope.Subqueries, NameOfRowPart = NameOf }.Print(bound);
     }
 
+    protected string Print(BoundExpression bound, Scope scope) =>
+        new ExpressionPrinter(Tables.LastOrDefault() ?? new ScopeTable("", []), isPretty, context)
+        {
+            Steps = scope.Subqueries,
+            NameOfRowPart = NameOf,
+        }.Print(bound);
+
+    // PostgreSQL prints the literal in concat(a, 'x') without a type, unless it was written with one. Both bind to the same constant.
+    private static bool MayHaveUntypedLiteral(BoundExpression value) => value is FunctionValue { Function.Arguments: [.., var last] }
+        && last == SqlTypes.Any && value.Operands.Any(static each => each is ConstantValue && each.Type == SqlTypes.Text);
+
     // A whole row is bound as the list of its columns, and PostgreSQL indents CASE by the depth of the query.
-    private string? NameOf(BoundExpression value) => value is RowValue { Written: null } or CaseValue ? throw Unsupported()
+    private string? NameOf(BoundExpression value) =>
+        value is RowValue { Written: null } or CaseValue || MayHaveUntypedLiteral(value) ? throw Unsupported()
         : value is not SlotValue slot ? null
         : Tables.SelectMany(table => table.Columns.Where(column => column.UsedSlot == slot.Slot),
-            static (table, column) => $"{Identifiers.Quote(table.Name)}.{Identifiers.Quote(column.Name)}").FirstOrDefault();
+            (table, column) => (Qualifies ? $"{Identifiers.Quote(table.Name)}." : "") + Identifiers.Quote(column.Name)).FirstOrDefault();
 }

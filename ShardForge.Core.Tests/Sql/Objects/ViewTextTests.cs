@@ -1,0 +1,48 @@
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Objects;
+
+/// <summary>The text of <c>pg_get_viewdef</c>. A slash stands for a line break. The deparsed texts are those of PostgreSQL 16.</summary>
+public sealed class ViewTextTests
+{
+    private const string Schema = """
+        create schema stock; create table stock.bins (item int, "Place" text);
+        create table items (id int primary key, name text, price numeric(8, 2));
+        create function twice(int) returns int immutable language sql as 'select 2 * $1'
+        """;
+
+    [TestCase("v as select * from items", false, " SELECT id,/    name,/    price/   FROM items;")]
+    [TestCase("v (a, name) as select i.id, name from only items i", false, " SELECT id AS a,/    name/   FROM ONLY items i;")]
+    [TestCase("v as select 1, 'x' as s, now()", false, " SELECT 1 AS \"?column?\",/    'x'::text AS s,/    now() AS now;")]
+    [TestCase("v as select twice(id) from items where name like 'a%' and price > 0", false,
+        " SELECT twice(id) AS twice/   FROM items/  WHERE ((name ~~ 'a%'::text) AND (price > (0)::numeric));")]
+    [TestCase("v as select name collate \"C\" from items where id = any (array[1, 2])", true,
+        " SELECT name COLLATE \"C\" AS name/   FROM items/  WHERE id = ANY (ARRAY[1, 2]);")]
+    [TestCase("v as select name, b.* from items left join stock.bins b on item = id", true,
+        " SELECT items.name,/    b.item,/    b.\"Place\"/   FROM items/     LEFT JOIN stock.bins b ON b.item = items.id;")]
+    public async Task A_simple_view_is_deparsed(string view, bool isPretty, string text) =>
+        Assert.That(await PrintAsync($"create view {view}", isPretty), Is.EqualTo(text));
+
+    [Test]
+    public async Task The_text_follows_renames_and_leaves_out_new_columns() => Assert.That(await PrintAsync("""
+        create view v as select * from items where name <> ''; alter table items rename name to title;
+        alter table items add name int; set search_path = ''
+        """, isPretty: true), Is.EqualTo(" SELECT id,/    title AS name,/    price/   FROM public.items/  WHERE title <> ''::text;"));
+
+    [TestCase("select count(*) from public.items")]
+    [TestCase("select trim(name) as a from public.items")]
+    [TestCase("select 1 + 1 as a")]
+    [TestCase("select concat(name, 'x') as a from public.items")]
+    [TestCase("select null::varchar(3) as a")]
+    [TestCase("select 'stock'::regnamespace::oid as a")]
+    public async Task A_view_that_would_lose_something_is_shown_as_written(string query) =>
+        Assert.That(await PrintAsync($"create view v as {query}", isPretty: false), Is.EqualTo($" {query};"));
+
+    private static async Task<string> PrintAsync(string definition, bool isPretty)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.OpenAsync($"{Schema}; {definition}");
+        return await connection.RunAsync($"select replace(pg_get_viewdef('public.v'::regclass, {isPretty}), chr(10), '/')");
+    }
+}
