@@ -78,7 +78,7 @@ internal static class Authorization
     {
         if (ReaderOf(plan) is { } user && NamedObject.Of(plan.Catalog.Objects.GetRelation(relation)) is var item
             && !plan.Catalog.Security.May(user, item, wanted, column))
-            throw Denied(item);
+            DeferredDenial.Raise(plan.Denial, Denied(item));
     }
 
     /// <summary>Checks a privilege on a system relation, or on a table whose rows are locked.</summary>

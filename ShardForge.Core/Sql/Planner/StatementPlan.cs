@@ -101,7 +101,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
         return Rewriter.HasRules(statement, plan) ? new Rewriter(plan).Plan(statement)
-            : Complete(statement, PlanRows(statement, plan, new ModifyPlanner(plan)), plan);
+            : Complete(statement, DeferredDenial.RaiseAfter(plan, () => PlanRows(statement, plan, new ModifyPlanner(plan))), plan);
     }
 
     /// <summary>Plans a statement as it stands, without applying rules.</summary>

@@ -29,7 +29,6 @@ internal static class MissingFeatures
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
         "erf", "erfc", "pg_current_wal_insert_lsn", "pg_current_wal_flush_lsn", "pg_stat_get_numscans",
         "pg_stat_reset", "to_regoper", "to_regoperator",
-        "tsvectorin", "tsvectorout", "tsqueryin", "tsqueryout",
     ];
 
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);

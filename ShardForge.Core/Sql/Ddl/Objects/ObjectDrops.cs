@@ -66,8 +66,11 @@ internal sealed class ObjectDrops(DdlContext context)
             await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         DependencyGraph graph = new(context);
         List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
-        (Dependent Item, string Source)[] listed =
-            [.. dependents.Where(static each => each.Item.Whole.Extension is null)];
+
+        // A partition is a part of its table, and is not listed if both go.
+        HashSet<uint> dropped = [.. dependents.Where(static each => each.Item.Removal is null).Select(static each => each.Item.Whole.Oid)];
+        (Dependent Item, string Source)[] listed = [.. dependents.Where(each => each.Item.Whole.Extension is null
+            && !(each.Item.Whole.Relation?.Table is { Parent: not 0 } partition && dropped.Contains(Oids.Of(partition.Parent))))];
         if (listed.Length > 0 && !isCascade)
         {
             throw Dependents.StillNeeded(targets is [var only] ? graph.Describe(only) : "desired object(s)",

@@ -124,6 +124,15 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         BoundExpression[] open = [.. arguments.Where((_, i) => PolymorphicTypes.IsExact(chosen.Signature.Arguments[i]))];
         if (open.Length > 0 && Array.TrueForAll(open, static argument => argument.Type == SqlTypes.Unknown))
             throw new SqlException(SqlState.DatatypeMismatch, "could not determine polymorphic type because input has type unknown");
+        if (arguments.Where((_, i) => chosen.Signature.Arguments[i] == SqlTypes.AnyArray)
+            .Any(static each => each.Type == SqlTypes.AnyArray))
+        {
+            // A column of pg_statistic has this type, and its rows have elements of different types.
+            throw chosen.Routine.InputTypes.Append(chosen.Routine.Result).Contains(SqlTypes.AnyElement.Oid)
+                ? new SqlException(SqlState.DatatypeMismatch, "cannot determine element type of \"anyarray\" argument")
+                : SqlException.NotSupported("Passing a value of type anyarray to a function", call.Position);
+        }
+
         foreach ((int place, RoutineParameter parameter) in GivenBy(chosen.Routine).Index().Where(static each => each.Item.IsInput))
         {
             BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place)

@@ -8,7 +8,8 @@ internal static class InputOutputFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
-        foreach (string prefix in (string[])["bool", "bytea", "int2vector", "int4", "int8", "text", "json_", "jsonb_", "uuid_"])
+        string[] prefixes = ["bool", "bytea", "int2vector", "int4", "int8", "text", "tsquery", "tsvector", "json_", "jsonb_", "uuid_"];
+        foreach (string prefix in prefixes)
         {
             SqlType type = SqlTypes.All.First(each => each.Name == prefix.TrimEnd('_'));
             catalog.Add($"{prefix}in(cstring) {type.Name}", (arguments, context) => type.Format.Parse(arguments[0].Text, context));

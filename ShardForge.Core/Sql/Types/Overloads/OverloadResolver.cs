@@ -37,7 +37,8 @@ internal static class OverloadResolver
     public static ResolvedFunction ResolveFunction(IEnumerable<SqlFunction> functions, string name, IReadOnlyList<SqlType> arguments,
         int position) =>
         Choose(Fit(functions, arguments), arguments, out bool isAmbiguous)
-            ?? throw Missing("function", $"{name}({string.Join(", ", arguments)})", isAmbiguous, position);
+            ?? throw RefuseNodeTree(functions, arguments, position)
+                ?? Missing("function", $"{name}({string.Join(", ", arguments)})", isAmbiguous, position);
 
     /// <summary>Resolves an operator. <paramref name="left"/> is null for a prefix operator.</summary>
     /// <exception cref="SqlException">42883 if no overload matches, or 42725 if the call is ambiguous.</exception>
@@ -59,8 +60,15 @@ internal static class OverloadResolver
         SqlType[] arguments = left is null ? [right] : [left, right];
         List<Candidate> candidates = Fit(operators.Where(each => each.Arguments.Count == arguments.Length), arguments);
         return ChooseLikeOther(candidates, arguments) ?? Choose(candidates, arguments, out bool isAmbiguous)
-            ?? throw Missing("operator", left is null ? $"{symbol} {right}" : $"{left} {symbol} {right}", isAmbiguous, position);
+            ?? throw RefuseNodeTree(operators, arguments, position)
+                ?? Missing("operator", left is null ? $"{symbol} {right}" : $"{left} {symbol} {right}", isAmbiguous, position);
     }
+
+    /// <summary>PostgreSQL lets a <c>pg_node_tree</c> pass for text. Here it holds SQL, in which a caller would find no nodes.</summary>
+    private static SqlException? RefuseNodeTree(IEnumerable<SqlFunction> functions, IReadOnlyList<SqlType> arguments, int position) =>
+        arguments.Contains(SqlTypes.NodeTree)
+        && CanResolve(functions, [.. arguments.Select(static type => type == SqlTypes.NodeTree ? SqlTypes.Text : type)])
+            ? SqlException.NotSupported("Reading a pg_node_tree without pg_get_expr", position) : null;
 
     private static SqlException Missing(string kind, string call, bool isAmbiguous, int position)
     {
