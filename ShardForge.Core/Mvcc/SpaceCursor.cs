@@ -6,21 +6,22 @@ namespace ShardForge.Mvcc;
 /// <remarks>
 /// This cursor serves maintenance of a whole shard: cleaning up after a split, collecting old versions and expired values, and loading the
 /// locks at startup. Normal reads stay in one namespace and use <see cref="MvccCursor"/>. The user's keys are read as of the cursor's
-/// creation, the others as of the moment at which the cursor reaches them.
+/// creation, the others as of the moment at which the cursor reaches them. The blocks that it reads stay out of the block cache.
 /// </remarks>
 internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisposable
 {
     private static readonly byte[] s_others = [(byte)KeySpace.Namespace];
+    private static readonly StorageScanOptions s_uncached = new() { BypassesCache = true };
 
     private readonly IStorageEngine _engine = engine;
     private readonly KeySpace _space = space;
-    private IStorageIterator _iterator = engine.Scan(KeyRange.Prefix(new[] { (byte)space }));
+    private IStorageIterator _iterator = engine.Scan(KeyRange.Prefix(new[] { (byte)space }), s_uncached);
     private bool _isInOthers;
 
     /// <summary>Whether an engine holds any key outside the user's namespace.</summary>
     public static bool HasOthers(IStorageEngine engine)
     {
-        using IStorageIterator others = engine.Scan(KeyRange.Prefix(s_others));
+        using IStorageIterator others = engine.Scan(KeyRange.Prefix(s_others), s_uncached);
         return others.MoveNext();
     }
 
@@ -44,7 +45,7 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
 
     private bool EnterOthers(ReadOnlySpan<byte> from)
     {
-        IStorageIterator others = _engine.Scan(KeyRange.Prefix(s_others));
+        IStorageIterator others = _engine.Scan(KeyRange.Prefix(s_others), s_uncached);
         _iterator.Dispose();
         _iterator = others;
         _isInOthers = true;

@@ -18,7 +18,7 @@ internal static class VacancySurvey
     /// <returns>The range of the deleted keys, which is empty if the first key has a value or there is no key.</returns>
     public static VacantRange Walk(IStorageEngine engine, byte[] from, byte[]? end, Timestamp now, int keysMax, out bool isCut)
     {
-        using IStorageIterator versions = engine.Scan(MvccKey.SpaceAround(from));
+        using IStorageIterator versions = engine.Scan(MvccKey.SpaceAround(from), new StorageScanOptions { BypassesCache = true });
         byte[] prefix = new byte[64];
         int prefixBytes = 0, keyCount = 0;
         Timestamp since = default;
