@@ -41,12 +41,14 @@ public sealed class ReportedErrorTests
         Assert.That(await connection.RunAsync(statement).StateAsync(), Is.EqualTo(state));
     }
 
-    [Test]
-    public async Task A_cascade_does_not_list_the_partitions_of_a_table_that_it_drops()
+    // A database that has only tables and views takes a shorter path.
+    [TestCase("create function unrelated() returns int return 1")]
+    [TestCase("select")]
+    public async Task A_cascade_does_not_list_the_partitions_of_a_table_that_it_drops(string before)
     {
         await using Wire.WireNode node = await Wire.WireNode.OpenAsync();
-        await node.ExecuteAsync("""
-            create function unrelated() returns int return 1;
+        await node.ExecuteAsync($"""
+            {before};
             create schema old; create table old.events (n int) partition by list (n);
             create table old.first partition of old.events for values in (1); create table rest partition of old.events default
             """);

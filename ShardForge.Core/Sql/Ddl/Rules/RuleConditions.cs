@@ -110,8 +110,7 @@ internal sealed class RuleConditions(DdlContext context)
 
         if (users.Count == 0 || action is not DropColumn drop)
             return;
-        context.Notice(!drop.IsCascade ? throw Dependents.StillNeeded(what, users)
-            : $"drop cascades to {(users is [var one] ? one[..^$" depends on {what}".Length] : $"{users.Count} other objects")}");
+        context.Notice(drop.IsCascade ? Dependents.DescribeCascade(users) : throw Dependents.StillNeeded(what, users));
     }
 
     // An INSERT without a column list assigns columns that it does not name.

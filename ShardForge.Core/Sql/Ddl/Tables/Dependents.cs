@@ -15,6 +15,11 @@ internal static class Dependents
             Hint = "Use DROP ... CASCADE to drop the dependent objects too.",
         };
 
+    /// <summary>Returns the notice of CASCADE, from the lines that would be the detail of the error without it.</summary>
+    public static string DescribeCascade(IReadOnlyList<string> dependents) => "drop cascades to "
+        + (dependents is [var one] ? one[..one.LastIndexOf(" depends on ", StringComparison.Ordinal)]
+            : $"{dependents.Count} other objects");
+
     public static string Describe(Reference reference, EvaluationContext evaluation) =>
         $"constraint {reference.Key.Name} on table {SearchPaths.Qualify(reference.Table.Schema, reference.Table.Name, evaluation)}";
 

@@ -98,13 +98,15 @@ internal sealed class DropRunner(DdlContext context)
         _tables.Clear();
         _tables.AddRange(all);
         List<string> dependents = [];
+        HashSet<long> dropped = [.. _tables.Select(static table => table.Id), .. _views.Select(static view => view.Id)];
         if (schema is not null)
         {
-            dependents.AddRange(_tables.Select(table => $"table {NameOf(table)} depends on schema {schema}"));
-            dependents.AddRange(_views.Select(view => $"view {NameOf(view)} depends on schema {schema}"));
+            dependents.AddRange(_tables.Where(table => !dropped.Contains(table.Parent)).Select(table => $"table {NameOf(table)}")
+                .Concat(_views.Select(view => $"view {NameOf(view)}"))
+                .Concat(FreeSequencesIn(schema).Select(each => $"sequence {SearchPaths.Qualify(schema, each.Name, context.Evaluation)}"))
+                .Select(name => $"{name} depends on schema {schema}"));
         }
 
-        HashSet<long> dropped = [.. _tables.Select(static table => table.Id), .. _views.Select(static view => view.Id)];
         for (int i = 0; i < _tables.Count; i++)
         {
             foreach (Table heir in context.Catalog.HeirsOf(_tables[i]).Where(each => dropped.Add(each.Id)))
@@ -135,6 +137,10 @@ internal sealed class DropRunner(DdlContext context)
             FindViews(_views[i].Id, $"view {NameOf(_views[i])}", dropped, dependents);
         if (dependents.Count > 0 && !isCascade)
             throw Dependents.StillNeeded(what, dependents);
+
+        // A step of another DROP skips the privilege checks, and that statement has sent the notice.
+        if (dependents.Count > 0 && !context.Evaluation.SkipsPrivilegeChecks)
+            context.Notice(Dependents.DescribeCascade(dependents));
         ConstraintAlterations constraints = new(context, new TableChange(context));
         foreach (Reference reference in references)
         {
@@ -211,6 +217,9 @@ internal sealed class DropRunner(DdlContext context)
         return true;
     }
 
+    private IEnumerable<Sequence> FreeSequencesIn(string schema) =>
+        context.Catalog.SequencesIn(schema).Where(static sequence => sequence.OwnerTable == 0);
+
     private bool DropSchema(ObjectName name, Drop drop)
     {
         if (!context.Catalog.HasSchema(name.Name))
@@ -218,15 +227,8 @@ internal sealed class DropRunner(DdlContext context)
             return SkipMissing(drop, new SqlException(SqlState.UndefinedSchema, $"schema \"{name.Name}\" does not exist"));
         }
 
-        Table[] tables = [.. context.Catalog.TablesIn(name.Name)];
-        Sequence[] sequences = [.. context.Catalog.SequencesIn(name.Name).Where(static sequence => sequence.OwnerTable == 0)];
-        if (sequences.Length > 0 && tables.Length == 0 && !drop.IsCascade)
-        {
-            throw Dependents.StillNeeded($"schema {name.Name}", sequences.Select(sequence =>
-                $"sequence {SearchPaths.Qualify(sequence.Schema, sequence.Name, context.Evaluation)} depends on schema {name.Name}"));
-        }
-
-        _tables.AddRange(tables);
+        Sequence[] sequences = [.. FreeSequencesIn(name.Name)];
+        _tables.AddRange(context.Catalog.TablesIn(name.Name));
         _views.AddRange(context.Catalog.ViewsIn(name.Name));
         DropAll($"schema {name.Name}", name.Name, drop.IsCascade);
         foreach (Sequence sequence in sequences)
