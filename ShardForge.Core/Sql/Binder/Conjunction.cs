@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 
 namespace ShardForge.Sql.Binder;
 
@@ -12,23 +13,27 @@ internal static class Conjunction
     /// Factors common conjuncts out of an OR. <c>(a and b) or (a and c)</c> becomes <c>a</c> and <c>b or c</c>, so that a join or an index
     /// can use <c>a</c>.
     /// </summary>
-    public static List<BoundExpression> Factor(BoundExpression condition)
+    /// <remarks>A conjunct with a guarded step stays in its branch, because it may have no value outside it.</remarks>
+    public static List<BoundExpression> Factor(BoundExpression condition, SubquerySet steps)
     {
         if (condition is not LogicValue { IsAnd: false })
             return [condition];
-        List<BoundExpression>[] choices = [.. condition.Operands.Select(Split)];
-        List<BoundExpression> common = choices[0].FindAll(part =>
-            Array.TrueForAll(choices, choice => choice.Exists(part.Matches)) && (part == choices[0][0] || !HasStep(part)));
+        List<BoundExpression> common =
+            FindCommon(condition.Operands).FindAll(part => steps.NeededBy([part]).TrueForAll(static step => step.Guards.Count == 0));
         if (common.Count == 0)
             return [condition];
+        List<BoundExpression>[] choices = [.. condition.Operands.Select(Split)];
         foreach (List<BoundExpression> choice in choices)
             choice.RemoveAll(part => common.Exists(part.Matches));
         return Array.Exists(choices, static choice => choice.Count == 0) ? common
             : [.. common, new LogicValue(isAnd: false, [.. choices.Select(static choice => Of(choice))])];
+    }
 
-        // A step is guarded by the operands before it, so it has no value outside its branch.
-        static bool HasStep(BoundExpression part) =>
-            part is RoutineValue or SlotValue { Subquery: not null } || part.Operands.Any(HasStep);
+    /// <summary>Returns the conjuncts of an OR's first branch that all its branches have.</summary>
+    public static List<BoundExpression> FindCommon(IReadOnlyList<BoundExpression> branches)
+    {
+        List<BoundExpression>[] choices = [.. branches.Select(Split)];
+        return choices[0].FindAll(part => Array.TrueForAll(choices, choice => choice.Exists(part.Matches)));
     }
 
     /// <summary>

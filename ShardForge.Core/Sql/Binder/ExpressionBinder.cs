@@ -19,8 +19,8 @@ internal sealed class ExpressionBinder
     private readonly BindContext _plan;
     private readonly CallBinder _calls;
 
-    // The operands of a condition that the planner splits. It decides their order, so they do not guard each other.
-    private IReadOnlyList<Expression>? _conjuncts;
+    // A condition that the planner splits into conjuncts. It decides their order, so they do not guard each other.
+    private Expression? _split;
 
     public ExpressionBinder(BindContext plan)
     {
@@ -39,7 +39,7 @@ internal sealed class ExpressionBinder
 
     public BoundExpression BindCondition(Expression expression, Scope scope, string clause, bool isSplit)
     {
-        _conjuncts = isSplit ? (expression as AndExpression)?.Operands : null;
+        _split = isSplit ? expression : null;
         return Types.ToBoolean(Bind(expression, scope), clause, expression.Position);
     }
 
@@ -66,8 +66,12 @@ internal sealed class ExpressionBinder
         StackGuard.Check();
         int firstSubquery = scope.Subqueries.Count;
         BoundExpression bound = BindAsWritten(expression, scope);
-        if (expression is FunctionCall && (VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsVolatileCall: true }]))
+        if (expression is FunctionCall ? VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsVolatileCall: true }]
+            : bound is FunctionValue { Function.Volatility: Volatility.Volatile })
+        {
             _plan.SideEffects++;
+        }
+
         if (scope.Groups?.Replace(bound) is not { } grouped || grouped == bound)
             return bound;
 
@@ -127,8 +131,8 @@ internal sealed class ExpressionBinder
         CastExpression cast => BindCast(cast, scope),
         BinaryOperation operation => BindOperator(operation, scope),
         UnaryOperation operation => Operate(operation.Operator, null, Bind(operation.Operand, scope)),
-        AndExpression and => TypeBinder.Fold(new LogicValue(isAnd: true, BindAnd(and.Operands, scope))),
-        OrExpression or => TypeBinder.Fold(new LogicValue(isAnd: false, BindOr(or.Operands, scope))),
+        AndExpression and => TypeBinder.Fold(new LogicValue(isAnd: true, BindAnd(and, scope))),
+        OrExpression or => TypeBinder.Fold(new LogicValue(isAnd: false, BindOr(or, scope))),
         NotExpression not => new NotValue(BindCondition(not.Operand, scope, "NOT")),
         NullTest test => new NullTestValue(BindValue(test.Operand, scope), test.IsNegated),
         BooleanTest test => new BooleanTestValue(BindCondition(test.Operand, scope, NameOf(test)), test.Value, test.IsNegated),
@@ -340,15 +344,20 @@ internal sealed class ExpressionBinder
         return result;
     }
 
-    // A volatile operand guards nothing, because it could give another answer when the AND itself is evaluated.
-    private BoundExpression[] BindAnd(IReadOnlyList<Expression> operands, Scope scope) => ReferenceEquals(operands, _conjuncts)
-        ? [.. operands.Select(operand => BindCondition(operand, scope, "AND", isSplit: true))]
-        : new BranchGuards(_plan, scope).BindInTurn(operands, operand => BindCondition(operand, scope, "AND"),
-            static value => VolatilityCheck.IsVolatile(value) ? null : new BooleanTestValue(value, expected: false, isNegated: true));
+    private BoundExpression[] BindAnd(AndExpression and, Scope scope) => ReferenceEquals(and, _split)
+        ? [.. and.Operands.Select(operand => BindCondition(operand, scope, "AND", isSplit: true))]
+        : new BranchGuards(_plan, scope).BindInTurn(and.Operands, operand => BindCondition(operand, scope, "AND"), BranchGuards.IsNotFalse);
 
-    private BoundExpression[] BindOr(IReadOnlyList<Expression> operands, Scope scope) => new BranchGuards(_plan, scope).BindInTurn(
-        operands, operand => BindCondition(operand, scope, "OR"),
-        static value => new BooleanTestValue(value, expected: true, isNegated: true));
+    private BoundExpression[] BindOr(OrExpression or, Scope scope)
+    {
+        (int firstStep, Expression? factored) = (scope.Subqueries.Count, ReferenceEquals(or, _split) ? or.Operands[0] : null);
+        BoundExpression[] branches = new BranchGuards(_plan, scope).BindInTurn(or.Operands,
+            operand => BindCondition(operand, scope, "OR", isSplit: ReferenceEquals(operand, factored)),
+            static value => new BooleanTestValue(value, expected: true, isNegated: true));
+        if (factored is not null && scope.Subqueries.Count > firstStep)
+            new BranchGuards(_plan, scope).GuardConjuncts(branches, firstStep);
+        return branches;
+    }
 
     private BoundExpression BindDistinct(DistinctTest test, Scope scope)
     {

@@ -64,8 +64,8 @@ internal sealed class PlanVerifier
 
     /// <summary>Verifies a rewritten query. It may read no outer slots but those of the original and of the added conditions.</summary>
     [Conditional("SHARDFORGE_INVARIANTS")]
-    public static void VerifyRewrite(
-        RowLayout layout, QueryPlan original, PlanNode rewritten, IEnumerable<OutputColumn> columns, IEnumerable<BoundExpression> added)
+    public static void VerifyRewrite(RowLayout layout, QueryPlan original, PlanNode rewritten, IEnumerable<OutputColumn> columns,
+        IEnumerable<BoundExpression> added, SubquerySet? steps = null)
     {
         if (rewritten.Height > PartHeightMax)
             return;
@@ -73,6 +73,8 @@ internal sealed class PlanVerifier
         if (before.HasGivenUp || added.Any(static condition => condition.Size > ExpressionSizeMax))
             return;
         HashSet<int> known = [.. SlotFinder.All(added).Where(slot => !before._filled.Contains(slot)), .. before._outer.Keys];
+        foreach (Subquery step in steps?.NeededBy(added) ?? [])
+            known.UnionWith(SlotFinder.All(step.Inputs).Concat(Run(layout, step.Plan.Node, step.Outputs)._outer.Keys));
         Run(layout, rewritten, columns.Select(static column => column.Value)).RequireOuter(known.Contains);
     }
 

@@ -78,7 +78,7 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
         goal = order.Length < goal.Order.Count ? RowGoal.All : rest.Count > 0 ? new RowGoal(order) : goal with { Order = order };
         if ((pushed.Count == 0 && goal.IsAll) || !plan.TryReplan() || Source?.PushDown(pushed, goal) is not { } narrowed)
             return (Access, [.. conditions]);
-        PlanVerifier.VerifyRewrite(plan.Layout, this, narrowed.Node, Columns, pushed);
+        PlanVerifier.VerifyRewrite(plan.Layout, this, narrowed.Node, Columns, pushed, plan.Subqueries.ConditionSubqueries);
         return (narrowed, rest);
 
         BoundExpression? Translate(BoundExpression outer, bool isCondition) => Source is { } source

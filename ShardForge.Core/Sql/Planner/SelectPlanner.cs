@@ -88,12 +88,12 @@ internal sealed class SelectPlanner(PlanContext plan)
             // referenced keep their first binding.
             scope.Groups = groups ??= new GroupList();
             List<OutputColumn> first = columns;
-            SetReturningCallList functions = scope.SetFunctions!;
+            SetReturningCallList functions = scope.SetFunctions.SplitAt(groups.Values).Early;
             HashSet<int> needed = [.. new SubquerySet(scope.Subqueries).NeededBy(groups.Values.Concat(functions.Arguments))
                 .Select(static query => query.Slot)];
             scope.Subqueries.RemoveAll(query => !needed.Contains(query.Slot));
             Begin();
-            scope.SetFunctions = functions;
+            (scope.SetFunctions, functions.IsComplete) = (functions, true);
             columns = BindItems(select.Items, scope, keepsLiterals);
             for (int i = 0; i < columns.Count; i++)
             {

@@ -9,6 +9,8 @@ internal sealed class PinnedKeys
 
     public List<SlotValue> Slots { get; } = [];
 
+    public bool Owns(int slot) => Slots.Exists(each => each.Slot == slot);
+
     /// <summary>Returns the slot that holds an expression, or null.</summary>
     public SlotValue? Find(BoundExpression value) => Values.FindIndex(value.Matches) is >= 0 and int index ? Slots[index] : null;
 

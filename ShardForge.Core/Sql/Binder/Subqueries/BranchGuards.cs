@@ -24,7 +24,26 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
     public BoundExpression Bind(Func<BoundExpression> bind, BoundExpression? condition = null)
     {
         int first = scope.Subqueries.Count;
-        BoundExpression bound = bind();
+        return Guard(bind(), first, condition);
+    }
+
+    /// <summary>Lets the conjuncts of an OR's first branch guard each other, except those that the planner factors out.</summary>
+    public void GuardConjuncts(BoundExpression[] branches, int first)
+    {
+        List<BoundExpression> common = Conjunction.FindCommon(branches);
+        foreach (BoundExpression part in Conjunction.Split(branches[0]))
+        {
+            if (IsNotFalse(common.Contains(part) ? part : Guard(part, first, condition: null)) is { } passed)
+                Pass(passed);
+        }
+    }
+
+    /// <summary>Returns the guard that an operand of AND gives. A volatile one gives none, because its value could change.</summary>
+    public static BoundExpression? IsNotFalse(BoundExpression operand) =>
+        VolatilityCheck.IsVolatile(operand) ? null : new BooleanTestValue(operand, expected: false, isNegated: true);
+
+    private BoundExpression Guard(BoundExpression bound, int first, BoundExpression? condition)
+    {
         if (scope.Subqueries.Count == first || (_passed.Count == 0 && condition is null))
             return bound;
 
@@ -41,7 +60,7 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
         }
 
         if (_passed.Count > RepeatedConditionsMax && steps.Count > 0)
-            StorePassed(first);
+            StorePassed(steps.Min(step => scope.Subqueries.IndexOf(step, first)));
         LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
         foreach (Subquery step in steps)
             scope.Subqueries[scope.Subqueries.IndexOf(step, first)] = step with { Guards = [guard, .. step.Guards] };
@@ -64,15 +83,11 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
         return result;
     }
 
-    /// <summary>
-    /// Binds a condition that is written after the expressions that it guards, such as FILTER. Their steps start at
-    /// <paramref name="first"/>.
-    /// </summary>
-    public BoundExpression? BindAfter(int first, Func<BoundExpression?> bind)
+    /// <summary>Binds a condition that guards the expressions before it. Their steps start at <paramref name="first"/>.</summary>
+    public BoundExpression BindAfter(int first, Func<BoundExpression> bind)
     {
         List<Subquery> steps = scope.Subqueries[first..];
-        if (bind() is not { } condition)
-            return null;
+        BoundExpression condition = bind();
         if (steps.Count > 0 && VolatilityCheck.IsVolatile(condition))
             condition = Store(condition, scope.Subqueries.Count);
         scope.Subqueries.RemoveRange(first, steps.Count);

@@ -59,7 +59,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
-    public override IEnumerable<PlanNode> Subplans => OnConflict?.Update?.Steps is { } steps ? [steps] : [];
+    public override IEnumerable<PlanNode> Subplans => new[] { OnConflict?.Update?.ConditionSteps, OnConflict?.Update?.Steps }.OfType<PlanNode>();
 
     public bool IsSingleRow => Source is ValuesNode { Rows.Count: 1 };
 

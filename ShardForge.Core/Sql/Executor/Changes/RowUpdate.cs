@@ -15,7 +15,10 @@ internal sealed record RowUpdate(
 {
     private bool? _keepsUniqueKeys, _assignsKey;
 
-    /// <summary>The subqueries and calls that <see cref="ComputeIfQualifiesAsync"/> runs for each row, or null if there are none.</summary>
+    /// <summary>For ON CONFLICT, the subqueries and calls of the condition, or null if there are none.</summary>
+    public PlanNode? ConditionSteps { get; init; }
+
+    /// <summary>For ON CONFLICT, those of the assignments. They must not see a row that the condition or a policy rejects.</summary>
     public PlanNode? Steps { get; init; }
 
     public TriggerSet? Triggers { get; init; }
@@ -49,11 +52,14 @@ internal sealed record RowUpdate(
     /// <summary>Computes the row of ON CONFLICT DO UPDATE, or null if its condition does not hold.</summary>
     public async ValueTask<SqlValue[]?> ComputeIfQualifiesAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
     {
-        if (Steps is not null)
-            (await Steps.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0].CopyTo(shown, 0);
+        if (ConditionSteps is not null)
+            await RunAsync(ConditionSteps, shown, run).ConfigureAwait(false);
         return Condition is null || FilterNode.Holds([Condition], shown, run)
             ? await ComputeAsync(old, shown, run).ConfigureAwait(false) : null;
     }
+
+    private static async ValueTask RunAsync(PlanNode steps, SqlValue[] shown, StatementRun run) =>
+        (await steps.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0].CopyTo(shown, 0);
 
     /// <summary>
     /// Computes and checks the new row. Expressions read <paramref name="shown"/>, which holds the new values afterwards.
@@ -63,6 +69,8 @@ internal sealed record RowUpdate(
     {
         if (OldRowPolicies is not null)
             await OldRowPolicies.CheckAsync(shown, run).ConfigureAwait(false);
+        if (Steps is not null)
+            await RunAsync(Steps, shown, run).ConfigureAwait(false);
         SqlValue[] row = old.AsSpan().ToArray();
         for (int i = 0; i < row.Length; i++)
         {

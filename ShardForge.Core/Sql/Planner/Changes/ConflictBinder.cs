@@ -1,7 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
-using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
@@ -53,16 +53,23 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         Scope both = new(scope.Outer);
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
         BoundExpression?[] assigned = new ModifyPlanner(plan).BindAssignments(target, clause.Assignments, both);
-        BoundExpression? where = new BranchGuards(plan, both).BindAfter(first: 0, () => BindUpdateCondition(both));
+        PlanNode? steps = TakeSteps(both);
+        BoundExpression? where = BindUpdateCondition(both);
         target.RequireStoredColumns(both.Tables[1]);
-        plan.HideWritesFrom(both);
         return new ConflictAction(indexes, excluded, new RowUpdate(table, assigned, rules, checks, where)
         {
-            Steps = both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both),
+            ConditionSteps = TakeSteps(both),
+            Steps = steps,
             Triggers = new TriggerPlanner(plan).BindUpdate(table, assigned),
             Policies = target.Security?.CheckNew(PolicyCommand.Update),
             OldRowPolicies = target.Security?.CheckOld(PolicyCommand.Update, "new row"),
         });
+    }
+
+    private PlanNode? TakeSteps(Scope both)
+    {
+        plan.HideWritesFrom(both);
+        return both.Subqueries.Count == 0 ? null : SubqueryBinder.Apply(new SingleRowNode(), both);
     }
 
     private BoundExpression? BindUpdateCondition(Scope both)

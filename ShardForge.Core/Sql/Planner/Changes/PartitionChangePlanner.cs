@@ -111,6 +111,7 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
             throw SqlException.NotSupported("Updating an identity column of a child table through its parent");
         return new RowUpdate(leaf, values, rules, checks, update.Condition)
         {
+            ConditionSteps = update.ConditionSteps,
             Steps = update.Steps,
             Triggers = BindTriggers(leaf, TriggerType.Update, update.Triggers, values),
             Policies = update.Policies,

@@ -115,6 +115,10 @@ internal sealed class GroupBinder(PlanContext plan, Scope scope, IReadOnlyList<O
         if (value is ColumnReference { Parts.Count: 1 } column && !scope.HasColumn(column.Name)
             && OutputNames.Find(value, columns, "GROUP BY") is { } output)
             return output;
+
+        // An item that calls GROUPING is no grouping expression. Binding it here reports that.
+        if (scope.AsksForGrouping && value.RepeatedItem > 0)
+            value = value with { RepeatedItem = 0 };
         return value is NumberLiteral or StringLiteral or NullLiteral or BooleanLiteral
             ? OutputNames.Find(value, columns, "GROUP BY")! : OutputNames.BindExpression(plan, value, scope, columns, _groups.Values);
     }

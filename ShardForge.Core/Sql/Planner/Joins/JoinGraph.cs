@@ -29,7 +29,7 @@ internal sealed class JoinGraph
             [.. given, .. items.OfType<SemiJoinItem>().Where(static semi => !semi.IsAnti).SelectMany(static semi => semi.On)];
         foreach (JoinItem item in items)
             Flatten(item, conditions);
-        conditions = [.. conditions.SelectMany(Conjunction.Factor)];
+        conditions = [.. conditions.SelectMany(Factor)];
         Items = [.. Relations.Select(static relation => relation.Item!)];
         Selectivity = new Selectivity(plan, Items);
         RelationSet all = Relations.Aggregate(default(RelationSet), static (set, relation) => set | relation.Self);
@@ -71,13 +71,15 @@ internal sealed class JoinGraph
     private RelationSet OwnersOf(IEnumerable<int> slots) =>
         slots.Aggregate(default(RelationSet), (set, slot) => _owners.TryGetValue(slot, out JoinRelation? owner) ? set | owner.Self : set);
 
+    private List<BoundExpression> Factor(BoundExpression condition) => Conjunction.Factor(condition, _plan.Subqueries.ConditionSubqueries);
+
     private void Flatten(JoinItem item, List<BoundExpression> conditions)
     {
         StackGuard.Check();
         if (item is OuterJoinItem outer && !conditions.Exists(condition => Conjunction.RejectsNulls(condition, outer.Right.Owns)))
         {
             Flatten(outer.Left, conditions);
-            Add(new JoinRelation(Relations.Count, outer.Right) { IsOuter = true, On = [.. outer.On.SelectMany(Conjunction.Factor)] });
+            Add(new JoinRelation(Relations.Count, outer.Right) { IsOuter = true, On = [.. outer.On.SelectMany(Factor)] });
         }
         else if (item is SemiJoinItem semi)
         {

@@ -47,7 +47,7 @@ internal sealed class Unnesting(PlanContext plan, List<JoinItem> items, List<Bou
         // Of the subquery's conditions, those that refer to the enclosing query become the conditions of the join.
         HashSet<SlotValue> references = [.. query.References];
         List<BoundExpression> own = [], correlated = [], residual = [];
-        foreach (BoundExpression condition in select?.Conditions.SelectMany(Conjunction.Factor) ?? [])
+        foreach (BoundExpression condition in select?.Conditions.SelectMany(each => Conjunction.Factor(each, Queries)) ?? [])
             (SlotFinder.Leaves(condition).Any(references.Contains) ? correlated : own).Add(condition);
         if (!references.IsSubsetOf(select?.Conditions.SelectMany(SlotFinder.Leaves) ?? []) || Queries.NeededBy(correlated).Count > 0)
             return null;

@@ -90,7 +90,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     private bool IsComputed(int slot) => output.Aggregates.Calls.Any(call => call.Slot == slot) || queries.Any(query => query.Slot == slot)
         || output.Windows.Calls.Exists(call => call.Slot == slot) || output.Functions.Owns(slot) || _groupedFunctions.Owns(slot)
-        || IsPinned(slot);
+        || IsPinned(slot) || output.Windows.Pinned.Owns(slot) || output.Groups?.Pinned.Owns(slot) == true;
 
     private bool IsPinned(int slot) => _pinned.Exists(each => each.Slot == slot);
 
