@@ -24,16 +24,26 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
     public BoundExpression Bind(Func<BoundExpression> bind, BoundExpression? condition = null)
     {
         int first = scope.Subqueries.Count;
-        return Guard(bind(), first, condition);
+        BoundExpression bound = bind();
+
+        // Steps in the arguments of a window function get no guard, because other rows need their values.
+        if (scope.Subqueries.Count > first && (_passed.Count > 0 || condition is not null))
+            Guard(new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]), first, condition);
+        return bound;
     }
 
     /// <summary>Lets the conjuncts of an OR's first branch guard each other, except those that the planner factors out.</summary>
     public void GuardConjuncts(BoundExpression[] branches, int first)
     {
         List<BoundExpression> common = Conjunction.FindCommon(branches);
+        SubquerySet unused = new(scope.Subqueries[first..]);
         foreach (BoundExpression part in Conjunction.Split(branches[0]))
         {
-            if (IsNotFalse(common.Contains(part) ? part : Guard(part, first, condition: null)) is { } passed)
+            // The two conjuncts of BETWEEN share the steps of its operand, which belong to the first.
+            List<Subquery> steps = unused.Take([part]);
+            if (steps.Count > 0 && _passed.Count > 0 && !common.Contains(part))
+                Guard(steps, first, condition: null);
+            if (IsNotFalse(part) is { } passed)
                 Pass(passed);
         }
     }
@@ -42,21 +52,17 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
     public static BoundExpression? IsNotFalse(BoundExpression operand) =>
         VolatilityCheck.IsVolatile(operand) ? null : new BooleanTestValue(operand, expected: false, isNegated: true);
 
-    private BoundExpression Guard(BoundExpression bound, int first, BoundExpression? condition)
+    private void Guard(List<Subquery> steps, int first, BoundExpression? condition)
     {
-        if (scope.Subqueries.Count == first || (_passed.Count == 0 && condition is null))
-            return bound;
-
-        // Steps in the arguments of a window function get no guard, because other rows need their values.
-        List<Subquery> steps = new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]);
         while (_stableCount < _passed.Count && !VolatilityCheck.IsVolatile(_passed[_stableCount]))
             _stableCount++;
 
         // A volatile guard might give a different answer when the expression itself is evaluated. An unused sequence value does no harm.
         if (_stableCount < _passed.Count || (condition is not null && VolatilityCheck.IsVolatile(condition)))
         {
-            return !steps.Exists(static step => step.Query.RunsStatementsOrWaits) ? bound
-                : throw SqlException.NotSupported("A function that runs statements or waits, under a volatile condition,");
+            if (steps.Exists(static step => step.Query.RunsStatementsOrWaits))
+                throw SqlException.NotSupported("A function that runs statements or waits, under a volatile condition,");
+            return;
         }
 
         if (_passed.Count > RepeatedConditionsMax && steps.Count > 0)
@@ -64,7 +70,6 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
         LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
         foreach (Subquery step in steps)
             scope.Subqueries[scope.Subqueries.IndexOf(step, first)] = step with { Guards = [guard, .. step.Guards] };
-        return bound;
     }
 
     private void StorePassed(int position)
