@@ -28,6 +28,17 @@ public sealed class CitextTests
     }
 
     [Test]
+    public async Task A_view_that_a_restore_creates_without_a_search_path_keeps_its_meaning_and_its_type()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create extension citext; create table t (name citext); insert into t values ('ANN'), ('Bob')");
+
+        await node.RunAsync("set search_path = ''; create view public.v as select nullif(name, 'ann') as name from public.t");
+
+        Assert.That(await node.RunAsync("select string_agg(name, ',') from v where name in ('ann', 'bob')"), Is.EqualTo("Bob"));
+    }
+
+    [Test]
     public async Task Npgsql_finds_the_type_and_sends_it_in_binary_form()
     {
         await using WireNode node = await WireNode.OpenAsync();

@@ -231,7 +231,7 @@ internal sealed class ExpressionBinder
     {
         BoundExpression operand = cast.Operand is ArrayConstructor { Elements.Count: > 0 } array
             && Types.Resolve(cast.Type).Base is { IsArray: true } type
-            ? BindArray(array, type, scope)
+            ? BindArray(array, type, type == SqlTypes.Interval.Array ? TypeModifier.Encode(type, cast.Type) : TypeModifier.None, scope)
             : Bind(cast.Operand, scope);
         try
         {
@@ -549,15 +549,16 @@ internal sealed class ExpressionBinder
     }
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>
-    private BoundExpression BindArray(ArrayConstructor array, SqlType type, Scope scope)
+    /// <remarks><paramref name="fields"/> is the modifier of an interval type, which gives a number its unit.</remarks>
+    private BoundExpression BindArray(ArrayConstructor array, SqlType type, int fields, Scope scope)
     {
         StackGuard.Check();
         BoundExpression[] values = [.. array.Elements.Select(element => element is ArrayConstructor { Elements.Count: > 0 } inner
-            ? BindArray(inner, type, scope) : Bind(element, scope))];
+            ? BindArray(inner, type, fields, scope) : Bind(element, scope))];
         type = CollationDerivation.Of(values.Select(static value => value.Type), array.Position).ApplyTo(type);
         SqlType part = values.Any(static value => value.Type.IsArray) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
         return TypeBinder.Fold(new ArrayValue(type, [.. values.Select(value =>
-            Types.Convert(value, part, TypeModifier.None, CastContext.Explicit, array.Position)
+            Types.Convert(value, part, fields, CastContext.Explicit, array.Position)
                 ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
     }
 }

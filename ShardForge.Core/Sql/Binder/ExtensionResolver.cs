@@ -17,8 +17,10 @@ internal static class ExtensionResolver
     public static ResolvedFunction ResolveOperator(BindContext plan, OperatorName name, SqlType? left, SqlType right)
     {
         IReadOnlyList<string>? schemas = SchemasOf(plan, name.Schema, name.Position);
-        SqlFunction[] ofExtensions =
-            plan.Catalog.Defined.Extensions.Count == 0 ? [] : [.. plan.Catalog.Extensions.GetOperators(name.Symbol, schemas)];
+
+        // A definition that is being stored must get the types that it will have later.
+        SqlFunction[] ofExtensions = plan.Catalog.Defined.Extensions.Count == 0 ? []
+            : [.. plan.Catalog.Extensions.GetOperators(name.Symbol, plan.OnlyBinds && name.Schema is null ? null : schemas)];
         Dictionary<SqlFunction, Routine>? defined = name.Position == 0 ? null : plan.Operators.Find(name.Symbol, schemas);
         SqlFunction[] added = defined is null ? ofExtensions : [.. ofExtensions, .. defined.Keys];
         bool hasBuiltIn = name.Schema is null or SystemRelation.PgCatalog;

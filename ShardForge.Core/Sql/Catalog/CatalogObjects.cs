@@ -266,9 +266,14 @@ internal sealed class CatalogObjects
                 : $"NULL::{NameOfAnyLength(column.Type)}";
         }
 
+        // The fields of an interval type, such as "interval day", decide what '5' means, so the cast keeps them.
         if (column.Default is { } text)
-            return text.StartsWith('\'') || text.StartsWith("E'", StringComparison.Ordinal)
-                ? $"({text})::{NameOfAnyLength(column.Type)}" : text;
+        {
+            return !text.StartsWith('\'') && !text.StartsWith("E'", StringComparison.Ordinal) ? text
+                : column.Type == SqlTypes.Interval ? $"({text})::{TypeModifier.Format(column.Type, column.Modifier)}"
+                : $"({text})::{NameOfAnyLength(column.Type)}";
+        }
+
         return column is { SequenceId: { } id, Identity: IdentityKind.None } && _image.FindSequence(id) is not null
             ? $"nextval({Oids.Of(id)})" : null;
     }

@@ -20,8 +20,8 @@ internal static class NameFunctions
     {
         catalog.AddNullable("format_type(oid, int4) text", static (arguments, context) => arguments[0].IsNull
             ? SqlValue.Null
-            : Text(FormatType(OidOf(arguments[0]), arguments[1].IsNull ? TypeModifier.None : (int)arguments[1].Integer, context)),
-                Volatility.Stable);
+            : Text(arguments[1].IsNull ? FormatType(OidOf(arguments[0]), TypeModifier.None, context)
+                : FormatColumnType(OidOf(arguments[0]), (int)arguments[1].Integer, context)), Volatility.Stable);
         Add(catalog, "oidvectortypes(oidvector) text", static (arguments, _, context) =>
             Text(string.Join(", ", arguments[0].Array.Elements.Select(type => FormatType(OidOf(type), TypeModifier.None, context)))));
         Add(catalog, "pg_get_userbyid(oid) name", static (arguments, server, _) =>
@@ -44,6 +44,16 @@ internal static class NameFunctions
     private static string FormatType(uint oid, int modifier, EvaluationContext context) =>
         oid == 0 ? "-" : SqlTypes.TryGet(oid, out SqlType? type)
             ? TypeModifier.Format(type, modifier) : context.Server?.Catalog.Types.Find(oid)?.NameIn(context) ?? "???";
+
+    // In a definition, "character" and "bit" mean a length of 1, so a column without a length needs the type's other name.
+    private static string FormatColumnType(uint oid, int modifier, EvaluationContext context) => FormatType(oid, modifier, context) switch
+    {
+        "character" => "bpchar",
+        "character[]" => "bpchar[]",
+        "bit" => "\"bit\"",
+        "bit[]" => "\"bit\"[]",
+        var name => name,
+    };
 
     private static void AddVisibility(FunctionCatalog catalog)
     {

@@ -178,8 +178,9 @@ internal static class UserTypeRelations
         PlanContext plan = CreatePlan(context);
         Scope scope = new(outer: null);
         BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+        int fields = type.Base == SqlTypes.Interval ? type.ModifierOr(TypeModifier.None) : TypeModifier.None;
         return new ExpressionPrinter(new ScopeTable("", []), isPretty: false, context) { Steps = scope.Subqueries }
-            .Print(value.Type == SqlTypes.Unknown ? plan.Types.CastImplicitly(value, type.Base) : value, text);
+            .Print(value.Type == SqlTypes.Unknown ? plan.Types.Assign(value, type.Base, fields, 0) : value, text);
     }
 
     /// <returns>The definition of a domain's CHECK constraint, or null if none has that oid.</returns>

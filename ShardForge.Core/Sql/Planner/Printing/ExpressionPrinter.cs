@@ -1,7 +1,9 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
@@ -85,7 +87,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
         FunctionValue { Function.Name: "timezone", Operands: [var zone, var time] } when _hasZoneClause =>
             $"({PrintOperand(time)} AT TIME ZONE {PrintOperand(zone)})",
-        FunctionValue call => $"{Identifiers.Quote(call.Function.Name)}({PrintAll(call.Operands)})",
+        FunctionValue call => $"{NameOfBuiltIn(call.Function.Name)}({PrintAll(call.Operands)})",
         LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
         LogicValue logic =>
             Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
@@ -158,6 +160,12 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private static string? SymbolOf(BoundExpression expression) =>
         expression is FunctionValue { Function: { IsNative: true, Name: var name } } && !char.IsLetter(name[0]) && name[0] != '_'
             ? name : null;
+
+    /// <summary>Qualifies a built-in function if the search path has one of its name before <c>pg_catalog</c>.</summary>
+    private string NameOfBuiltIn(string name) => context.SearchPath.Contains(SystemRelation.PgCatalog, StringComparer.Ordinal)
+        && context.Server?.Catalog.Defined
+            .FindRoutines(name, [.. context.SearchPath.TakeWhile(static schema => schema != SystemRelation.PgCatalog)]).Any() == true
+        ? $"{SystemRelation.PgCatalog}.{Identifiers.Quote(name)}" : Identifiers.Quote(name);
 
     private string NameOf(SqlFunction @operator) => @operator.Schema is { } schema && !context.SearchPath.Contains(schema)
         ? $"OPERATOR({Identifiers.Quote(schema)}.{@operator.Name})" : @operator.Name;
