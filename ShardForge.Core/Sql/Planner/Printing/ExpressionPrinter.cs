@@ -94,6 +94,8 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         NotValue not => Bracket($"NOT {PrintCondition(not.Operands[0], not)}"),
         NullTestValue test => Bracket($"{PrintOperand(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
         BooleanTestValue test => Bracket($"{PrintOperand(test.Operands[0])} {test.Words}"),
+        DistinctTestValue { Operands: [var left, var right, ConstantValue] } test when IsBareNull(left) || IsBareNull(right) =>
+            PrintTestOfNull(IsBareNull(right) ? left : right, test.IsNegated),
         DistinctTestValue test when (test.Operands[2] is FunctionValue equality ? equality.Operands : test.Operands) is var sides =>
             Bracket($"{PrintOperand(sides[0])} IS {(test.IsNegated ? "NOT " : "")}DISTINCT FROM {PrintOperand(sides[1])}"),
         NullIfValue { Operands: [_, FunctionValue equality] } => $"NULLIF({PrintAll(equality.Operands)})",
@@ -160,6 +162,12 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     private static string? SymbolOf(BoundExpression expression) =>
         expression is FunctionValue { Function: { IsNative: true, Name: var name } } && !char.IsLetter(name[0]) && name[0] != '_'
             ? name : null;
+
+    private static bool IsBareNull(BoundExpression value) => value is ConstantValue { Value.IsNull: true } && value.Type == SqlTypes.Text;
+
+    // IS NULL would look at the fields of a row.
+    private string PrintTestOfNull(BoundExpression value, bool isNull) => Bracket(PrintOperand(value)
+        + (value.Type.IsRow ? $" IS {(isNull ? "NOT " : "")}DISTINCT FROM NULL" : $" IS {(isNull ? "" : "NOT ")}NULL"));
 
     /// <summary>Qualifies a built-in function if the search path has one of its name before <c>pg_catalog</c>.</summary>
     private string NameOfBuiltIn(string name) => context.SearchPath.Contains(SystemRelation.PgCatalog, StringComparer.Ordinal)
