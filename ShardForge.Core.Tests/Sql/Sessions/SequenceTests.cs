@@ -258,6 +258,22 @@ public sealed class SequenceTests
         }
     }
 
+    // The node that asked continues after the last number, and the row shows that only once its own reservation is committed.
+    [Test]
+    public void R113_a_block_that_is_surrendered_during_its_extension_gains_no_numbers()
+    {
+        SequenceRule rule = new(Id: 1, StateId: 1, Start: 1, Increment: 1, Min: 1, Max: long.MaxValue, IsCycle: false);
+        SequenceState reserved = new(Last: 32, IsCalled: true) { Node = "a", Reservation = Guid.AllBitsSet };
+        SequenceBlock block = new(rule.StateId);
+        block.Fill(rule, replaced: Guid.Empty, reserved, new NumberRun(First: 1, Increment: 1, Count: 32), count: 16);
+        BlockExtension extension = block.BeginExtension(callCount: 1, "a")!;
+
+        Assert.That(block.FindLastGiven(reserved.Reservation, surrenders: true), Is.EqualTo(16));
+        block.Extend(extension);
+
+        Assert.That(block.TryTake(rule, extension.After, count: 1, out _), Is.False);
+    }
+
     // Draws numbers until the row's end has moved while its reservation stayed the same.
     private static async Task UntilExtendedAsync(ShardForgeTestCluster cluster)
     {

@@ -161,8 +161,9 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         (scope.Aggregates, scope.Windows, scope.SetFunctions, scope.Groups) = (null, null, null, null);
         try
         {
-            // The WITHIN GROUP sort expressions follow the direct arguments.
             int firstStep = scope.Subqueries.Count;
+
+            // The WITHIN GROUP sort expressions follow the direct arguments.
             BoundExpression[] arguments = [.. call.Arguments.Select(argument => argument.Value).Concat(
                 call.WithinGroup.Select(static item => item.Value)).Select(value => expressions.Bind(value, scope))];
             bool isHypothetical = HypotheticalRank.Has(call.Name.Name);
