@@ -3,6 +3,7 @@ using System.Text;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Partitions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -41,7 +42,8 @@ internal sealed class DdlLocks(DdlContext context)
         await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);
         bool addsIndex = statement is CreateIndex index && !context.Schema.HasOlderNodes
             && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
-        foreach ((long? relation, TableLockMode mode) in FindNamed(statement).SelectMany(each => WithPartitions(statement, each)))
+        foreach ((long? relation, TableLockMode mode) in FindNamed(statement).SelectMany(each => WithPartitions(statement, each))
+            .Concat(FindReferenced(statement)))
         {
             if (relation is { } id)
                 await TakeAsync(id, mode, addsIndex).ConfigureAwait(false);
@@ -57,19 +59,24 @@ internal sealed class DdlLocks(DdlContext context)
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
     }
 
-    /// <summary>
-    /// Adds the partitions that a statement changes with a table. Dropping a partition first locks its parent, because writers lock the two
-    /// in that order.
-    /// </summary>
+    /// <summary>Adds the tables that a statement changes with a table, from the top down, in which order writers lock them too.</summary>
     private IEnumerable<(long?, TableLockMode)> WithPartitions(Statement statement, (long? Relation, TableLockMode Mode) named) =>
-        named.Relation is not { } id || (statement is CreateTable && named.Mode != TableLockMode.ShareRowExclusive) ? [named]
-        : ChangedWith(statement, id).Prepend(statement is Drop { Kind: ObjectKind.Table } ? Catalog.FindTable(id)?.Parent ?? 0 : 0)
-            .Where(static each => each != 0).Select(each => ((long?)each, named.Mode));
+        named.Relation is not { } id ? []
+        : ChangedAbove(statement, id).Concat(ChangedWith(statement, id)).Select(each => ((long?)each, named.Mode));
+
+    /// <summary>Dropping a partition changes its parent, and attaching an index may complete the indexes of all tables above it.</summary>
+    private IEnumerable<long> ChangedAbove(Statement statement, long relation) => (statement, Catalog.FindTable(relation)) switch
+    {
+        (Drop { Kind: ObjectKind.Table }, { Parent: not 0 } table) => [table.Parent],
+        (Alter { Actions: [AttachPartition { Bound: null }] }, { } table) =>
+            Catalog.LineOf(table).Skip(1).Reverse().Select(static each => each.Id),
+        _ => [],
+    };
 
     /// <summary>Returns a relation that a statement names, and the partitions or children that the statement changes with it.</summary>
-    private IEnumerable<long> ChangedWith(Statement statement, long relation) => Catalog.FindTable(relation) is not { } table
-        || statement is Grant or Comment or CreateStatistics or CreateIndex { IsOnly: true } or Alter { Kind: ObjectKind.Index }
-            or Alter { Actions: [AttachPartition or DetachPartition or SetParent or RenameTo or SetSchema or SetOwner] } ? [relation]
+    private IEnumerable<long> ChangedWith(Statement statement, long relation) =>
+        Catalog.FindTable(relation) is not { } table || !DdlReach.Reaches(statement, table)
+            || (table.HasHadHeirs && (statement as Truncate)?.Tables.First(each => Find(each.Name) == relation).IsOnly == true) ? [relation]
         : (statement is Alter or Truncate ? Catalog.FamilyOf(table) : Catalog.TreeOf(table)).Select(static each => each.Id);
 
     private bool IsOfTemporaryTable(Statement statement) =>
@@ -148,18 +155,12 @@ internal sealed class DdlLocks(DdlContext context)
         [
             .. create.PartitionOf is { } of && !(create.IfNotExists && context.CreatePlan().FindTable(create.Name) is not null)
                 ? [(Find(of.Parent), TableLockMode.AccessExclusive)] : Enumerable.Empty<(long?, TableLockMode)>(),
-            .. FindReferenced(create.PartitionOf?.Actions.OfType<AddConstraint>().Select(static add => add.Constraint) ?? []),
             .. create.Likes.Select(like => (Find(like.Name), TableLockMode.AccessShare)),
-            .. FindReferenced(create.Constraints.Concat(create.Columns.SelectMany(static column => column.Constraints))),
         ],
         CreateView { IsReplaced: true } create => [(Find(create.Name), TableLockMode.AccessExclusive)],
         Alter { Kind: ObjectKind.Index } alter => [(Find(alter.Name), TableLockMode.ShareUpdateExclusive)],
         Alter alter when IsRelation(alter.Kind) =>
-        [
-            (Find(alter.Name), alter.Actions.Select(ModeOf).DefaultIfEmpty(TableLockMode.AccessExclusive).Max()),
-            .. FindReferenced(alter.Actions.SelectMany(static action =>
-                action is AddConstraint added ? [added.Constraint] : (action as AddColumn)?.Column.Constraints ?? [])),
-        ],
+            [(Find(alter.Name), alter.Actions.Select(ModeOf).DefaultIfEmpty(TableLockMode.AccessExclusive).Max())],
         Grant { Kind: ObjectKind.Table or ObjectKind.Sequence } grant =>
             grant.Objects.Select(name => (Find(name), TableLockMode.AccessShare)),
         AlterSequence alter => [(Find(alter.Name), TableLockMode.ShareRowExclusive)],
@@ -178,8 +179,19 @@ internal sealed class DdlLocks(DdlContext context)
         _ => [],
     };
 
-    private IEnumerable<(long?, TableLockMode)> FindReferenced(IEnumerable<Constraint> constraints) =>
-        constraints.OfType<ForeignKeyConstraint>().Select(key => (Find(key.ReferencedTable), TableLockMode.ShareRowExclusive));
+    /// <summary>Lists the tables that new foreign keys reference, with their partitions.</summary>
+    private IEnumerable<(long?, TableLockMode)> FindReferenced(Statement statement) => (statement switch
+    {
+        CreateTable create => ConstraintsOf(create.PartitionOf?.Actions ?? []).Concat(create.Constraints)
+            .Concat(create.Columns.SelectMany(static column => column.Constraints)),
+        Alter alter => ConstraintsOf(alter.Actions),
+        _ => [],
+    }).OfType<ForeignKeyConstraint>()
+        .SelectMany(key => Find(key.ReferencedTable) is { } id && Catalog.FindTable(id) is { } table ? Catalog.TreeOf(table) : [])
+        .Select(static table => ((long?)table.Id, TableLockMode.ShareRowExclusive));
+
+    private static IEnumerable<Constraint> ConstraintsOf(IEnumerable<AlterAction> actions) => actions.SelectMany(static action =>
+        action is AddConstraint added ? [added.Constraint] : (action as AddColumn)?.Column.Constraints ?? []);
 
     private static TableLockMode ModeOf(AlterAction action) => action switch
     {

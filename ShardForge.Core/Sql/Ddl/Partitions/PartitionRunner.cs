@@ -58,7 +58,11 @@ internal sealed class PartitionRunner(DdlContext context)
     /// <summary>Adds the partitions of the tables that TRUNCATE names, and of the indexes that DROP INDEX names.</summary>
     public Statement Expand(Statement statement) => statement switch
     {
-        Truncate truncate => truncate with { Tables = [.. truncate.Tables.SelectMany(Expand)] },
+        // As in PostgreSQL, the first mention of a table decides about its children.
+        Truncate truncate => truncate with
+        {
+            Tables = [.. truncate.Tables.DistinctBy(each => context.CreatePlan().FindTable(each.Name)?.Id).SelectMany(Expand)],
+        },
         Drop { Kind: ObjectKind.Index } drop => drop with { Names = [.. drop.Names.SelectMany(name => Expand(name, drop))] },
         _ => statement,
     };
@@ -175,7 +179,6 @@ internal sealed class PartitionRunner(DdlContext context)
         long oid = index.Oid;
         foreach (Table level in Catalog.LineOf(parent).TakeWhile(_ => oid != 0))
         {
-            await context.Locks.TakeAsync(level.Id, TableLockMode.ShareUpdateExclusive).ConfigureAwait(false);
             if (!(await _steps.ReadCatalogAsync().ConfigureAwait(false)).PartitionsOf(level).All(
                 each => each.Indexes.Any(below => below.Parent == oid && !below.Marks.HasFlag(IndexMarks.Incomplete))))
             {

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Partitions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -57,7 +58,7 @@ internal sealed class RowRuleRunner(DdlContext context)
             RenameRowRule rename => rules.With(Rename(Get(rules, rename.Kind, rename.Name, relation), rename.NewName, relation, rules)),
             _ => rules.Without(Get(rules, statement.Kind, statement.Name, relation)),
         }).ConfigureAwait(false);
-        if (relation.Table is { IsPartitioned: true } table && statement.Kind == ObjectKind.Trigger)
+        if (relation.Table is { IsPartitioned: true } table && DdlReach.Reaches(statement, table))
             new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), statement as CreateTrigger);
         context.Change.Finish();
         string verb = statement is DropRowRule ? "DROP"

@@ -1,0 +1,83 @@
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Concurrency;
+
+/// <summary>Tests which partitions and children DDL locks, and in what order. A parallel <c>pg_restore</c> relies on both.</summary>
+public sealed class PartitionLockTests() : SchemaPerTestFixture("""
+    create table root (id int not null, n int) partition by range (id);
+    create table mid partition of root for values from (0) to (10) partition by range (id);
+    create table leaf partition of mid for values from (0) to (10);
+    create table parent (id int not null, n int); create table child () inherits (parent); create table other (id int primary key);
+    create function pass() returns trigger language plpgsql as 'begin return new; end';
+    create trigger passing before insert on root for each row execute function pass()
+    """)
+{
+    // The expected tables are those that PostgreSQL 16 locks.
+    [TestCase("alter table only root add primary key (id)", "root")]
+    [TestCase("alter table root add primary key (id)", "leaf mid root")]
+    [TestCase("alter table only root alter id set not null", "root")]
+    [TestCase("alter table only root add unique (id, n)", "root")]
+    [TestCase("alter table only root alter n set default 1", "root")]
+    [TestCase("alter table root alter n set default 1", "leaf mid root")]
+    [TestCase("alter table root replica identity full, enable row level security", "root")]
+    [TestCase("alter table only root disable trigger passing", "root")]
+    [TestCase("alter table root disable trigger passing", "leaf mid root")]
+    [TestCase("alter table root add foreign key (n) references other", "leaf mid other root")]
+    [TestCase("create policy p on root using (true)", "root")]
+    [TestCase("create trigger t after insert on root execute function pass()", "root")]
+    [TestCase("create trigger t after insert on root for each row execute function pass()", "leaf mid root")]
+    [TestCase("create rule r as on delete to root do instead nothing", "root")]
+    [TestCase("truncate only parent", "parent")]
+    [TestCase("truncate only parent, parent", "parent")]
+    [TestCase("truncate parent, only parent", "child parent")]
+    [TestCase("alter table only parent add primary key (id); alter table other add foreign key (id) references parent", "other parent")]
+    [TestCase("alter table parent add foreign key (n) references other", "other parent")]
+    [TestCase("alter table parent add check (n > 0)", "child parent")]
+    [TestCase("alter table only parent drop n", "child parent")]
+    public async Task DDL_locks_only_the_tables_that_it_reaches(string ddl, string locked)
+    {
+        await using ShardForgeConnection session = await OpenAsync(1, $"begin; {ddl}");
+
+        Assert.That(await session.RunAsync("select string_agg(distinct relname, ' ') from pg_locks join pg_class on relation = oid "
+            + "where pid = pg_backend_pid() and relkind in ('r', 'p')"), Is.EqualTo(locked));
+    }
+
+    [TestCase("only parent, parent", "1")]
+    [TestCase("parent, only parent", "0")]
+    public async Task The_first_mention_of_a_table_decides_whether_truncate_reaches_its_children(string list, string left)
+    {
+        await using ShardForgeConnection session = await OpenAsync(1, $"insert into child values (1); truncate {list}");
+
+        Assert.That(await session.RunAsync("select count(*) from child"), Is.EqualTo(left));
+    }
+
+    [TestCase("alter table only root alter n set not null")]
+    [TestCase("alter table only root add primary key (id, n)")]
+    public async Task Not_null_with_only_waits_for_a_partition_that_drops_it(string ddl)
+    {
+        await using ShardForgeConnection dropping = await OpenAsync(1, "alter table mid alter n set not null");
+        await dropping.RunAsync("begin; alter table mid alter n drop not null");
+
+        Assert.That(await Cluster[2].RunAfterCommitOfAsync(dropping, $"set search_path = {Schema}; {ddl}").StateAsync(),
+            Is.EqualTo("42P16"));
+    }
+
+    [Test]
+    public async Task Attaching_the_last_index_does_not_deadlock_with_DDL_that_locks_the_tree()
+    {
+        await using ShardForgeConnection attaching = await OpenAsync(1, """
+            create index of_root on only root (n); create index of_mid on only mid (n); create index of_leaf on leaf (n);
+            alter index of_root attach partition of_mid
+            """);
+        await using ShardForgeConnection referencing = await OpenAsync(2, "begin; lock only root in share row exclusive mode");
+        (int waiter, int holder) = (await attaching.PidAsync(), await referencing.PidAsync());
+        Task<string> attached = attaching.RunAsync("alter index of_mid attach partition of_leaf").StateAsync();
+        await Cluster[0].UntilBlockedAsync(waiter, holder);
+        await referencing.RunAsync("alter table root add foreign key (n) references other; commit");
+
+        Assert.That(await attached, Is.EqualTo("done"));
+        Assert.That(await attaching.RunAsync("select indisvalid::text from pg_index where indexrelid = 'of_root'::regclass"),
+            Is.EqualTo("true"));
+    }
+}

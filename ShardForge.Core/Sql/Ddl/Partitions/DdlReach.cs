@@ -1,0 +1,38 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Ddl.Partitions;
+
+/// <summary>Decides whether DDL on a table reaches its partitions or children, and so has to lock them.</summary>
+/// <remarks>
+/// It must lock no more of them than PostgreSQL does. A parallel <c>pg_restore</c> runs two statements at once whenever PostgreSQL's locks
+/// allow that, so one more lock can be a deadlock.
+/// </remarks>
+internal static class DdlReach
+{
+    public static bool Reaches(Statement statement, Table table) => statement switch
+    {
+        Grant or Comment or CreateStatistics or CreateTable or CreateIndex { IsOnly: true } or Alter { Kind: ObjectKind.Index } => false,
+        CreateTrigger create => create.IsReplaced || create.Type.HasFlag(TriggerType.Row),
+        RowRuleStatement rule => rule.Kind == ObjectKind.Trigger,
+        Alter alter => alter.Actions.Any(action => Reaches(action, table, alter.IsOnly)),
+        _ => true,
+    };
+
+    private static bool Reaches(AlterAction action, Table table, bool isOnly) => action switch
+    {
+        AttachPartition or DetachPartition or SetParent or RenameTo or SetSchema or SetOwner or SetOptions or SetColumnOption
+            or SetClusterIndex or SetReplicaIdentity or SetRowSecurity or SetRuleMode or SetPersistence or AddIdentity or SetIdentity
+            or DropIdentity => false,
+
+        // With ONLY, what the children have inherited becomes their own, and the partitions are checked for NOT NULL.
+        DropColumn or DropConstraint => true,
+        SetColumnNullable { IsNullable: false } set => !isOnly || (table.IsPartitioned && IsNullable(table, set.Column)),
+        AddConstraint { Constraint: KeyConstraint { IsPrimary: true } key } =>
+            !isOnly || (table.IsPartitioned && key.Columns.Any(name => IsNullable(table, name))),
+        AddConstraint { Constraint: not CheckConstraint } or AlterConstraint or SetTriggerMode => !isOnly && table.IsPartitioned,
+        _ => !isOnly,
+    };
+
+    private static bool IsNullable(Table table, string name) => table.Columns.Any(column => column.Name == name && !column.IsNotNull);
+}
