@@ -40,12 +40,12 @@ internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, i
     }
 }
 
-/// <summary>Conditions that depend on a locked row, with their subqueries.</summary>
+/// <summary>Conditions that depend on a locked row, each with the calls and subqueries to run before it.</summary>
 /// <remarks>
 /// For the conditions of an outer join, <paramref name="NullableSide"/> has the tables that are null-extended if the recheck fails.
 /// </remarks>
 internal sealed record RecheckStep(
-    IReadOnlyList<Subquery> Queries, IReadOnlyList<BoundExpression> Conditions, IReadOnlyList<ScopeTable>? NullableSide = null);
+    IReadOnlyList<(BoundExpression Condition, List<Subquery> Queries)> Checks, IReadOnlyList<ScopeTable>? NullableSide = null);
 
 /// <summary>Checks a statement's conditions again for a row that was changed while the statement waited for it (R45).</summary>
 /// <remarks>
@@ -56,19 +56,25 @@ internal sealed record RecheckStep(
 internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList<Subquery> later)
 {
     // The conditions that are checked before anything with an effect.
-    private BoundExpression[] FirstConditions => field ??= [.. steps.TakeWhile(static step => step is { Queries: [], NullableSide: null })
-        .SelectMany(static step => step.Conditions).TakeWhile(static condition => PureExpressions.AreStable([condition]))];
+    private BoundExpression[] FirstConditions => field ??= [.. steps.TakeWhile(static step => step.NullableSide is null)
+        .SelectMany(static step => step.Checks)
+        .TakeWhile(static check => check.Queries is [] && PureExpressions.AreStable([check.Condition]))
+        .Select(static check => check.Condition)];
 
     public async ValueTask<bool> HoldsAsync(SqlValue[] row, StatementRun run)
     {
         foreach (RecheckStep step in steps)
         {
-            await SubqueryNode.ComputeAsync(step.Queries, row, run).ConfigureAwait(false);
-            if (FilterNode.Holds(step.Conditions, row, run))
-                continue;
-            if (step.NullableSide is null)
-                return false;
-            SetNull(step.NullableSide, row);
+            foreach ((BoundExpression condition, List<Subquery> queries) in step.Checks)
+            {
+                await SubqueryNode.ComputeAsync(queries, row, run).ConfigureAwait(false);
+                if (FilterNode.Holds([condition], row, run))
+                    continue;
+                if (step.NullableSide is null)
+                    return false;
+                SetNull(step.NullableSide, row);
+                break;
+            }
         }
 
         await SubqueryNode.ComputeAsync(later, row, run).ConfigureAwait(false);

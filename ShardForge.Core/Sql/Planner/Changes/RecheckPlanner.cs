@@ -34,7 +34,7 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
         Add(conditions, nullable: null);
 
         // Rechecked subqueries run after the statement has written other rows, and must not see those writes.
-        plan.ReadsWhileWriting |= later.Count > 0 || _steps.Exists(static step => step.Queries.Count > 0);
+        plan.ReadsWhileWriting |= later.Count > 0 || _steps.Exists(static step => step.Checks.Any(static check => check.Queries.Count > 0));
         return new RowRecheck(_steps, later);
     }
 
@@ -69,7 +69,12 @@ internal sealed class RecheckPlanner(PlanContext plan, IReadOnlyList<TableItem> 
                 .Any(slot => _changing.Exists(item => item.Owns(slot))))];
         if (affected.Length == 0)
             return;
-        _steps.Add(new RecheckStep(queries.NeededBy(affected), affected, nullable?.Tables));
+
+        // As in the first check, a row that fails a plain condition or an earlier call reaches no further call.
+        HashSet<int> computed = [];
+        (BoundExpression, List<Subquery>)[] checks = [.. affected.OrderBy(condition => queries.NeededBy([condition]).Count > 0)
+            .Select(condition => (condition, queries.NeededBy([condition]).FindAll(query => computed.Add(query.Slot))))];
+        _steps.Add(new RecheckStep(checks, nullable?.Tables));
         if (nullable is not null)
             _changing.Add(nullable);
     }
