@@ -22,6 +22,11 @@ public sealed class InheritanceTests
         insert into child values (1, 0, 'a'); insert into loose values (2, 0)
         """);
 
+    [TestCase("select count(ctid) from parent")]
+    [TestCase("delete from loose where ctid in (select ctid from parent)")]
+    public async Task The_ctid_of_a_parent_is_refused_and_not_taken_from_an_outer_table(string statement) =>
+        Assert.That(await _cluster[0].RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
+
     [TestCase("create table late () inherits (parent)", "alter table parent add added int", "select added from late", "done")]
     [TestCase("alter table parent add added int", "create table late () inherits (child)", "select added from late", "done")]
     [TestCase("alter table loose inherit child", "alter table parent add check (id < 2)", "select 1", "23514")]

@@ -31,10 +31,16 @@ internal static class SystemColumns
             return null;
         if (plan.Names is not null)
             throw SqlException.NotSupported($"The system column {name.Parts[^1]} in a stored definition", name.Position);
+        if (names.Table is null)
+        {
+            throw SqlException.NotSupported(
+                $"The system column {name.Parts[^1]} of a table with children, or with partitions whose keys differ,", name.Position);
+        }
+
         SlotValue xmin = Read(names.Columns.First(static column => column is { IsSystem: true, Name: "xmin" }), isStored: false);
         if (name.Parts[^1] == "ctid")
         {
-            BoundExpression[] parts = [.. names.Table!.PrimaryKey.Columns
+            BoundExpression[] parts = [.. names.Table.PrimaryKey.Columns
                 .Select(key => Read(names.Columns[names.Table.IndexOfColumn(key.ColumnId)], isStored: true)), xmin];
             return new FunctionValue(new ResolvedFunction(s_ctid, [.. parts.Select(static part => part.Type)], SqlTypes.Tid), parts);
         }
@@ -51,7 +57,7 @@ internal static class SystemColumns
         // Only a row that ON CONFLICT has updated has values in EXCLUDED, and a key column is never NULL.
         ConstantValue zero = new(SqlTypes.Xid, SqlValue.From(0L));
         return inserted.Excluded is not { } excluded ? zero : new CaseValue(SqlTypes.Xid, TypeModifier.None,
-            [new NullTestValue(Read(excluded.Columns[names.Table!.IndexOfColumn(names.Table.PrimaryKey.Columns[0].ColumnId)],
+            [new NullTestValue(Read(excluded.Columns[names.Table.IndexOfColumn(names.Table.PrimaryKey.Columns[0].ColumnId)],
                 isStored: true),
                 isNegated: false), zero, xmin]);
 
@@ -116,7 +122,8 @@ internal static class SystemColumns
 
         bool HasColumn(ScopeTable table) => table.Columns.Any(column => column.Name == name.Parts[^1]);
 
-        static bool IsStored(ScopeTable table) => table is { Table: not null, Columns: [.., { IsSystem: true }] };
+        static bool IsStored(ScopeTable table) =>
+            table is { Table: not null, Columns: [.., { IsSystem: true }] } or { Columns: [.., { IsSystem: true, Name: "tableoid" }, _] };
     }
 }
 
