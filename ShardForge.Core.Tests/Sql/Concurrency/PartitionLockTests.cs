@@ -52,6 +52,18 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
         Assert.That(await session.RunAsync("select count(*) from child"), Is.EqualTo(left));
     }
 
+    [TestCase("analyze (skip_locked) root", 0)]
+    [TestCase("analyze (skip_locked) leaf", 1)]
+    public async Task Analyze_warns_only_of_a_skipped_table_that_it_names(string statement, int expected)
+    {
+        await using ShardForgeConnection holder = await OpenAsync(1, "begin; lock leaf in share mode"), session = await OpenAsync(2);
+        int count = 0;
+        session.Notice += (_, _) => count++;
+        await session.RunAsync(statement);
+
+        Assert.That(count, Is.EqualTo(expected));
+    }
+
     [TestCase("alter table only root alter n set not null")]
     [TestCase("alter table only root add primary key (id, n)")]
     public async Task Not_null_with_only_waits_for_a_partition_that_drops_it(string ddl)

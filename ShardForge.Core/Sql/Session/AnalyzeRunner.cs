@@ -65,7 +65,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
     /// <summary>Warns of a table that is left out, if the statement has named it.</summary>
     private Table? Omit(Table table, string state, string reason)
     {
-        if (statement.Tables.Count > 0)
+        if (statement.Tables.Any(named => plan.FindTable(named.Name)?.Id == table.Id))
             _server.Session.Notices.Add("WARNING", state, $"skipping {Tag.ToLowerInvariant()} of \"{table.Name}\" --- {reason}");
         return null;
     }
