@@ -87,6 +87,23 @@ public sealed class NotificationTests
         Assert.That(heard, Is.EqualTo(["WARNING 25P01"]));
     }
 
+    [Test]
+    public async Task A_long_block_reports_its_progress_before_it_ends([Values("commit", "rollback", "perform pg_sleep(0)")] string pause)
+    {
+        await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
+        await using NpgsqlConnection worker = await cluster[0].ConnectAsync(), gate = await cluster[1].ConnectAsync();
+        TaskCompletionSource<string> heard = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        worker.Notice += (_, sent) => heard.SetResult(sent.Notice.MessageText);
+        await gate.AskAsync("select pg_advisory_lock(1)");
+        Task working = worker.AskAsync($"do $$ begin raise notice 'half'; {pause}; perform pg_advisory_lock(1); end $$");
+        await Task.WhenAny(heard.Task, Task.Delay(Connections.Patience));
+        bool wasHeard = heard.Task.IsCompleted;
+        await gate.AskAsync("select pg_advisory_unlock(1)");
+        await working;
+
+        Assert.That((wasHeard, await heard.Task), Is.EqualTo((true, "half")));
+    }
+
     private static async Task<string> NextAsync(ShardForgeConnection connection) =>
         (await connection.WaitForNotificationAsync().AsTask().WaitAsync(Connections.Patience)).Payload;
 }

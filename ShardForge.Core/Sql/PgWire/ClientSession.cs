@@ -28,6 +28,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private readonly SettingReports _reports = new(session.Settings);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
+    private bool _hasNewNotices;
 
     private bool IsInTransaction => session.Transaction.Status != TransactionStatus.Idle;
 
@@ -97,6 +98,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     {
         session.CopyChannel = new WireCopyChannel(_reader, _writer, connection.Aborted);
         session.Notices.Receiver = WriteNotice;
+        session.Notices.Flush = FlushNoticesAsync;
         _writer.Settings = session.Settings;
         _reports.WriteChanges(_writer);
         _writer.Begin('K');
@@ -181,8 +183,24 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         if (_writer.UnsentBytes > UnsentNoticeBytesMax)
             return;
         _writer.WriteNotice(notice);
+        _hasNewNotices = true;
         if (_writer.UnsentBytes > UnsentNoticeBytesMax)
             _writer.WriteNotice(new ShardForgeNotice("WARNING", SqlState.LimitExceeded, "too many notices; further ones are dropped"));
+    }
+
+    private async ValueTask FlushNoticesAsync()
+    {
+        if (!_hasNewNotices)
+            return;
+        _hasNewNotices = false;
+        try
+        {
+            await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
+        }
+        catch (IOException)
+        {
+            // A routine must not catch this as an error of its own. The writer fails again when the statement has ended.
+        }
     }
 
     private void WriteNotifications()

@@ -17,6 +17,9 @@ internal sealed class SessionNotices(SessionSettings settings)
     /// <summary>The callback that delivers notices, or null if the client does not want any.</summary>
     public Action<ShardForgeNotice>? Receiver { get; set; }
 
+    /// <summary>Passes the delivered notices on to the client, or null if <see cref="Receiver"/> does that itself.</summary>
+    public Func<ValueTask>? Flush { get; set; }
+
     /// <summary>
     /// Buffers a notice, subject to <c>client_min_messages</c>. <paramref name="severity"/> is DEBUG, LOG, INFO, NOTICE or WARNING.
     /// </summary>
@@ -48,6 +51,13 @@ internal sealed class SessionNotices(SessionSettings settings)
         Discard();
         if (Receiver is not null)
             waiting?.ForEach(Receiver);
+    }
+
+    /// <summary>Sends the notices so far in the middle of a statement, so that a client can follow a long job.</summary>
+    public ValueTask SendAsync()
+    {
+        Deliver();
+        return Flush?.Invoke() ?? default;
     }
 
     private static int RankOf(string severity) => severity.ToUpperInvariant() switch
