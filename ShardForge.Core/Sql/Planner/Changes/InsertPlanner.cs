@@ -245,7 +245,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         for (int i = 0; i < count; i++)
         {
             Column column = columns[ordinals[i]];
-            bool isDefault = body.Rows.All(row => row.Count > i && row[i] is DefaultValue);
+            bool isDefault = (insert.OverridesSystemValue == false && column.Identity != IdentityKind.None)
+                || body.Rows.All(row => row.Count > i && row[i] is DefaultValue);
             slots[i] = plan.Layout.Allocate();
             if (isDefault && !(drawsInList && column is { Identity: IdentityKind.None, Generated: null }))
                 continue;
