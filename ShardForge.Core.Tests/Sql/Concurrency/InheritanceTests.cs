@@ -22,6 +22,18 @@ public sealed class InheritanceTests
         insert into child values (1, 0, 'a'); insert into loose values (2, 0)
         """);
 
+    [Test]
+    public async Task Truncate_names_the_tables_that_it_cascades_to_but_no_children()
+    {
+        await using ShardForgeConnection session =
+            await _cluster[0].OpenAsync("create table a (id int primary key); create table b (a int references a)");
+        List<string> heard = [];
+        session.Notice += (_, notice) => heard.Add(notice.Message);
+        await session.RunAsync("truncate parent, a cascade");
+
+        Assert.That(heard, Is.EqualTo(["truncate cascades to table \"b\""]));
+    }
+
     [TestCase("select count(ctid) from parent")]
     [TestCase("delete from loose where ctid in (select ctid from parent)")]
     public async Task The_ctid_of_a_parent_is_refused_and_not_taken_from_an_outer_table(string statement) =>

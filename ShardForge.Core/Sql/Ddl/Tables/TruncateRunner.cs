@@ -18,6 +18,8 @@ internal sealed class TruncateRunner(DdlContext context)
     {
         // A step that another statement implies, such as ON COMMIT DELETE ROWS, fires no triggers.
         List<Table> tables = FindTables(truncate);
+        foreach (Table table in truncate.IsCascade ? tables.Skip(FindNamed(truncate).Count()) : [])
+            context.Notice($"truncate cascades to table \"{table.Name}\"");
         if (context.Evaluation.SkipsPrivilegeChecks || !TruncateTriggers.AreOn(context.Catalog, tables))
         {
             Empty(tables, truncate);
@@ -30,15 +32,12 @@ internal sealed class TruncateRunner(DdlContext context)
         await TruncateTriggers.FireAsync(await next.ReloadAsync().ConfigureAwait(false), tables, isAfter: true).ConfigureAwait(false);
     }
 
+    private IEnumerable<Table> FindNamed(Truncate truncate) =>
+        truncate.Tables.Select(name => context.CreatePlan().GetTable(name.Name)).DistinctBy(static table => table.Id);
+
     private List<Table> FindTables(Truncate truncate)
     {
-        List<Table> tables = [];
-        foreach (NamedTable name in truncate.Tables)
-        {
-            Table table = context.CreatePlan().GetTable(name.Name);
-            if (!tables.Contains(table))
-                tables.Add(table);
-        }
+        List<Table> tables = [.. FindNamed(truncate)];
 
         // The list grows during the loop, because CASCADE also truncates the tables that reference the added ones.
         for (int i = 0; i < tables.Count; i++)
