@@ -173,6 +173,14 @@ internal static class RowRuleRelations
         foreach ((RelationEntry relation, RowRule rule) in Read<RowRule>(server))
         {
             yield return new Edge(rule, "pg_class", relation.Oid, 'a');
+
+            // pg_dump disables the copy in a partition only after it has created the original.
+            if (rule is Trigger { Parent: not 0 } copy)
+            {
+                yield return new Edge(rule, rule.Class, Oids.Of(copy.Parent), 'P');
+                yield return new Edge(rule, "pg_class", relation.Oid, 'S');
+            }
+
             foreach (uint oid in rule.Conditions.SelectMany(each => texts.Bind(each, relation).Needs)
                 .Append((rule as Trigger)?.Function ?? 0).Except([relation.Oid]))
             {
