@@ -201,9 +201,9 @@ internal sealed class DropRunner(DdlContext context)
             && ForeignKeyLink.FindIndex(without, key.Columns) is null);
         if (!isNeeded)
             context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
-        context.Change.Replace(current, isNeeded
-            ? current with { Indexes = [.. current.Indexes.Select(other => other == index ? index with { Name = "(references)" } : other)] }
-            : without);
+        TableIndex hidden = index with { Name = "(references)", Parent = 0, Marks = IndexMarks.None };
+        context.Change.Replace(
+            current, isNeeded ? current with { Indexes = [.. current.Indexes.Select(other => other == index ? hidden : other)] } : without);
         return true;
     }
 
