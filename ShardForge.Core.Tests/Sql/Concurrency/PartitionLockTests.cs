@@ -34,10 +34,17 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
     [TestCase("alter table only parent add primary key (id); alter table other add foreign key (id) references parent", "other parent")]
     [TestCase("alter table parent add foreign key (n) references other", "other parent")]
     [TestCase("alter table parent add check (n > 0)", "child parent")]
+    [TestCase("alter table parent add constraint own check (n > 0) no inherit; alter table parent drop constraint own", "parent")]
+    [TestCase("alter table parent add constraint f foreign key (n) references other not valid; alter table parent validate constraint f",
+        "other parent")]
+    [TestCase("create trigger t after insert on root execute function pass(); drop trigger t on root", "root")]
+    [TestCase("drop trigger passing on root", "leaf mid root")]
+    [TestCase("create index a on only mid (n); create index b on leaf (n); alter index a attach partition b", "leaf mid")]
+    [TestCase("insert into root values (1)", "leaf mid root")]
     [TestCase("alter table only parent drop n", "child parent")]
-    public async Task DDL_locks_only_the_tables_that_it_reaches(string ddl, string locked)
+    public async Task A_statement_locks_the_tables_that_it_reaches(string statement, string locked)
     {
-        await using ShardForgeConnection session = await OpenAsync(1, $"begin; {ddl}");
+        await using ShardForgeConnection session = await OpenAsync(1, $"begin; {statement}");
 
         Assert.That(await session.RunAsync("select string_agg(distinct relname, ' ') from pg_locks join pg_class on relation = oid "
             + "where pid = pg_backend_pid() and relkind in ('r', 'p')"), Is.EqualTo(locked));
@@ -91,5 +98,37 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
         Assert.That(await attached, Is.EqualTo("done"));
         Assert.That(await attaching.RunAsync("select indisvalid::text from pg_index where indexrelid = 'of_root'::regclass"),
             Is.EqualTo("true"));
+    }
+
+    [TestCase("{0}", "done done")]
+    [TestCase("begin; {0}; commit", "40P01 done")]
+    public async Task DDL_that_deadlocks_in_a_family_starts_again_outside_a_transaction_block(string form, string outcome)
+    {
+        await using ShardForgeConnection gate =
+            await OpenAsync(0, "create table grandchild () inherits (child); create unique index on child (id)");
+        await using ShardForgeConnection down = await OpenAsync(1), up = await OpenAsync(2);
+        await gate.RunAsync("begin; lock only child in row exclusive mode");
+        (int gateId, int downId, int upId) = (await gate.PidAsync(), await down.PidAsync(), await up.PidAsync());
+        Task<string> checking = Start(down, "alter table parent add check (n > 0)");
+        await Cluster[0].UntilBlockedAsync(downId, gateId);
+        Task<string> referencing = Start(up, "alter table grandchild add foreign key (n) references child (id)");
+        await Cluster[0].UntilBlockedAsync(upId, gateId);
+        await gate.RunAsync("commit");
+
+        Assert.That(string.Join(' ', (await Task.WhenAll(checking, referencing)).Order(StringComparer.Ordinal)), Is.EqualTo(outcome));
+
+        Task<string> Start(ShardForgeConnection session, string ddl) =>
+            session.RunAsync(form.Replace("{0}", ddl, StringComparison.Ordinal)).StateAsync();
+    }
+
+    [Test]
+    public async Task An_index_that_was_kept_for_a_foreign_key_is_no_longer_attached()
+    {
+        await using ShardForgeConnection session = await OpenAsync(1, """
+            create index of_leaf on leaf (n); alter table leaf add foreign key (n) references other;
+            create index of_mid on mid (n); drop index of_mid; create index of_leaf on leaf (n)
+            """);
+
+        Assert.That(await session.RunAsync("drop index of_leaf").StateAsync(), Is.EqualTo("done"));
     }
 }

@@ -40,42 +40,70 @@ internal sealed class DdlLocks(DdlContext context)
         if (!IsOfTemporaryTable(statement))
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
         await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);
-        bool addsIndex = statement is CreateIndex index && !context.Schema.HasOlderNodes
-            && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
-        foreach ((long? relation, TableLockMode mode) in FindNamed(statement).SelectMany(each => WithPartitions(statement, each))
-            .Concat(FindReferenced(statement)))
-        {
-            if (relation is { } id)
-                await TakeAsync(id, mode, addsIndex).ConfigureAwait(false);
-
-            // Two changes to the privileges on one relation are serialized.
-            if (statement is Grant && relation is { } granted)
-                await TakeAsync(new TableLock(Oids.Of(granted), TableLockMode.Exclusive, LockTargetKind.Privileges)).ConfigureAwait(false);
-        }
-
+        await TakeRelationsAsync(statement).ConfigureAwait(false);
         await RefuseTablesInUseAsync(statement).ConfigureAwait(false);
         if (statement is CreateIndex { Name: { } name } create && context.CreatePlan().FindTable(create.Table) is { } table)
             await TakeNameAsync(table.Schema, name).ConfigureAwait(false);
         await context.Schema.BeginAsync(Catalog, context.Cancellation).ConfigureAwait(false);
     }
 
-    /// <summary>Adds the tables that a statement changes with a table, from the top down, in which order writers lock them too.</summary>
-    private IEnumerable<(long?, TableLockMode)> WithPartitions(Statement statement, (long? Relation, TableLockMode Mode) named) =>
-        named.Relation is not { } id ? []
-        : ChangedAbove(statement, id).Concat(ChangedWith(statement, id)).Select(each => ((long?)each, named.Mode));
+    /// <remarks>
+    /// Two statements of a parallel pg_restore can enter a family of tables at different places, and deadlock. PostgreSQL seldom does,
+    /// because its locks need no round trips. So a victim that is alone in its transaction releases its locks and starts again.
+    /// </remarks>
+    private async ValueTask TakeRelationsAsync(Statement statement)
+    {
+        bool addsIndex = statement is CreateIndex index && !context.Schema.HasOlderNodes
+            && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
+        (long Id, TableLockMode Mode)[] wanted =
+            [.. FindNamed(statement).SelectMany(each => WithPartitions(statement, each)), .. FindReferenced(statement)];
+        try
+        {
+            foreach ((long id, TableLockMode mode) in wanted)
+            {
+                await TakeAsync(id, mode, addsIndex).ConfigureAwait(false);
 
-    /// <summary>Dropping a partition changes its parent, and attaching an index may complete the indexes of all tables above it.</summary>
+                // Two changes to the privileges on one relation are serialized.
+                if (statement is Grant)
+                    await TakeAsync(new TableLock(Oids.Of(id), TableLockMode.Exclusive, LockTargetKind.Privileges)).ConfigureAwait(false);
+            }
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.Deadlock && context.Evaluation.Frame is null
+            && context.Schema.Session.Transaction is { Status: TransactionStatus.Idle } or { IsImplicit: true }
+            && wanted.Any(each => Catalog.FindTable(each.Id) is { Parent: not 0 } or { Inherits: not 0 }))
+        {
+            if (Tables.TryGiveWay())
+                throw new StatementOutdatedException();
+            throw;
+        }
+    }
+
+    /// <summary>Adds the tables that a statement changes with a table, from the top down, in which order writers lock them too.</summary>
+    private IEnumerable<(long, TableLockMode)> WithPartitions(Statement statement, (long? Relation, TableLockMode Mode) named) =>
+        named.Relation is not { } id ? []
+        : ChangedAbove(statement, id).Concat(ChangedWith(statement, id)).Select(each => (each, named.Mode));
+
+    /// <summary>Dropping a partition changes its parent, and attaching an index may complete the indexes that it is attached to.</summary>
     private IEnumerable<long> ChangedAbove(Statement statement, long relation) => (statement, Catalog.FindTable(relation)) switch
     {
         (Drop { Kind: ObjectKind.Table }, { Parent: not 0 } table) => [table.Parent],
-        (Alter { Actions: [AttachPartition { Bound: null }] }, { } table) =>
-            Catalog.LineOf(table).Skip(1).Reverse().Select(static each => each.Id),
+        (Alter { Actions: [AttachPartition { Bound: null }] } alter, { } table) => FindAttachedTo(table, alter.Name.Name).Reverse(),
         _ => [],
     };
 
+    private IEnumerable<long> FindAttachedTo(Table table, string index)
+    {
+        long oid = table.Indexes.FirstOrDefault(each => each.Name == index)?.Parent ?? 0;
+        foreach (Table level in Catalog.LineOf(table).Skip(1).TakeWhile(_ => oid != 0))
+        {
+            yield return level.Id;
+            oid = level.Indexes.First(each => each.Oid == oid).Parent;
+        }
+    }
+
     /// <summary>Returns a relation that a statement names, and the partitions or children that the statement changes with it.</summary>
     private IEnumerable<long> ChangedWith(Statement statement, long relation) =>
-        Catalog.FindTable(relation) is not { } table || !DdlReach.Reaches(statement, table)
+        Catalog.FindTable(relation) is not { } table || !DdlReach.Reaches(statement, table, Catalog)
             || (table.HasHadHeirs && (statement as Truncate)?.Tables.First(each => Find(each.Name) == relation).IsOnly == true) ? [relation]
         : (statement is Alter or Truncate ? Catalog.FamilyOf(table) : Catalog.TreeOf(table)).Select(static each => each.Id);
 
@@ -158,6 +186,8 @@ internal sealed class DdlLocks(DdlContext context)
             .. create.Likes.Select(like => (Find(like.Name), TableLockMode.AccessShare)),
         ],
         CreateView { IsReplaced: true } create => [(Find(create.Name), TableLockMode.AccessExclusive)],
+        Alter { Kind: ObjectKind.Index, Actions: [AttachPartition attach] } alter =>
+            [(Find(alter.Name), TableLockMode.ShareUpdateExclusive), (Find(attach.Name), TableLockMode.ShareUpdateExclusive)],
         Alter { Kind: ObjectKind.Index } alter => [(Find(alter.Name), TableLockMode.ShareUpdateExclusive)],
         Alter alter when IsRelation(alter.Kind) =>
             [(Find(alter.Name), alter.Actions.Select(ModeOf).DefaultIfEmpty(TableLockMode.AccessExclusive).Max())],
@@ -180,7 +210,7 @@ internal sealed class DdlLocks(DdlContext context)
     };
 
     /// <summary>Lists the tables that new foreign keys reference, with their partitions.</summary>
-    private IEnumerable<(long?, TableLockMode)> FindReferenced(Statement statement) => (statement switch
+    private IEnumerable<(long, TableLockMode)> FindReferenced(Statement statement) => (statement switch
     {
         CreateTable create => ConstraintsOf(create.PartitionOf?.Actions ?? []).Concat(create.Constraints)
             .Concat(create.Columns.SelectMany(static column => column.Constraints)),
@@ -188,7 +218,7 @@ internal sealed class DdlLocks(DdlContext context)
         _ => [],
     }).OfType<ForeignKeyConstraint>()
         .SelectMany(key => Find(key.ReferencedTable) is { } id && Catalog.FindTable(id) is { } table ? Catalog.TreeOf(table) : [])
-        .Select(static table => ((long?)table.Id, TableLockMode.ShareRowExclusive));
+        .Select(static table => (table.Id, TableLockMode.ShareRowExclusive));
 
     private static IEnumerable<Constraint> ConstraintsOf(IEnumerable<AlterAction> actions) => actions.SelectMany(static action =>
         action is AddConstraint added ? [added.Constraint] : (action as AddColumn)?.Column.Constraints ?? []);

@@ -10,11 +10,11 @@ namespace ShardForge.Sql.Ddl.Partitions;
 /// </remarks>
 internal static class DdlReach
 {
-    public static bool Reaches(Statement statement, Table table) => statement switch
+    public static bool Reaches(Statement statement, Table table, CatalogImage catalog) => statement switch
     {
         Grant or Comment or CreateStatistics or CreateTable or CreateIndex { IsOnly: true } or Alter { Kind: ObjectKind.Index } => false,
-        CreateTrigger create => create.IsReplaced || create.Type.HasFlag(TriggerType.Row),
-        RowRuleStatement rule => rule.Kind == ObjectKind.Trigger,
+        CreateTrigger create when create.Type.HasFlag(TriggerType.Row) => true,
+        RowRuleStatement rule => catalog.FindRules(table.Id)?.Find(rule.Kind, rule.Name) is Trigger { IsForEachRow: true },
         Alter alter => alter.Actions.Any(action => Reaches(action, table, alter.IsOnly)),
         _ => true,
     };
@@ -26,13 +26,19 @@ internal static class DdlReach
             or DropIdentity => false,
 
         // With ONLY, what the children have inherited becomes their own, and the partitions are checked for NOT NULL.
-        DropColumn or DropConstraint => true,
+        DropColumn => true,
+        DropConstraint drop => table.IsPartitioned || IsInherited(table, drop.Constraint),
         SetColumnNullable { IsNullable: false } set => !isOnly || (table.IsPartitioned && IsNullable(table, set.Column)),
         AddConstraint { Constraint: KeyConstraint { IsPrimary: true } key } =>
             !isOnly || (table.IsPartitioned && key.Columns.Any(name => IsNullable(table, name))),
-        AddConstraint { Constraint: not CheckConstraint } or AlterConstraint or SetTriggerMode => !isOnly && table.IsPartitioned,
+        AddConstraint { Constraint: CheckConstraint check } => !isOnly && !check.IsNoInherit,
+        AddConstraint or AlterConstraint or SetTriggerMode => !isOnly && table.IsPartitioned,
+        ValidateConstraint validate => !isOnly && IsInherited(table, validate.Constraint),
+        RenameConstraint rename => !isOnly && IsInherited(table, rename.Constraint),
         _ => !isOnly,
     };
+
+    private static bool IsInherited(Table table, string check) => table.Checks.Any(each => each.Name == check && !each.IsNoInherit);
 
     private static bool IsNullable(Table table, string name) => table.Columns.Any(column => column.Name == name && !column.IsNotNull);
 }

@@ -1,6 +1,5 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
-using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
@@ -160,7 +159,6 @@ internal sealed class PartitionRunner(DdlContext context)
             throw new SqlException(SqlState.InvalidObjectDefinition, $"index \"{alter.Name.Name}\" is not partitioned");
         RelationEntry entry = context.Finder.GetOwn(ObjectKind.Index, attach.Name).Relation!;
         (Table table, TableIndex own) = (entry.Table!, entry.Index!);
-        await context.Locks.TakeAsync(table.Id, TableLockMode.ShareUpdateExclusive).ConfigureAwait(false);
         (string State, string Detail)? fault = own.Parent == index.Oid ? null
             : table.Indexes.Any(each => each.Parent == index.Oid)
                 ? (SqlState.NotInRequiredState, $"Another index is already attached for partition \"{table.Name}\".")

@@ -58,7 +58,7 @@ internal sealed class RowRuleRunner(DdlContext context)
             RenameRowRule rename => rules.With(Rename(Get(rules, rename.Kind, rename.Name, relation), rename.NewName, relation, rules)),
             _ => rules.Without(Get(rules, statement.Kind, statement.Name, relation)),
         }).ConfigureAwait(false);
-        if (relation.Table is { IsPartitioned: true } table && DdlReach.Reaches(statement, table))
+        if (relation.Table is { IsPartitioned: true } table && DdlReach.Reaches(statement, table, context.Catalog))
             new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), statement as CreateTrigger);
         context.Change.Finish();
         string verb = statement is DropRowRule ? "DROP"

@@ -13,10 +13,13 @@ namespace ShardForge.Sql.Rows.Locks;
 /// </remarks>
 internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession session, long beginClock)
 {
+    // A cycle through a lock that the session keeps, such as an advisory one, forms again at every restart.
+    private const int GivenWayMax = 3;
+
     private Dictionary<long, (Table Table, Timestamp Since)>? _exclusive;
     private readonly long _beginClock = beginClock;
     private long _catalogClock = beginClock;
-    private int _statementMark;
+    private int _statementMark, _givenWayCount;
     private bool _wasOutdated;
     private CatalogImage? _lastCatalog;
 
@@ -96,6 +99,19 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held with { Database = default }) >= 0);
         Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
         ParentFences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
+    }
+
+    /// <summary>Releases all locks of the transaction's first statement, which is a deadlock victim and will restart.</summary>
+    /// <returns>False if an earlier statement has locks, or if giving way has not helped.</returns>
+    public bool TryGiveWay()
+    {
+        if (_statementMark > 0 || ++_givenWayCount > GivenWayMax)
+            return false;
+        Locks.ReleaseSince(mark: 0);
+        ForgetReleased();
+        Fences.Clear();
+        ParentFences.Clear();
+        return true;
     }
 
     /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
