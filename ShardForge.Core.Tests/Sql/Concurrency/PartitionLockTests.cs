@@ -40,7 +40,8 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
     [TestCase("create trigger t after insert on root execute function pass(); drop trigger t on root", "root")]
     [TestCase("drop trigger passing on root", "leaf mid root")]
     [TestCase("create index a on only mid (n); create index b on leaf (n); alter index a attach partition b", "leaf mid")]
-    [TestCase("insert into root values (1)", "leaf mid root")]
+    [TestCase("update root set n = 1", "leaf mid root")]
+    [TestCase("delete from root where id = 20", "root")]
     [TestCase("alter table only parent drop n", "child parent")]
     public async Task A_statement_locks_the_tables_that_it_reaches(string statement, string locked)
     {
@@ -98,6 +99,20 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
         Assert.That(await attached, Is.EqualTo("done"));
         Assert.That(await attaching.RunAsync("select indisvalid::text from pg_index where indexrelid = 'of_root'::regclass"),
             Is.EqualTo("true"));
+    }
+
+    [Test]
+    public async Task A_writer_waits_at_a_middle_table_before_it_locks_a_leaf(
+        [Values("update root set n = 2", "delete from root", "select from root for update")] string write)
+    {
+        await using ShardForgeConnection migration = await OpenAsync(1, "insert into root values (1)"), writer = await OpenAsync(2);
+        await migration.RunAsync("begin; lock only mid");
+        (int waiter, int holder) = (await writer.PidAsync(), await migration.PidAsync());
+        Task<string> writing = writer.RunAsync(write).StateAsync();
+        await Cluster[0].UntilBlockedAsync(waiter, holder);
+        await migration.RunAsync("lock leaf nowait; alter table mid alter n set default 0; commit");
+
+        Assert.That(await writing, Is.EqualTo("done"));
     }
 
     [TestCase("{0}", "done done")]

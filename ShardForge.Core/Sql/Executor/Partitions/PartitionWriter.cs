@@ -14,14 +14,11 @@ namespace ShardForge.Sql.Executor.Partitions;
 /// A partition is locked only when it gets its first row, so a commit validates the epochs of the written partitions only. ATTACH and
 /// DETACH lock the partitions whose rows they constrain, so a statement that has routed a row by the old bounds restarts here (R47).
 /// </remarks>
-internal sealed class PartitionWriter(CatalogImage catalog, long root, Table table, WorkTableScanNode input, PlanNode change)
-    : IStatementAccess
+internal sealed class PartitionWriter(CatalogImage catalog, Table table, WorkTableScanNode input, PlanNode change) : IStatementAccess
 {
     public CatalogImage Catalog => catalog;
 
-    /// <summary>The locks of the levels between the statement's table and the leaf, from the top down as in DDL, and the leaf's.</summary>
-    public TableLock[] TableLocks { get; } = [.. catalog.LineOf(table).TakeWhile(each => each.Id == table.Id || each.Id != root).Reverse()
-        .Select(static each => new TableLock(each.Id, TableLockMode.RowExclusive))];
+    public TableLock[] TableLocks { get; } = [new(table.Id, TableLockMode.RowExclusive)];
 
     public IReadOnlyList<long> Targets { get; } = [table.Id];
 
@@ -42,7 +39,7 @@ internal sealed class PartitionWriter(CatalogImage catalog, long root, Table tab
     {
         TransactionStore store = run.Transaction;
         await store.LockTablesAsync(this, run.Cancellation).ConfigureAwait(false);
-        if (ReferenceEquals(store.Catalog, catalog) || run.Access?.TableLocks.Contains(TableLocks[^1]) == true)
+        if (ReferenceEquals(store.Catalog, catalog) || run.Access?.TableLocks.Contains(TableLocks[0]) == true)
             return;
         CatalogImage present = await run.Session.Engine.Catalogs.ReadAsync(store, run.Cancellation).ConfigureAwait(false);
         if (present.Version == catalog.Version || IsUnchangedIn(present))

@@ -93,7 +93,7 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
     // A writer compares its catalog with the present one, so the plan must not be reused in a later version.
     private Dictionary<long, PartitionWriter> ForLeaves(Func<Table, PlanNode> build) => Tree.Leaves.ToDictionary(
         static leaf => (long)Oids.Of(leaf.Id),
-        leaf => new PartitionWriter(CatalogDependencies.NoteAll(plan.Catalog), item.Table.Id, leaf, _batch, build(leaf)));
+        leaf => new PartitionWriter(CatalogDependencies.NoteAll(plan.Catalog), leaf, _batch, build(leaf)));
 
     private TargetRows RowsOf(Table leaf, TargetRows found) => found.With(_batch, found.Target.Leaves![Oids.Of(leaf.Id)]);
 
