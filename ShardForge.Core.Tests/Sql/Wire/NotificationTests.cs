@@ -104,6 +104,21 @@ public sealed class NotificationTests
         Assert.That((wasHeard, await heard.Task), Is.EqualTo((true, "half")));
     }
 
+    [Test]
+    public async Task A_client_that_reads_no_notices_loses_its_locks_at_the_statement_timeout()
+    {
+        await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
+        using RawClient deaf = await RawClient.LogInAsync(cluster[0]);
+        await deaf.SendAsync(RawClient.Query("begin; select pg_advisory_xact_lock(1); set statement_timeout = 1000"));
+        await deaf.ReadAsync();
+        await deaf.SendAsync(
+            RawClient.Query("do $$ begin loop raise notice '%', repeat('x', 1000000); perform pg_sleep(0); end loop; end $$"));
+        await using NpgsqlConnection other = await cluster[1].ConnectAsync();
+
+        Assert.That(await other.AskAsync("select length(pg_advisory_xact_lock(1)::text)").WaitAsync(Connections.Patience),
+            Is.Zero);
+    }
+
     private static async Task<string> NextAsync(ShardForgeConnection connection) =>
         (await connection.WaitForNotificationAsync().AsTask().WaitAsync(Connections.Patience)).Payload;
 }

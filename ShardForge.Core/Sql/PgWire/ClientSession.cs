@@ -188,16 +188,22 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             _writer.WriteNotice(new ShardForgeNotice("WARNING", SqlState.LimitExceeded, "too many notices; further ones are dropped"));
     }
 
-    private async ValueTask FlushNoticesAsync()
+    private async ValueTask FlushNoticesAsync(CancellationToken cancellationToken)
     {
         if (!_hasNewNotices)
             return;
         _hasNewNotices = false;
+
+        // A write that is given up ends the connection, so a client gets a moment to read after its statement was cancelled.
+        using CancellationTokenSource grace = new(Timeout.InfiniteTimeSpan, context.TimeProvider);
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(grace.Token, connection.Aborted);
+        CancellationTokenRegistration watch = cancellationToken.Register(() => grace.CancelAfter(TimeSpan.FromSeconds(1)));
         try
         {
-            await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
+            await using (watch.ConfigureAwait(false))
+                await _writer.FlushAsync(either.Token).ConfigureAwait(false);
         }
-        catch (IOException)
+        catch (Exception error) when (error is IOException or OperationCanceledException)
         {
             // A routine must not catch this as an error of its own. The writer fails again when the statement has ended.
         }

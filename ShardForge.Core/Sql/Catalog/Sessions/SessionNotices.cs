@@ -18,7 +18,7 @@ internal sealed class SessionNotices(SessionSettings settings)
     public Action<ShardForgeNotice>? Receiver { get; set; }
 
     /// <summary>Passes the delivered notices on to the client, or null if <see cref="Receiver"/> does that itself.</summary>
-    public Func<ValueTask>? Flush { get; set; }
+    public Func<CancellationToken, ValueTask>? Flush { get; set; }
 
     /// <summary>
     /// Buffers a notice, subject to <c>client_min_messages</c>. <paramref name="severity"/> is DEBUG, LOG, INFO, NOTICE or WARNING.
@@ -54,10 +54,10 @@ internal sealed class SessionNotices(SessionSettings settings)
     }
 
     /// <summary>Sends the notices so far in the middle of a statement, so that a client can follow a long job.</summary>
-    public ValueTask SendAsync()
+    public ValueTask SendAsync(CancellationToken cancellationToken)
     {
         Deliver();
-        return Flush?.Invoke() ?? default;
+        return Flush?.Invoke(cancellationToken) ?? default;
     }
 
     private static int RankOf(string severity) => severity.ToUpperInvariant() switch

@@ -42,7 +42,7 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
                 "pg_sleep_for" => ((double)IntervalMath.AddTo(now, values[0].Interval, run.Context.TimeZone) - now) / 1e6,
                 _ => ((double)values[0].Integer - now) / 1e6,
             };
-            await run.Context.Server!.Session.Notices.SendAsync().ConfigureAwait(false);
+            await run.Context.Server!.Session.Notices.SendAsync(run.Cancellation).ConfigureAwait(false);
             await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(seconds, 0, TimeSpan.FromDays(30).TotalSeconds)), run.Cancellation)
                 .ConfigureAwait(false);
             return s_void;

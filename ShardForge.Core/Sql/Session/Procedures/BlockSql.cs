@@ -415,7 +415,7 @@ internal sealed class BlockSql
         long start = Timestamps.ToMicroseconds(transaction.BegunAt);
         calls.ForEach(call => call.Context.Renew(call.Context.Evaluation with { TransactionStart = start }, _context.Catalog));
         calls.ForEach(static call => call.Variables.FollowCatalog());
-        await Session.Notices.SendAsync().ConfigureAwait(false);
+        await Session.Notices.SendAsync(_context.Cancellation).ConfigureAwait(false);
     }
 
     private static bool MayEndTransaction(BlockRunner call) => call.Sql is { _mayWrite: true, _running: not { IsDynamic: true } }
