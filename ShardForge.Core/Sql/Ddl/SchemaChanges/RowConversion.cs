@@ -23,6 +23,11 @@ internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlVa
     /// be recomputed, so writers must be blocked during the copy.
     /// </summary>
     public bool IsRepeatable { get; init; } = true;
+
+    /// <summary>
+    /// The columns whose values may change. Only their checks run again, because an old row may fail a check that reads the clock.
+    /// </summary>
+    public IReadOnlyList<string> Converted { get; init; } = [];
 }
 
 /// <summary>
@@ -45,7 +50,8 @@ internal sealed class RowConversion : IScanPushdown
         (_old, Table, _rewrite) = (rewrite is null ? table : old, table, rewrite);
         Indexes = [.. table.Indexes.Where(index => rewrite is not null || IsNew(old, index))];
         TableCheckConstraint[] checks = [.. table.Checks.Where(check => check.IsValidated
-            && (rewrite is not null || !old.Checks.Any(other => other.Id == check.Id && other.IsValidated)))];
+            && (rewrite?.Converted.Any(column => ExpressionColumns.Mentions(check.Condition, column)) == true
+                || !old.Checks.Any(other => other.Id == check.Id && other.IsValidated)))];
         PlanContext plan = context.CreatePlan();
         if (rewrite is not null || checks.Length > 0
             || table.Columns.Any(column => column.IsNotNull && !old.Columns.Any(other => other.Id == column.Id && other.IsNotNull)))

@@ -77,7 +77,9 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         // The table is being copied, so the functions must not write.
         run = run.With(run.Context with { Frame = new CallFrame(Depth: 0, MayWrite: false) });
         bool isRepeatable = calls is null && !values.Values.Any(VolatilityCheck.IsVolatile);
-        await change.RebuildAsync(table, after, new RowRewrite(ConvertAsync) { IsRepeatable = isRepeatable }).ConfigureAwait(false);
+        string[] converted = [.. values.Keys.Select(ordinal => columns[ordinal].Name)];
+        await change.RebuildAsync(table, after, new RowRewrite(ConvertAsync) { IsRepeatable = isRepeatable, Converted = converted })
+            .ConfigureAwait(false);
 
         // The values may have changed, so the column's foreign keys are validated again. One that references this tree of partitions
         // is left to PartitionAlteration, because other partitions still have their old values.
