@@ -48,8 +48,8 @@ internal sealed class DdlLocks(DdlContext context)
     }
 
     /// <remarks>
-    /// Two statements of a parallel pg_restore can enter a family of tables at different places, and deadlock. PostgreSQL seldom does,
-    /// because its locks need no round trips. So a victim that is alone in its transaction releases its locks and starts again.
+    /// Two statements of a parallel pg_restore can enter a family of tables at different places, and deadlock. That is rarer in
+    /// PostgreSQL, which takes its locks faster. So a victim outside a transaction block releases its locks and starts again.
     /// </remarks>
     private async ValueTask TakeRelationsAsync(Statement statement)
     {
