@@ -53,6 +53,24 @@ public sealed class LockManagerTests
         Assert.That(GraphOf([.. queue, new(2, 4)]).IsInSoftDeadlock(1), Is.False);
         Assert.That(GraphOf([new(1, 3, IsOfQueueOrder: true), new(3, 2), new(2, 1)]).IsInSoftDeadlock(1), Is.True);
 
-        static WaitForGraph GraphOf(WaitEdge[] edges) => new([new LockReport(default!, [], edges)], []);
+        static WaitForGraph GraphOf(WaitEdge[] edges) =>
+            new([new LockReport("n1", [.. edges.Select(static edge => Waiter(edge.Waiter))], edges)], []);
     }
+
+    [Test]
+    public void A_request_that_its_victim_has_given_up_closes_no_cycle()
+    {
+        Assert.That(VictimsAmong(Waiter(1), Waiter(2)), Is.EqualTo([1]));
+        Assert.That(VictimsAmong(Waiter(1) with { Wait = null }, Waiter(2)), Is.Empty);
+        Assert.That(VictimsAmong(Waiter(2)), Is.Empty);
+
+        static IEnumerable<int> VictimsAmong(params SessionReport[] sessions)
+        {
+            WaitForGraph graph = new([new LockReport("n1", sessions, [new(1, 2), new(2, 1)])], []);
+            return sessions.Select(static each => each.ProcessId).Where(id => graph.FindCycleToEnd(id) is not null);
+        }
+    }
+
+    private static SessionReport Waiter(int id) =>
+        new(id, null, [], new WaitReport(WaitKind.Table, default, Since: id, CheckAt: id, HasPassedCheck: false, MayEndEarly: false), []);
 }

@@ -119,10 +119,10 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
     [TestCase("begin; {0}; commit", "40P01 done")]
     public async Task DDL_that_deadlocks_in_a_family_starts_again_outside_a_transaction_block(string form, string outcome)
     {
-        await using ShardForgeConnection gate =
-            await OpenAsync(0, "create table grandchild () inherits (child); create unique index on child (id)");
-        await using ShardForgeConnection down = await OpenAsync(1), up = await OpenAsync(2);
-        await gate.RunAsync("begin; lock only child in row exclusive mode");
+        await using ShardForgeConnection down =
+            await OpenAsync(1, "create table grandchild () inherits (child); create unique index on child (id)");
+        await down.Session.TableLocks.Released;
+        await using ShardForgeConnection gate = await OpenAsync(0, "begin; lock only child in row exclusive mode"), up = await OpenAsync(2);
         (int gateId, int downId, int upId) = (await gate.PidAsync(), await down.PidAsync(), await up.PidAsync());
         Task<string> checking = Start(down, "alter table parent add check (n > 0)");
         await Cluster[0].UntilBlockedAsync(downId, gateId);

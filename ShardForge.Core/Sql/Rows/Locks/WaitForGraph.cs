@@ -23,8 +23,11 @@ internal sealed class WaitForGraph
         // A blocking transaction without a session is ignored: it or its node has ended, so its locks are about to be released.
         IEnumerable<WaitEdge> rows = _sessions.Values.SelectMany(session => session.Blockers
             .Where(byTransaction.ContainsKey).Select(blocker => new WaitEdge(session.ProcessId, byTransaction[blocker])));
-        _edges = reports.SelectMany(static report => report.Edges).Concat(rows).Concat(EdgesOf(advisory)).Distinct()
-            .ToLookup(static edge => edge.Waiter);
+
+        // Other nodes learn only later that a wait has ended. A victim's old request must not make a second victim.
+        IEnumerable<WaitEdge> tables =
+            reports.SelectMany(static report => report.Edges).Where(edge => Find(edge.Waiter)?.Wait is not null);
+        _edges = tables.Concat(rows).Concat(EdgesOf(advisory)).Distinct().ToLookup(static edge => edge.Waiter);
     }
 
     public IReadOnlyList<LockReport> Reports { get; }
