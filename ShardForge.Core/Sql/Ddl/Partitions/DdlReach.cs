@@ -27,18 +27,16 @@ internal static class DdlReach
 
         // With ONLY, what the children have inherited becomes their own, and the partitions are checked for NOT NULL.
         DropColumn => true,
-        DropConstraint drop => table.IsPartitioned || IsInherited(table, drop.Constraint),
+        DropConstraint drop => table.IsPartitioned || InheritanceAlteration.Hands(table, drop.Constraint),
         SetColumnNullable { IsNullable: false } set => !isOnly || (table.IsPartitioned && IsNullable(table, set.Column)),
         AddConstraint { Constraint: KeyConstraint { IsPrimary: true } key } =>
             !isOnly || (table.IsPartitioned && key.Columns.Any(name => IsNullable(table, name))),
         AddConstraint { Constraint: CheckConstraint check } => !isOnly && !check.IsNoInherit,
         AddConstraint or AlterConstraint or SetTriggerMode => !isOnly && table.IsPartitioned,
-        ValidateConstraint validate => !isOnly && IsInherited(table, validate.Constraint),
-        RenameConstraint rename => !isOnly && IsInherited(table, rename.Constraint),
+        ValidateConstraint validate => !isOnly && InheritanceAlteration.Hands(table, validate.Constraint),
+        RenameConstraint rename => !isOnly && InheritanceAlteration.Hands(table, rename.Constraint),
         _ => !isOnly,
     };
-
-    private static bool IsInherited(Table table, string check) => table.Checks.Any(each => each.Name == check && !each.IsNoInherit);
 
     private static bool IsNullable(Table table, string name) => table.Columns.Any(column => column.Name == name && !column.IsNotNull);
 }

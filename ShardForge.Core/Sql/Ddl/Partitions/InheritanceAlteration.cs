@@ -35,7 +35,8 @@ internal sealed class InheritanceAlteration(DdlContext context)
         await AlterAsync(table, alter.Actions, alter.IsOnly).ConfigureAwait(false);
     }
 
-    private static bool Hands(Table table, string check) => table.Checks.Any(each => each.Name == check && !each.IsNoInherit);
+    /// <summary>Whether a table has a check of this name that its children inherit.</summary>
+    public static bool Hands(Table table, string check) => table.Checks.Any(each => each.Name == check && !each.IsNoInherit);
 
     private static bool ChangesPartOf(Table parent, AlterAction action) => action switch
     {
