@@ -117,7 +117,8 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
 
     [TestCase("{0}", "done done")]
     [TestCase("begin; {0}; commit", "40P01 done")]
-    public async Task DDL_that_deadlocks_in_a_family_starts_again_outside_a_transaction_block(string form, string outcome)
+    [TestCase("delete from other; {0}", "40P01 done")]
+    public async Task DDL_that_deadlocks_in_a_family_starts_again_only_if_it_is_alone_in_its_transaction(string form, string outcome)
     {
         await using ShardForgeConnection down =
             await OpenAsync(1, "create table grandchild () inherits (child); create unique index on child (id)");

@@ -15,6 +15,7 @@ public sealed class RecheckTests() : SchemaPerTestFixture("""
     [TestCase("delete from jobs where is_open(n) and charge(n)", 0, "1")]
     [TestCase("select from jobs where n > 0 and charge(n) for update", 0, "1")]
     [TestCase("update jobs set n = 5 where n > 0 and (select 1 / n) = 1 and charge(n)", 0, "1")]
+    [TestCase("select from jobs j left join (values (1)) v (id) on v.id = j.id and n > 0 and charge(n) for update of j", 0, "1")]
     [TestCase("update jobs set n = 5 where n > 0 and is_open(n) and charge(n)", 2, "1 2")]
     public async Task A_row_that_fails_a_condition_reaches_no_later_call(string statement, int changed, string charged)
     {
