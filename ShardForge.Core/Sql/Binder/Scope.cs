@@ -96,7 +96,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
         {
             if (column.PermissionError is not null)
                 DeferredDenial.Raise(column.Denial, AccessErrors.Denied(column.PermissionError));
-            column.IsNamed = true;
+            column.IsNamed = column.IsSlotRead = true;
             column.IsNeeded |= !isOfWholeRow;
         }
 
@@ -107,6 +107,20 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
             Origin = Original?.Origin ?? Origin,
             Definition = Original?.Definition ?? Definition,
         };
+    }
+
+    /// <summary>For a computed column of a view that is being changed, its expression over the columns below the view.</summary>
+    public BoundExpression? Computation { get; set; }
+
+    /// <summary>Whether the statement reads the column from its slot, and not only by its <see cref="Computation"/>.</summary>
+    public bool IsSlotRead { get; private set; }
+
+    public BoundExpression ReadOrCompute(string table, int position, bool isStored)
+    {
+        bool wasSlotRead = IsSlotRead;
+        SlotValue value = Read(table, position, isStored);
+        IsSlotRead &= wasSlotRead || Computation is null;
+        return Computation ?? value;
     }
 
     public ColumnOrigin Origin { get; init; }
@@ -326,15 +340,25 @@ internal sealed class Scope(Scope? outer)
     }
 
     /// <summary>Resolves a column reference in this scope or an outer scope. Returns null if no column has that name.</summary>
-    public SlotValue? TryResolve(ColumnReference name, UsedNames? names = null)
+    public BoundExpression? TryResolve(ColumnReference name, UsedNames? names = null)
     {
         for (Scope? scope = this; scope is not null; scope = scope.Outer)
         {
-            if (scope.Find(name.Parts, name.Position, name.IsStored, names) is { } found)
-                return Refer(scope, found);
+            if (scope.Find(name.Parts, name.Position, name.IsStored, names) is not { } found)
+                continue;
+            ReferToAll(scope, found);
+            return found;
         }
 
         return null;
+    }
+
+    private void ReferToAll(Scope owner, BoundExpression value)
+    {
+        if (value is SlotValue slot)
+            Refer(owner, slot);
+        for (int i = 0; i < value.Operands.Count; i++)
+            ReferToAll(owner, StackGuard.Descend(value.Operands[i]));
     }
 
     /// <summary>Returns the innermost scope that has a table with the name, or null.</summary>
@@ -367,9 +391,9 @@ internal sealed class Scope(Scope? outer)
             scope.OuterUses++;
     }
 
-    private SlotValue? Find(IReadOnlyList<string> parts, int position, bool isStored, UsedNames? names)
+    private BoundExpression? Find(IReadOnlyList<string> parts, int position, bool isStored, UsedNames? names)
     {
-        SlotValue? found = null;
+        BoundExpression? found = null;
         foreach (ScopeTable table in Tables)
         {
             if (!IsMeant(table, parts))
@@ -381,7 +405,7 @@ internal sealed class Scope(Scope? outer)
                     continue;
                 if (found is not null)
                     throw new SqlException(SqlState.AmbiguousColumn, $"column reference \"{parts[^1]}\" is ambiguous", position);
-                found = column.Read(table.Name, position, isStored);
+                found = column.ReadOrCompute(table.Name, position, isStored);
                 names?.Columns.Add(new UsedColumn(position, parts.Count - 1, table, column));
             }
         }

@@ -120,15 +120,18 @@ internal static class DefinitionFunctions
                 _ => SqlValue.Null,
             };
         });
-        Add(catalog, "pg_column_is_updatable(regclass, int2, bool) bool", static (arguments, server, _) =>
-            Flag(IsOfUser(arguments[0], server)));
-        Add(catalog, "pg_relation_is_updatable(regclass, bool) int4", static (arguments, server, _) =>
-            Number(IsOfUser(arguments[0], server) ? AllChanges : 0));
+        Add(catalog, "pg_column_is_updatable(regclass, int2, bool) bool", static (arguments, server, context) =>
+            Flag(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation) && arguments[1].Integer > 0
+                && new UpdatableRelations(context, arguments[2].Boolean).IsUpdatable(relation, (int)arguments[1].Integer - 1)));
+        Add(catalog, "pg_relation_is_updatable(regclass, bool) int4", static (arguments, server, context) =>
+            Number(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
+                ? MaskOfChanges(relation, new UpdatableRelations(context, arguments[1].Boolean)) : 0));
         Add(catalog, "pg_relation_is_publishable(regclass) bool", static (arguments, server, _) => Flag(IsOfUser(arguments[0], server)));
     }
 
-    /// <summary>The bit mask for INSERT, UPDATE and DELETE.</summary>
-    private const int AllChanges = (1 << 3) | (1 << 2) | (1 << 4);
+    private static int MaskOfChanges(RelationEntry relation, UpdatableRelations updatable) =>
+        (updatable.Accepts(relation, TriggerType.Update) ? 1 << 2 : 0) | (updatable.Accepts(relation, TriggerType.Insert) ? 1 << 3 : 0)
+        | (updatable.Accepts(relation, TriggerType.Delete) ? 1 << 4 : 0);
 
     private static bool IsOfUser(SqlValue oid, ServerView server) =>
         server.Objects.TryGetRelation(OidOf(oid), out RelationEntry? relation) && relation is { Kind: 'r', Table: not null };

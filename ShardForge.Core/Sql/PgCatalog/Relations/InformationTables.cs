@@ -1,7 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog.Texts;
-using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Types.Cell;
@@ -109,9 +108,7 @@ internal static class InformationTables
             ["is_generated"] = static column => Text(column.Column?.Generated is null ? "NEVER" : "ALWAYS"),
         }.InDatabase("table_catalog", "udt_catalog")
             .With("is_updatable", static (column, context) =>
-                Word(column.Relation.View is { } view ? ModifyTarget.IsUpdatable(view, context, column.Number - 1)
-                        || RewriteRelations.Replace(column.Relation, context, TriggerType.Update, TriggerType.Delete)
-                    : column.Relation.Kind == 'r'))
+                Word(new UpdatableRelations(context).IsUpdatable(column.Relation, column.Number - 1)))
             .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text
                 ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
             .With("column_default", static (column, context) =>
@@ -124,12 +121,8 @@ internal static class InformationTables
     private static SqlType TypeOf(ColumnEntry column) => column.Type.IsDomain ? column.Type.Parent! : column.Type;
 
     private static SqlValue IsInsertable(RelationEntry relation, EvaluationContext context) =>
-        Allows(relation, context, TriggerType.Insert);
+        Word(new UpdatableRelations(context).Accepts(relation, TriggerType.Insert));
 
     private static SqlValue IsUpdatable(RelationEntry relation, EvaluationContext context) =>
-        Allows(relation, context, TriggerType.Update, TriggerType.Delete);
-
-    private static SqlValue Allows(RelationEntry relation, EvaluationContext context, params TriggerType[] operations) =>
-        Word(relation.View is { } view
-            ? ModifyTarget.IsUpdatable(view, context) || RewriteRelations.Replace(relation, context, operations) : relation.Kind == 'r');
+        Word(new UpdatableRelations(context).IsUpdatable(relation));
 }

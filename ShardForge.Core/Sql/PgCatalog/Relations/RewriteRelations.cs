@@ -54,10 +54,6 @@ internal static class RewriteRelations
     public static SqlValue HasRules(RelationEntry relation, EvaluationContext context) =>
         Flag(relation.View is not null || RowRuleRelations.Has(relation, context, static rules => rules.Rewrites.Count > 0));
 
-    /// <summary>Returns whether a relation has an unconditional INSTEAD rule for each of some operations.</summary>
-    public static bool Replace(RelationEntry relation, EvaluationContext context, params TriggerType[] operations) => RowRuleRelations.Has(
-        relation, context, rules => operations.All(each => rules.Rewrites.Any(rule => rule.IsAlwaysInstead && rule.Event == each)));
-
     private static IEnumerable<Entry> Read(ServerView server) => server.Catalog.Contents.Rules.IsEmpty ? [] : server.Objects.Relations
         .SelectMany(relation => server.Catalog.FindRules(Oids.IdOf(relation.Oid))?.Rewrites ?? [],
             static (relation, rule) => new Entry(relation, rule));

@@ -88,9 +88,18 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         Table table = target.Item.Table;
         if (clause.Constraint is { } name)
         {
-            return [table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
+            TableIndex named = table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
                 ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for table \"{table.Name}\" does not exist",
-                    clause.Position)];
+                    clause.Position);
+
+            // A conflict tells that a key exists, so it needs SELECT on the key's columns, as when they are listed.
+            for (int i = 0; i < table.Columns.Count; i++)
+            {
+                if (named.Columns.Any(key => key.ColumnId == table.Columns[i].Id))
+                    target.RequireReadable(i);
+            }
+
+            return [named];
         }
 
         if (clause.Keys.Count == 0)

@@ -30,7 +30,7 @@ internal sealed class ModifyTarget
     private readonly DerivedItem? _rows;
 
     /// <remarks><paramref name="lastView"/> is the id of a view that is not looked into, because its rules are being applied.</remarks>
-    public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed, long lastView = 0)
+    public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed, long lastView = 0, bool ignoresTriggers = false)
     {
         _plan = plan;
         new TriggerPlanner(plan).RefuseTransition(source.Name);
@@ -49,7 +49,7 @@ internal sealed class ModifyTarget
         bool isLast = _view.Id == lastView
             || (plan.OnlyBinds && (FindSimple(_view) is null || plan.Catalog.FindRules(_view.Id)?.Rewrites.Count > 0));
         TriggerPlanner triggers = new(plan);
-        if ((isLast ? triggers.CreateStandIn(_view) : triggers.FindStandIn(_view, needed)) is { } standIn)
+        if ((isLast ? triggers.CreateStandIn(_view) : ignoresTriggers ? null : triggers.FindStandIn(_view, needed)) is { } standIn)
         {
             (Item, HasTriggersInstead) = (new TableItem(standIn, Names), true);
             _rows = needed.HasFlag(Privileges.Insert) ? null : ReadAll(_view);
@@ -58,11 +58,17 @@ internal sealed class ModifyTarget
         }
 
         SelectBody select = FindSimple(_view) ?? throw NotUpdatable(_view);
-        _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed, lastView));
+        _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed, lastView, ignoresTriggers));
         (Item, HasTriggersInstead, _rows, Security) = (_inner.Item, _inner.HasTriggersInstead, _inner._rows, _inner.Security);
         foreach ((ScopeColumn column, OutputColumn shown) in Names.Columns.Zip(Inside(() => BindItems(select))))
+        {
             column.Original = shown.Value is SlotValue slot
                 ? _inner.Names.Columns.FirstOrDefault(each => each.UsedSlot == slot.Slot) : null;
+
+            // Any other slot holds the result of a subquery or a routine, which needs a step in the plan.
+            if (column.Original is null && !SlotFinder.Any(shown.Value, each => _inner.Names.FindSlot(each) < 0))
+                column.Computation = shown.Value;
+        }
     }
 
     public TableItem Item { get; }
@@ -99,6 +105,12 @@ internal sealed class ModifyTarget
     private string? FindDefault(int ordinal) => _view!.Columns
         .Where((column, i) => column.Default is not null && IsColumn(Names.Columns[i], ordinal)).FirstOrDefault()?.Default;
 
+    public bool IsStored(ScopeColumn shown) => Enumerable.Range(0, Item.Table.Columns.Count).Any(ordinal => IsColumn(shown, ordinal));
+
+    /// <exception cref="SqlException">42501: the user may not read this column of the table.</exception>
+    public void RequireReadable(int ordinal) =>
+        (Names.Columns.FirstOrDefault(shown => IsColumn(shown, ordinal)) ?? Item.Names.Columns[ordinal]).Read(table: null);
+
     private bool IsColumn(ScopeColumn shown, int ordinal) =>
         _inner is null ? shown == Item.Names.Columns[ordinal] : shown.Original is { } original && _inner.IsColumn(original, ordinal);
 
@@ -116,27 +128,6 @@ internal sealed class ModifyTarget
         view is { IsMaterialized: false, Sources.Count: > 0, Query: { With: null, Limit: null, Offset: null } }
         && view.Query.Body is SelectBody { From: [NamedTable], IsDistinct: false, DistinctOn: [], GroupBy: [], Having: null } select
             ? select : null;
-
-    /// <summary>
-    /// Returns whether the view is automatically updatable. If <paramref name="column"/> (zero-based) is given, that column must be
-    /// updatable too.
-    /// </summary>
-    public static bool IsUpdatable(View view, EvaluationContext context, int? column = null)
-    {
-        try
-        {
-            PlanContext plan =
-                new(context.Server!.Catalog, context with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
-            if (FindSimple(view) is null)
-                return false;
-            ModifyTarget target = new(plan, new NamedTable(0, new ObjectName(0, view.Schema, view.Name)), Privileges.Update);
-            return column is not { } place || target.Find(target.Names.Columns[place], Privileges.Update) >= 0;
-        }
-        catch (SqlException)
-        {
-            return false;
-        }
-    }
 
     private static SqlException NotUpdatable(View view) => new(SqlState.NotInRequiredState, $"cannot change view \"{view.Name}\"")
     {
@@ -228,11 +219,12 @@ internal sealed class ModifyTarget
         [.. Names.Columns.Select(column => new ScopeColumn(_plan.Layout, column.Name, column.DeclaredType, column.Modifier)
         {
             IsHidden = column.IsHidden,
+            PermissionError = column.PermissionError,
             Original = inner.Columns.Where((_, i) => _inner.Names.Columns[i] == column.Original).FirstOrDefault(),
         })]);
 
     /// <summary>
-    /// Throws if the statement reads a column that a view computes. Target rows are read from the table, which has no such column.
+    /// Throws if the statement reads the slot of a column that a view computes. Target rows come from the table, which lacks it.
     /// </summary>
     /// <remarks><paramref name="names"/> is an additional row to check, created by <see cref="Rename"/>.</remarks>
     public void RequireStoredColumns(ScopeTable? names = null)
@@ -240,7 +232,7 @@ internal sealed class ModifyTarget
         if (names is not null)
             RequireStoredColumns();
         if (_view is not null
-            && (names ?? Names).Columns.FirstOrDefault(static each => each.IsNamed && each.Original is null) is { } computed)
+            && (names ?? Names).Columns.FirstOrDefault(static each => each.IsSlotRead && each.Original is null) is { } computed)
             throw SqlException.NotSupported($"Reading the computed column \"{computed.Name}\" of a view that is changed");
         _inner?.RequireStoredColumns();
     }
