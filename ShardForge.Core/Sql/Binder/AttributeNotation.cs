@@ -16,6 +16,13 @@ internal static class AttributeNotation
             : TryBind(plan, new AllColumns(name.Position, table), name.Name, scope);
     }
 
+    /// <summary>Binds the reverse notation, <c>name(t)</c> for <c>t.name</c>, unless a built-in function of that name takes rows.</summary>
+    public static BoundExpression? FindField(BindContext plan, FunctionCall call, BoundExpression[] arguments) =>
+        arguments is not [var row] || call.Name.Schema is not null || RowBinder.FindField(row, call.Name.Name) is not { } field
+            || FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Any(static each => each.Arguments is [{ IsPseudo: true }, ..]) ? null
+        : plan.Names is null ? field
+        : throw SqlException.NotSupported($"Reading the field {call.Name.Name} as a function in a stored definition", call.Position);
+
     /// <returns>The call, or null if no function accepts the operand.</returns>
     public static BoundExpression? TryBind(BindContext plan, Expression operand, string name, Scope scope)
     {

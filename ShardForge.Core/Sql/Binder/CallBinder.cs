@@ -57,6 +57,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             return new ConstantValue(SqlTypes.Text, SqlValue.Null);
         if (call.IsVariadic)
             return BindVariadic(call, arguments);
+        if (AttributeNotation.FindField(plan, call, arguments) is { } field)
+            return field;
         if (arguments.Length == 1 && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).All(static each => each.Arguments.Count > 1)
             && SqlTypes.TryGet(call.Name.Name, out SqlType? type) && !type.IsPseudo)
         {

@@ -67,11 +67,12 @@ internal sealed class RowBinder(BindContext plan)
     /// <summary>Binds <c>(value).name</c>, which selects a field or else calls a function.</summary>
     public BoundExpression BindSelection(FieldSelection selection, Scope scope)
     {
-        int firstSubquery = scope.Subqueries.Count;
+        (int firstSubquery, int firstSet) = (scope.Subqueries.Count, scope.SetFunctions?.Count ?? 0);
         BoundExpression row = plan.Expressions.Bind(selection.Operand, scope);
         if (FindField(row, selection.Field) is not null || FindViewFields(row) is not null)
             return BindField(row, selection.Field, selection.Position, offset: 1);
         scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
+        scope.SetFunctions?.RemoveFrom(firstSet);
         return AttributeNotation.TryBind(plan, selection.Operand, selection.Field, scope)
             ?? GetField(row, selection.Field, selection.Position);
     }

@@ -49,12 +49,12 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         {
             uint? defined = context.Server!.Catalog.Defined.Routines.Count == 0 ? null
                 : FindRoutine(new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Routine), context);
-            return defined ?? BuiltInFunction.Find(text)?.Oid;
+            return defined ?? BuiltInFunction.Find(text.Replace("pg_catalog.", "", StringComparison.Ordinal))?.Oid;
         }
 
         ObjectName name = Parse(text, isQualified: kind is not (NamedKind.Schema or NamedKind.Role), context);
         if (kind == NamedKind.Function)
-            return FindRoutine(name, context) ?? BuiltInFunction.Find(name.Name)?.Oid;
+            return FindRoutine(name, context) ?? (name.Schema is null or "pg_catalog" ? BuiltInFunction.Find(name.Name)?.Oid : null);
         CheckUsage(name, context);
         return kind switch
         {

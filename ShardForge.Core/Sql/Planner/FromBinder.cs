@@ -13,6 +13,8 @@ namespace ShardForge.Sql.Planner;
 /// <summary>Binds the FROM clause: turns it into items that can be joined in any order, and adds their names to the scope.</summary>
 internal sealed class FromBinder(PlanContext plan)
 {
+    private const string Unnamed = "unnamed_subquery";
+
     /// <summary>Binds a relation of <c>pg_catalog</c> or <c>information_schema</c>. It is set once, when the assembly is loaded.</summary>
     public static Func<PlanContext, NamedTable, JoinItem?> TryBindSystemRelation { get; set; } = null!;
 
@@ -116,7 +118,8 @@ internal sealed class FromBinder(PlanContext plan)
         outer.Tables.AddRange(source.IsLateral ? [] : scope.Tables.FindAll(static table => table.Substitute is not null));
         int firstReference = outer.InnerReferences.Count;
         QueryPlan query = plan.Queries.Plan(LockingClauses.PushInto(source.Query, source.Alias?.Name, Locks), outer);
-        DerivedItem item = CreateDerived(query, source.Alias?.Name ?? "unnamed_subquery", source.Alias);
+        string name = source.Alias?.Name ?? (scope.FindTable([Unnamed]) is null ? Unnamed : $"{Unnamed}_{scope.Tables.Count}");
+        DerivedItem item = CreateDerived(query, name, source.Alias);
         item.LateralSlots = [.. SlotFinder.All(outer.InnerReferences.Skip(firstReference))];
         return item;
     }

@@ -253,6 +253,16 @@ internal sealed class Lexer
         Add(TokenKind.Integer, value.ToString(CultureInfo.InvariantCulture), _at, end);
     }
 
+    /// <summary>Returns the plain digits of a number such as <c>0x1F</c> or <c>1_000</c>, and null for any other text.</summary>
+    public static string? FindDecimalForm(ReadOnlySpan<char> text)
+    {
+        // Converting from another radix takes quadratic time.
+        const int LengthMax = 10_000;
+        return text.Length <= LengthMax && (text.Contains('_') || (text is ['0', var letter, ..] && RadixOf(letter) > 0))
+            && Read(text.ToString(), null, out _)[0] is { Kind: TokenKind.Integer or TokenKind.Decimal, Start: 0 } number
+            && number.End == text.Length ? number.Text : null;
+    }
+
     private static int RadixOf(char c) => c switch { 'x' or 'X' => 16, 'o' or 'O' => 8, 'b' or 'B' => 2, _ => 0 };
 
     private int SkipDigits(int at)

@@ -31,9 +31,18 @@ internal static class MissingFeatures
         "pg_stat_reset", "to_regoper", "to_regoperator",
     ];
 
+    private static readonly string[] s_functionPrefixes =
+    [
+        "brin_summarize_", "brin_desummarize_", "cursor_to_xml", "database_to_xml", "query_to_xml", "schema_to_xml", "table_to_xml",
+        "gin_clean_pending_list", "hash_array", "hash_record", "jsonb_hash", "satisfies_hash_partition", "pg_control_", "pg_logical_",
+        "pg_ls_", "pg_replication_", "pg_stat_file", "pg_stat_get_", "pg_stat_reset", "pg_wal", "pg_create_restore_point",
+        "pg_current_logfile", "pg_filenode_relation", "pg_get_object_address", "pg_last_committed_xact", "pg_promote",
+    ];
+
     public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);
 
-    public static bool IsFunction(ObjectName name) => IsType(name) || s_functions.Contains(name.Name);
+    public static bool IsFunction(ObjectName name) => IsType(name) || s_functions.Contains(name.Name)
+        || Array.Exists(s_functionPrefixes, prefix => name.Name.StartsWith(prefix, StringComparison.Ordinal));
 
     public static SqlException MultirangeOf(SqlType range, int position) =>
         SqlException.NotSupported($"The multirange type of {range.Name}", position);

@@ -71,6 +71,8 @@ internal static class NumericText
         if (rest.Length > 0 && !char.IsAsciiDigit(rest[0]) && rest[0] != '.')
             return TryParseSpecial(rest, isNegative, rest.Length == text.AsSpan().Trim().Length, out value);
 
+        if (Lexer.FindDecimalForm(rest) is { } plain)
+            rest = plain;
         int exponentAt = rest.IndexOfAny('e', 'E');
         int exponent = 0;
         if (exponentAt >= 0)

@@ -55,6 +55,11 @@ internal sealed class SetReturningCallList(RowLayout layout)
 
     public bool IsEmpty => _entries.Count == 0;
 
+    public int Count => _entries.Count;
+
+    /// <summary>Forgets the calls of an expression that is about to be bound again.</summary>
+    public void RemoveFrom(int first) => _entries.RemoveRange(first, _entries.Count - first);
+
     /// <summary>The calls in the order of evaluation. A call that takes the result of another one is in a later level.</summary>
     public IEnumerable<(SetReturningCall[] Calls, ScopeColumn[] Columns)> Levels =>
         _entries.GroupBy(static entry => entry.Level).OrderBy(static level => level.Key).Select(static level =>

@@ -25,6 +25,9 @@ internal static class NewerExpressions
         "int4out", "int8in", "int8out", "boolin", "boolout", "byteain", "byteaout", "json_in", "json_out", "jsonb_in", "jsonb_out",
         "date_add", "date_subtract", "array_sample", "array_shuffle", "random_normal", "pg_wal_lsn_diff", "pg_sleep_", "typmodin",
         "_object_field", "_array_element", "arraycontain", "arrayoverlap", "textlike", "texticlike", "regexeq", "int2vector",
+        "hashint", "hashoid", "hashfloat", "hashname", "hashbpchar", "_hash", "hash_numeric", "textsend", "similar_escape", "_larger",
+        "_smaller", "2xor", "4xor", "8xor", "range_union", "range_intersect", "range_minus", "range_overlaps", "range_contain",
+        "range_adjacent",
     ];
 
     /// <summary>The built-in types that such a node does not know.</summary>
@@ -130,6 +133,8 @@ internal static class NewerExpressions
     private static bool HasNewName(string text)
     {
         List<Token> tokens = Lexer.Read(text, null, out _);
+        if (tokens.Exists(static token => token.Kind != TokenKind.String && token.Text is "*=" or "*<>"))
+            return true;
         return Enumerable.Range(0, tokens.Count - 1).Any(at => TokenReader.IsName(tokens[at]) && tokens[at].Text is var name
             && (SqlJsonParser.IsFunction(tokens[at]) ? tokens[at + 1].Is("(")
                 : name == "json" ? Follows(at, "is") || (Follows(at, "not") && Follows(at - 1, "is"))

@@ -62,14 +62,23 @@ internal class RecordFormat : TypeFormat
     {
         SqlRecord first = left.Record;
         SqlRecord second = right.Record;
-        int order = CompareAll(first.Values, second.Values, TypeAt);
-        return order != 0 || first.Values.Length == second.Values.Length ? order
-            : throw new SqlException(SqlState.DatatypeMismatch, "cannot compare record types with different numbers of columns");
-
-        SqlType TypeAt(int i) => first.Types[i] == second.Types[i] || (first.Types[i].IsRow && second.Types[i].IsRow) ? first.Types[i]
-            : throw new SqlException(SqlState.DatatypeMismatch,
-                $"cannot compare dissimilar column types {first.Types[i]} and {second.Types[i]} at record column {i + 1}");
+        int order = CompareAll(first.Values, second.Values, i => TypeAt(first, second, i));
+        return order != 0 || first.Values.Length == second.Values.Length ? order : throw DifferentWidths();
     }
+
+    /// <summary>Implements <c>*=</c>, for which 1.0 differs from 1.00. Triggers use it for rows with types that lack equality.</summary>
+    public static bool HaveSameImage(SqlRecord first, SqlRecord second) =>
+        first.Values.Zip(second.Values).Index().All(each => TypeAt(first, second, each.Index).Base.Format
+            .AreIdentical(each.Item.First, each.Item.Second))
+        && (first.Values.Length == second.Values.Length ? true : throw DifferentWidths());
+
+    private static SqlType TypeAt(SqlRecord first, SqlRecord second, int i) =>
+        first.Types[i] == second.Types[i] || (first.Types[i].IsRow && second.Types[i].IsRow) ? first.Types[i]
+        : throw new SqlException(SqlState.DatatypeMismatch,
+            $"cannot compare dissimilar column types {first.Types[i]} and {second.Types[i]} at record column {i + 1}");
+
+    private static SqlException DifferentWidths() =>
+        new(SqlState.DatatypeMismatch, "cannot compare record types with different numbers of columns");
 
     /// <summary>Compares two lists up to their first difference. NULL equals NULL and is greater than any value.</summary>
     public static int CompareAll(SqlValue[] left, SqlValue[] right, Func<int, SqlType> typeOf)

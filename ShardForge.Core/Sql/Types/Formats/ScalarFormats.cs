@@ -45,6 +45,8 @@ internal sealed class IntegerFormat(string typeName, int byteCount) : TypeFormat
         if (long.TryParse(digits, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long value))
             return value <= _max && value >= -_max - 1 ? SqlValue.From(value) : throw OutOfRange(text);
         int first = digits.Length > 0 && digits[0] is '-' or '+' ? 1 : 0;
+        if (Lexer.FindDecimalForm(digits[first..]) is { } plain && plain.All(char.IsAsciiDigit))
+            return Parse(string.Concat(digits[..first], plain), context);
         throw digits.Length > first && !digits[first..].ContainsAnyExceptInRange('0', '9')
             ? OutOfRange(text)
             : InvalidText(_typeName, text);

@@ -30,7 +30,7 @@ internal static class ByteFunctions
         [
             ("boolsend", SqlTypes.Boolean), ("int2send", SqlTypes.Int2), ("int4send", SqlTypes.Int4), ("int8send", SqlTypes.Int8),
             ("float4send", SqlTypes.Float4), ("float8send", SqlTypes.Float8), ("numeric_send", SqlTypes.Numeric),
-            ("uuid_send", SqlTypes.Uuid), ("date_send", SqlTypes.Date),
+            ("uuid_send", SqlTypes.Uuid), ("date_send", SqlTypes.Date), ("textsend", SqlTypes.Text),
             ("timestamp_send", SqlTypes.Timestamp), ("timestamptz_send", SqlTypes.TimestampTz),
         ];
         foreach ((string name, SqlType type) in functions)
@@ -203,10 +203,6 @@ internal static class ByteFunctions
             static (arguments, _) => SqlValue.From(Convert.ToHexStringLower(MD5.HashData(Texts.ToUtf8(arguments[0].Text)))));
         catalog.Add("md5(bytea) text", static (arguments, _) => SqlValue.From(Convert.ToHexStringLower(MD5.HashData(arguments[0].Bytes))));
 #pragma warning restore CA5351
-        catalog.Add("hashtext(text) int4",
-            static (arguments, _) => SqlValue.From((long)(int)TextHash.Of(Texts.ToUtf8(arguments[0].Text), seed: 0)));
-        catalog.Add("hashtextextended(text, int8) int8",
-            static (arguments, _) => SqlValue.From(TextHash.Of(Texts.ToUtf8(arguments[0].Text), arguments[1].Integer)));
         catalog.Add("sha224(bytea) bytea", static (arguments, _) => SqlValue.From(Sha224.HashData(arguments[0].Bytes)));
         catalog.Add("sha256(bytea) bytea", static (arguments, _) => SqlValue.From(SHA256.HashData(arguments[0].Bytes)));
         catalog.Add("sha384(bytea) bytea", static (arguments, _) => SqlValue.From(SHA384.HashData(arguments[0].Bytes)));

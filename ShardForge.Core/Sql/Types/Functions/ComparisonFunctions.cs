@@ -42,6 +42,10 @@ internal static class ComparisonFunctions
         foreach ((string symbol, Orders holds) in s_symbols[2..])
             table.AddOperator($"~{symbol}~(text, text) bool",
                 (arguments, _) => Test(holds, Texts.Compare(arguments[0].Text, arguments[1].Text)));
+        table.AddOperator("*=(record, record) bool",
+            static (arguments, _) => SqlValue.From(RecordFormat.HaveSameImage(arguments[0].Record, arguments[1].Record)));
+        table.AddOperator("*<>(record, record) bool",
+            static (arguments, _) => SqlValue.From(!RecordFormat.HaveSameImage(arguments[0].Record, arguments[1].Record)));
         AddTimes(table);
         AddPolymorphic(table);
     }

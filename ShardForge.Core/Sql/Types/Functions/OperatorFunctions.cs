@@ -12,7 +12,7 @@ internal static class OperatorFunctions
         foreach (SqlType type in (SqlType[])[SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Int8, SqlTypes.Float4, SqlTypes.Float8])
         {
             Alias(type, type.Name, ("+", "pl"), ("-", "mi"), ("*", "mul"), ("/", "div"),
-                ("=", "eq"), ("<", "lt"), ("&", "and"), ("|", "or"));
+                ("=", "eq"), ("<", "lt"), ("&", "and"), ("|", "or"), ("#", "xor"));
             AddExtremes(type, type.Name);
         }
 
@@ -22,6 +22,8 @@ internal static class OperatorFunctions
         Alias(SqlTypes.Interval, "interval_", ("+", "pl"), ("-", "mi"));
         Alias(SqlTypes.Text, "text", ("~~", "like"), ("~~*", "iclike"), ("~", "regexeq"), ("~*", "icregexeq"));
         Alias(SqlTypes.AnyArray, "array", ("@>", "contains"), ("<@", "contained"), ("&&", "overlap"));
+        Alias(SqlTypes.AnyRange, "range_", ("+", "union"), ("*", "intersect"), ("-", "minus"), ("&&", "overlaps"), ("@>", "contains"),
+            ("<@", "contained_by"), ("-|-", "adjacent"));
         catalog.AddAll([.. ((string[])["->", "->>"]).SelectMany(catalog.GetOperators, static (symbol, each) => new SqlFunction
         {
             Name = each.Arguments[0].Name + (each.Arguments[1] == SqlTypes.Int4 ? "_array_element" : "_object_field")
@@ -32,8 +34,8 @@ internal static class OperatorFunctions
         })]);
         catalog.AddWithOperator("-", "pg_wal_lsn_diff(pg_lsn, pg_lsn) numeric", static (arguments, _) => SqlValue.From(
             SqlNumeric.Create(unchecked((BigInteger)(ulong)arguments[0].Integer - (ulong)arguments[1].Integer), places: 0)));
-        AddExtremes(SqlTypes.Numeric, "numeric_");
-        AddExtremes(SqlTypes.Text, "text_");
+        foreach (SqlType type in (SqlType[])[SqlTypes.Numeric, SqlTypes.Text, SqlTypes.Date, SqlTypes.Timestamp, SqlTypes.TimestampTz])
+            AddExtremes(type, $"{type.Name}_");
         catalog.Add("int8inc(int8) int8", Increment);
         catalog.Add("int8inc_any(int8, any) int8", Increment);
         catalog.Add("booland_statefunc(bool, bool) bool",

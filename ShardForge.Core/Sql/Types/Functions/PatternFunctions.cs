@@ -21,6 +21,10 @@ internal static class PatternFunctions
             static (arguments, _) => SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, "\\")));
         catalog.Add("similar_to_escape(text, text) text", static (arguments, _) =>
             SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, arguments[1].Text)));
+
+        // Dumps of PostgreSQL 12 and earlier write SIMILAR TO with this function.
+        catalog.AddNullable("similar_escape(text, text) text", static (arguments, _) => arguments[0].IsNull ? SqlValue.Null
+            : SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, arguments[1].IsNull ? "\\" : arguments[1].Text)));
         catalog.Add("substring(text, text) text", static (arguments, context) => Substring(arguments[0].Text, arguments[1].Text, context));
         catalog.Add("substring(text, text, text) text", static (arguments, context) =>
             Substring(arguments[0].Text, LikePattern.FromSimilar(arguments[1].Text, arguments[2].Text), context));

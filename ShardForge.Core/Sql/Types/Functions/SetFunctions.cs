@@ -24,6 +24,8 @@ internal static class SetFunctions
             static _ => static (arguments, _) => Count(arguments, SqlTimeZone.Utc));
         catalog.AddRows("generate_series(timestamptz, timestamptz, interval) timestamptz", static _ => static (arguments, context) =>
             Count(arguments, context.TimeZone));
+        catalog.AddRows("generate_series(timestamptz, timestamptz, interval, text) timestamptz", static _ => static (arguments, _) =>
+            Count(arguments, SqlTimeZone.Find(arguments[3].Text)));
         catalog.AddRows("unnest(anyarray) anyelement",
             static _ => static (arguments, _) => arguments[0].Array.Elements.Select(element => new[] { element }));
         catalog.AddRows("generate_subscripts(anyarray, int4, bool?) int4", static _ => static (arguments, _) =>

@@ -49,6 +49,8 @@ internal static class WidthBuckets
             return 0;
         if (isAscending ? value >= high : value <= high)
             return count < int.MaxValue ? count + 1 : throw new SqlException(SqlState.NumberOutOfRange, "integer out of range");
-        return (long)((value - low) * SqlNumeric.From(count) / (high - low)).Truncate(0).Digits + 1;
+
+        // The division can round up to the count.
+        return Math.Min((long)((value - low) * SqlNumeric.From(count) / (high - low)).Truncate(0).Digits + 1, count);
     }
 }

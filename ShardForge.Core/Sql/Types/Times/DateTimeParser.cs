@@ -324,10 +324,10 @@ internal ref struct DateTimeParser
 
     private void ReadSigned()
     {
-        if (_rest.StartsWith("-infinity", StringComparison.OrdinalIgnoreCase))
+        if (_rest[1..].StartsWith("infinity", StringComparison.OrdinalIgnoreCase))
         {
+            _special = _rest[0] == '-' ? Calendar.NegativeInfinity : Calendar.Infinity;
             Take(9);
-            _special = Calendar.NegativeInfinity;
             return;
         }
 

@@ -119,6 +119,8 @@ internal static class IntervalMath
         if (!Calendar.IsFinite(left) || !Calendar.IsFinite(right))
             throw new SqlException(SqlState.DateTimeOverflow, "cannot subtract infinite timestamps");
         long difference = left - right;
+        if (difference != (Int128)left - right)
+            throw new SqlException(SqlState.DateTimeOverflow, "interval out of range");
         return new SqlInterval(difference % Calendar.MicrosecondsPerDay, (int)(difference / Calendar.MicrosecondsPerDay), 0);
     }
 
