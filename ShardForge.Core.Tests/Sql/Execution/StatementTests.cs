@@ -13,7 +13,7 @@ public sealed class StatementTests
         [Values("Definitions.txt", "Changes.txt", "Queries.txt", "Joins.txt", "Groups.txt", "Transactions.txt",
             "Alterations.txt", "Applications.txt", "With.txt", "GroupingSets.txt", "Sessions.txt", "RowLocks.txt", "Edges.txt",
             "Dependencies.txt", "RareForms.txt", "NamesInStrings.txt", "StoredTexts.txt", "Sizes.txt", "IndexWays.txt",
-            "SystemColumns.txt", "TransactionIds.txt",
+            "SystemColumns.txt", "TransactionIds.txt", "UpdatableViews.txt", "Notations.txt", "TransactionModes.txt",
             "Constants.txt", "Zones.txt", "Unicode.txt", "Clock.txt", "Renames.txt", "TypeChanges.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

@@ -18,7 +18,7 @@ public sealed class PrivilegeTests
 {
     [Test]
     public async Task Roles_and_owners_behave_as_in_PostgreSQL(
-        [Values("RoleGrants", "Owners", "RowSecurity", "SchemaUsage", "UnreadRelations")] string name)
+        [Values("RoleGrants", "Owners", "RowSecurity", "SchemaUsage", "UnreadRelations", "Upserts")] string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

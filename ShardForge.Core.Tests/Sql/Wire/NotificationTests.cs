@@ -105,6 +105,39 @@ public sealed class NotificationTests
     }
 
     [Test]
+    public async Task A_block_ends_when_its_notices_cannot_reach_the_client()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection other = await node.Cluster.ConnectAsync();
+        using (RawClient leaving = await RawClient.LogInAsync(node.Cluster))
+        {
+            await leaving.SendAsync(RawClient.Query("select pg_advisory_lock(1)"));
+            await leaving.ReadAsync();
+            await leaving.SendAsync(RawClient.Query("do $$ begin loop raise notice 'x'; perform pg_sleep(0.01); end loop; end $$"));
+        }
+
+        Assert.That(await other.AskAsync("select length(pg_advisory_lock(1)::text)").WaitAsync(Connections.Patience), Is.Zero);
+    }
+
+    [TestCase("create table if not exists t as select 1", "42P07 relation \"t\" already exists, skipping")]
+    [TestCase("alter index if exists gone rename to x", "00000 relation \"gone\" does not exist, skipping")]
+    [TestCase("alter sequence if exists gone restart", "00000 relation \"gone\" does not exist, skipping")]
+    [TestCase("drop sequence if exists gone", "00000 sequence \"gone\" does not exist, skipping")]
+    [TestCase("create index A234567890123456789012345678901234567890123456789012345678901234 on t (id)", "42622 identifier \"a234")]
+    public async Task DDL_says_what_it_skips_or_truncates(string statement, string notice)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create table t (id int)");
+        await using NpgsqlConnection connection = await node.Cluster.ConnectAsync();
+        List<string> notices = [];
+        connection.Notice += (_, sent) => notices.Add($"{sent.Notice.SqlState} {sent.Notice.MessageText}");
+
+        await connection.AskAsync(statement);
+
+        Assert.That(notices, Has.Count.EqualTo(1).And.All.StartWith(notice));
+    }
+
+    [Test]
     public async Task A_client_that_reads_no_notices_loses_its_locks_at_the_statement_timeout()
     {
         await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();

@@ -46,6 +46,11 @@ internal sealed class DdlRunner(DdlContext context)
 
     private async ValueTask<string> ChangeAsync(Statement statement)
     {
+        if (SkipMissing(statement) is { } skipped)
+            return skipped;
+        if (statement is CreateSchema { Name: null } ofRole)
+            statement = ofRole with { Name = context.Evaluation.Server!.GetRole(ofRole.Owner!).Name };
+
         // As in PostgreSQL, ALTER TABLE also works on views.
         if (statement is Alter { Kind: ObjectKind.Table } ofView && context.CreatePlan().FindView(ofView.Name) is not null)
         {
@@ -125,6 +130,26 @@ internal sealed class DdlRunner(DdlContext context)
         }
     }
 
+    /// <returns>The command tag of an ALTER … IF EXISTS whose relation does not exist, and otherwise null.</returns>
+    private string? SkipMissing(Statement statement)
+    {
+        (ObjectKind kind, ObjectName? name) = statement switch
+        {
+            Alter { IfExists: true } alter => (alter.Kind, alter.Name),
+            AlterSequence { IfExists: true } alter => (ObjectKind.Sequence, alter.Name),
+            _ => default,
+        };
+        if (name is null
+            || kind is not (ObjectKind.Table or ObjectKind.Index or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence)
+            || context.Finder.Find(ObjectKind.Table, name) is not null)
+        {
+            return null;
+        }
+
+        context.Notice($"relation \"{name.Name}\" does not exist, skipping");
+        return $"ALTER {NamedObject.WordOf(kind).ToUpperInvariant()}";
+    }
+
     private string Skip(DropAbsent drop)
     {
         foreach (ObjectName name in drop.Names)
@@ -177,7 +202,7 @@ internal sealed class DdlRunner(DdlContext context)
 
     private void Create(CreateSchema create)
     {
-        string name = create.Name ?? create.Owner!;
+        string name = create.Name!;
         if (context.Catalog.HasSchema(name))
         {
             SqlException taken = new SqlException(SqlState.DuplicateSchema, $"schema \"{name}\" already exists");

@@ -206,6 +206,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         catch (Exception error) when (error is IOException or OperationCanceledException)
         {
             // A routine must not catch this as an error of its own. The writer fails again when the statement has ended.
+            connection.Running.Abort();
         }
     }
 

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Planner.Printing;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
@@ -44,6 +45,12 @@ internal sealed class BoundRowExpression : RowExpression
         {
             string owner = plan.Catalog.Security.GetOwner(Oids.Of(table.Id)).Name;
             _run = EvaluationRun.Of(plan.Evaluation with { UserName = owner, TextSearch = plan.Catalog.Defined.TextSearch });
+        }
+
+        if (scope.Subqueries.Exists(static step => step.Query is QueryPlan { Node: RoutineCallNode })
+            && Routines.All(static routine => routine.Volatility == Volatility.Immutable))
+        {
+            throw SqlException.NotSupported("A function with tables, EXECUTE, SECURITY DEFINER or settings, in an index,");
         }
 
         if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !IsImmutable(Value))

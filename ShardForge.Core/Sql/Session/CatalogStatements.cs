@@ -14,11 +14,11 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>Runs the session statements that need the catalog: PREPARE, DECLARE and LOCK TABLE.</summary>
+/// <summary>Runs the session statements that need the catalog: PREPARE, DECLARE, CHECKPOINT and LOCK TABLE.</summary>
 internal sealed class CatalogStatements(SqlSession session, ScriptRun script, TransactionStore store, CatalogImage catalog,
     EvaluationContext evaluation)
 {
-    public static bool CanRun(Statement statement) => statement is Prepare or DeclareCursor or LockTable;
+    public static bool CanRun(Statement statement) => statement is Prepare or DeclareCursor or Checkpoint or LockTable;
 
     public async ValueTask<StatementResult> RunAsync(ParsedStatement parsed, CancellationToken cancellationToken)
     {
@@ -30,6 +30,12 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             case DeclareCursor declare:
                 await DeclareAsync(declare, parsed.Text, cancellationToken).ConfigureAwait(false);
                 return SessionStatements.Done("DECLARE CURSOR");
+            case Checkpoint:
+                // Every commit is durable already, whatever synchronous_commit says.
+                Role user = evaluation.Server!.User;
+                return user.IsSuperuser
+                    || (catalog.Security.Find("pg_checkpoint") is { } role && catalog.Security.HasPrivilegesOf(user, role.Oid))
+                    ? SessionStatements.Done("CHECKPOINT") : throw AccessErrors.Denied("permission denied to execute CHECKPOINT command");
             default:
                 await LockAsync((LockTable)parsed.Statement, cancellationToken).ConfigureAwait(false);
                 return SessionStatements.Done("LOCK TABLE");
@@ -89,7 +95,8 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             throw new SqlException(SqlState.NoActiveTransaction, "LOCK TABLE can only be used in transaction blocks");
         PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
         Privileges enough = Privileges.Update | Privileges.Delete | Privileges.Truncate
-            | statement.Mode switch { "access share" => Privileges.Select, "row exclusive" => Privileges.Insert, _ => Privileges.None };
+            | (statement.Mode is "access share" ? Privileges.Select : Privileges.None)
+            | (statement.Mode is "access share" or "row share" or "row exclusive" ? Privileges.Insert : Privileges.None);
         List<(long Id, EvaluationContext User)> relations = [.. statement.Tables.Select(each => (Find(plan, each.Name), evaluation))];
         List<RelationEntry> found = FindRelations(relations, enough);
         HashSet<long> withDescendants =

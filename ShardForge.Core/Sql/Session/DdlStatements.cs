@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Monitoring;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -16,6 +17,8 @@ internal sealed class DdlStatements(SqlSession session, ScriptRun script)
 {
     public ValueTask<StatementResult> RunAsync(ParsedStatement parsed, DdlContext context)
     {
+        foreach ((string written, string name) in Identifiers.FindTruncated(parsed.Text))
+            context.Notice($"identifier \"{written}\" will be truncated to \"{name}\"", SqlState.NameTooLong);
         if (context.Catalog.Defined.EventTriggers.Count == 0 || EventTags.Of(parsed) is not { } tag)
             return RunAloneAsync(parsed, context);
         return new EventTriggerRunner(session, context, tag).RunAsync(parsed.Statement, current => RunAloneAsync(parsed, current));

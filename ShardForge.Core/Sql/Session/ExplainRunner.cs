@@ -4,6 +4,7 @@ using System.Text.Json.Nodes;
 using ShardForge.Common;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Planner;
@@ -23,7 +24,7 @@ internal sealed class ExplainRunner
     // The depth is limited because the total indentation grows with its square, and the JSON writer recurses without a stack check.
     private const int DepthMax = 3_000, JsonDepthMax = 250, RepeatedStepsMax = 1_000;
 
-    private readonly Explain _explain;
+    private readonly Statement _statement;
     private readonly bool _isAnalyze;
     private readonly bool _hasTiming;
     private readonly bool _hasSummary;
@@ -35,7 +36,6 @@ internal sealed class ExplainRunner
 
     public ExplainRunner(Explain explain)
     {
-        _explain = explain;
         Dictionary<string, bool> flags = new(StringComparer.Ordinal);
         foreach (OptionItem option in explain.Options)
         {
@@ -58,6 +58,8 @@ internal sealed class ExplainRunner
                         _ => throw Wrong(option),
                     };
                     break;
+                case "generic_plan":
+                    throw SqlException.NotSupported("EXPLAIN (GENERIC_PLAN)", option.Position);
                 default:
                     throw new SqlException(SqlState.SyntaxError, $"unrecognized EXPLAIN option \"{option.Name}\"", option.Position);
             }
@@ -69,6 +71,13 @@ internal sealed class ExplainRunner
         _hasCosts = flags.GetValueOrDefault("costs", defaultValue: true);
         _hasTiming = flags.GetValueOrDefault("timing", _isAnalyze);
         _hasSummary = flags.GetValueOrDefault("summary", _isAnalyze);
+        _statement = TableFromQuery.Rewrite(explain.Statement) switch
+        {
+            DeclareCursor cursor => cursor.Query,
+            CreateTableAs { Source: Query query } when !_isAnalyze => query,
+            CreateTableAs => throw SqlException.NotSupported("EXPLAIN of CREATE TABLE AS with ANALYZE or EXECUTE", explain.Position),
+            var other => other,
+        };
     }
 
     private static SqlException Wrong(OptionItem option) => new(SqlState.InvalidParameterValue,
@@ -80,10 +89,10 @@ internal sealed class ExplainRunner
     {
         long begun = Stopwatch.GetTimestamp();
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
-        StatementPlan plan = StatementPlan.Create(_explain.Statement, catalog, evaluation, parameters);
+        StatementPlan plan = StatementPlan.Create(_statement, catalog, evaluation, parameters);
         plan.Estimates.AffectPlan = true;
         if (await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
-            plan = StatementPlan.Create(_explain.Statement, catalog, evaluation, script.CreateParameters());
+            plan = StatementPlan.Create(_statement, catalog, evaluation, script.CreateParameters());
         TimeSpan planning = Stopwatch.GetElapsedTime(begun);
         begun = Stopwatch.GetTimestamp();
         if (_isAnalyze)

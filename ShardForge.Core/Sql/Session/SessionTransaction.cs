@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Session;
 /// </summary>
 internal sealed class SessionTransaction(StoreClient client, SqlSession session) : ITransactionBlock
 {
-    private readonly List<(string Name, Action Undo)> _savepoints = [];
+    private readonly List<SavedState> _savepoints = [];
     private Action? _restoreSession;
 
     public TransactionStatus Status
@@ -38,6 +38,12 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public bool HasOneStatement { get; set; }
 
     public bool IsReadOnly { get; private set; }
+
+    /// <summary>Whether DEFERRABLE was asked for. Every read-only transaction keeps its promise, because none is ever aborted.</summary>
+    public bool IsDeferrable { get; private set; }
+
+    /// <summary>The modes that AND CHAIN gives to the next transaction.</summary>
+    public TransactionModes Modes => new(0, Level, IsReadOnly, IsDeferrable);
 
     public bool IsInSubtransaction => _savepoints.Count > 0;
 
@@ -66,6 +72,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             IsImplicit = isImplicit;
             Level = session.Settings.View.DefaultLevel;
             IsReadOnly = session.Settings.View.IsReadOnlyByDefault;
+            IsDeferrable = session.Settings.View.IsDeferrableByDefault;
             _restoreSession = session.Remember();
             BegunAt = session.Activity.TransactionAt = client.Context.TimeProvider.GetUtcNow();
         }
@@ -87,6 +94,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         if (IsReadOnly && modes.IsReadOnly == false && IsUsed)
             throw new SqlException(SqlState.ActiveTransaction, "transaction read-write mode must be set before any query");
         IsReadOnly = modes.IsReadOnly ?? IsReadOnly;
+        IsDeferrable = modes.IsDeferrable ?? IsDeferrable;
     }
 
     /// <summary>
@@ -264,7 +272,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         session.Sequences.DropAhead();
         _restoreSession?.Invoke();
         _restoreSession = null;
-        IsUsed = IsReadOnly = ReadsPast = false;
+        IsUsed = IsReadOnly = IsDeferrable = ReadsPast = false;
         Store?.Transaction.Rollback();
         Store = null;
         _savepoints.Clear();
@@ -278,13 +286,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         RequireBlock("SAVEPOINT");
         TransactionStore store = await GetStoreAsync(beginsNow: false, cancellationToken).ConfigureAwait(false);
-        _savepoints.Add((name, store.SetSavepoint() + store.Tables!.SetSavepoint() + RememberSession()));
+        _savepoints.Add(new SavedState(name, store.SetSavepoint() + store.Tables!.SetSavepoint() + RememberSession(), IsReadOnly));
     }
 
     /// <returns>What a rollback to a savepoint of the key-value view does beside undoing writes. It removes later savepoints.</returns>
     public Action SaveForKeys()
     {
-        (string Name, Action Undo)[] earlier = [.. _savepoints];
+        SavedState[] earlier = [.. _savepoints];
         return Store!.SaveState() + (() => _savepoints.RemoveAll(savepoint => !earlier.Contains(savepoint)));
     }
 
@@ -292,6 +300,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         RequireBlock("RELEASE SAVEPOINT");
         int index = Find(name);
+        IsReadOnly = _savepoints[index].WasReadOnly;
         _savepoints.RemoveRange(index, _savepoints.Count - index);
     }
 
@@ -316,4 +325,6 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         int index = _savepoints.FindLastIndex(savepoint => savepoint.Name == name);
         return index >= 0 ? index : throw new SqlException(SqlState.InvalidSavepoint, $"savepoint \"{name}\" does not exist");
     }
+
+    private readonly record struct SavedState(string Name, Action Undo, bool WasReadOnly);
 }

@@ -15,12 +15,15 @@ internal static class SettingAccess
     public static string? Find(SqlSession session, string name)
     {
         string key = name.ToLowerInvariant();
-        if (key is not ("transaction_isolation" or "transaction_read_only"))
+        if (!IsMode(key))
             return session.Settings.Find(key);
         SessionTransaction transaction = session.Transaction;
         return transaction.Status == TransactionStatus.Idle ? session.Settings.Find($"default_{key}")
-            : key == "transaction_isolation" ? SettingParser.NameOf(transaction.Level) : SettingParser.NameOf(transaction.IsReadOnly);
+            : key == "transaction_isolation" ? SettingParser.NameOf(transaction.Level)
+            : SettingParser.NameOf(key == "transaction_read_only" ? transaction.IsReadOnly : transaction.IsDeferrable);
     }
+
+    private static bool IsMode(string key) => key is "transaction_isolation" or "transaction_read_only" or "transaction_deferrable";
 
     /// <summary>
     /// Returns the values of a SET statement. Those of <c>search_path</c> are quoted, because each is one name whatever it contains.
@@ -56,7 +59,7 @@ internal static class SettingAccess
             return;
         }
 
-        if (key is not ("transaction_isolation" or "transaction_read_only"))
+        if (!IsMode(key))
         {
             session.Settings.Set(name, values, isLocal);
             return;
@@ -67,7 +70,8 @@ internal static class SettingAccess
             return;
         session.Transaction.SetModes(key == "transaction_isolation"
             ? new TransactionModes(0, SettingParser.LevelOf(value), IsReadOnly: null, IsDeferrable: null)
-            : new TransactionModes(0, Isolation: null, value == "on", IsDeferrable: null));
+            : key == "transaction_read_only" ? new TransactionModes(0, Isolation: null, value == "on", IsDeferrable: null)
+            : new TransactionModes(0, Isolation: null, IsReadOnly: null, value == "on"));
     }
 
     public static void SetDefaultModes(SessionSettings settings, TransactionModes modes)
@@ -76,5 +80,7 @@ internal static class SettingAccess
             settings.Set("default_transaction_isolation", [SettingParser.NameOf(level)], isLocal: false);
         if (modes.IsReadOnly is { } isReadOnly)
             settings.Set("default_transaction_read_only", [SettingParser.NameOf(isReadOnly)], isLocal: false);
+        if (modes.IsDeferrable is { } isDeferrable)
+            settings.Set("default_transaction_deferrable", [SettingParser.NameOf(isDeferrable)], isLocal: false);
     }
 }

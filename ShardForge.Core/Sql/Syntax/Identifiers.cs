@@ -44,6 +44,16 @@ internal static partial class Identifiers
         return name[..length];
     }
 
+    /// <summary>Returns the identifiers of a statement that are too long, each with the name that it stands for.</summary>
+    public static IEnumerable<(string Written, string Name)> FindTruncated(string text) =>
+        from token in Lexer.Read(text, null, out _)
+        where token.Text.Length * 4 > BytesMax
+        let raw = text[token.Start..token.End]
+        let written = token.Kind == TokenKind.Identifier ? string.Concat(raw.Select(static c => Fold([c])))
+            : raw is ['"', .., '"'] ? raw[1..^1].Replace("\"\"", "\"", StringComparison.Ordinal) : ""
+        where written.Length > token.Text.Length
+        select (written, token.Text);
+
     /// <summary>Returns a name as it must be written in SQL, with quotes only if they are needed.</summary>
     public static string Quote(string name)
     {

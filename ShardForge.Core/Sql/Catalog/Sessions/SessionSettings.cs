@@ -62,6 +62,12 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["data_checksums"] = "on",
         ["max_function_args"] = "100",
         ["max_wal_senders"] = "0",
+        ["max_replication_slots"] = "0",
+        ["archive_mode"] = "off",
+
+        // This is the unit of pg_class.relpages.
+        ["block_size"] = "8192",
+        ["temp_tablespaces"] = "",
         ["track_commit_timestamp"] = "off",
         ["password_encryption"] = "scram-sha-256",
         ["quote_all_identifiers"] = "off",
@@ -100,6 +106,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         "in_hot_standby", "integer_datetimes", "is_superuser", "max_identifier_length", "scram_iterations", "server_encoding",
         "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions", "wal_level",
         "shared_preload_libraries", "data_checksums", "max_function_args", "max_wal_senders", "track_commit_timestamp",
+        "max_replication_slots", "archive_mode", "block_size",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);
@@ -153,7 +160,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
     public static bool IsForSuperusers(string setting) => setting is "deadlock_timeout" or "lc_messages" or "log_duration"
         or "log_min_duration_statement" or "log_min_error_statement" or "log_min_messages" or "log_parameter_max_length" or "log_statement"
         or "max_stack_depth" or "session_replication_role" or "temp_file_limit" or "commit_delay" or "log_error_verbosity"
-        or "log_lock_waits" or "track_io_timing" or "wal_compression";
+        or "log_lock_waits" or "track_io_timing" or "wal_compression" or "log_temp_files" or "track_functions";
 
     /// <exception cref="SqlException">42501: the role may not set or reset the parameter.</exception>
     public static void RequireMaySet(Role role, string name)
@@ -306,6 +313,8 @@ internal sealed record SettingsView(
 
     public bool IsReadOnlyByDefault { get; private init; }
 
+    public bool IsDeferrableByDefault { get; private init; }
+
     /// <summary>Whether <c>session_replication_role</c> is <c>replica</c>, which turns off ordinary triggers and foreign keys.</summary>
     public bool IsReplica { get; private init; }
 
@@ -388,6 +397,7 @@ internal sealed record SettingsView(
             RefusesRowSecurity = values["row_security"] == "off",
             DefaultLevel = SettingParser.LevelOf(values["default_transaction_isolation"]),
             IsReadOnlyByDefault = values["default_transaction_read_only"] == "on",
+            IsDeferrableByDefault = values["default_transaction_deferrable"] == "on",
             ClientEncoding = values["client_encoding"] is not "UTF8" and var encoding ? ClientEncoding.Find(encoding) : null,
             LockTimeout = ParseTime(values, "lock_timeout"),
             LogMinDuration = SettingParser.ToMilliseconds("log_min_duration_statement", values["log_min_duration_statement"]),

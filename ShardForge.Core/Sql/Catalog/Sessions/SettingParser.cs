@@ -66,7 +66,7 @@ internal static partial class SettingParser
             RequireDefault(key, ToFlag(key, value)),
         "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
         "default_tablespace" when value == "pg_default" => value,
-        "default_table_access_method" or "default_tablespace" or "password_encryption" => RequireDefault(key, value),
+        "default_table_access_method" or "default_tablespace" or "temp_tablespaces" or "password_encryption" => RequireDefault(key, value),
         "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,
         "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),
         "extra_float_digits" => ParseFloatDigits(value).ToString(CultureInfo.InvariantCulture),

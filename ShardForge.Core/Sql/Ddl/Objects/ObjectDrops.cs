@@ -34,7 +34,10 @@ internal sealed class ObjectDrops(DdlContext context)
         {
             if (context.Finder.Find(drop.Kind, name) is not { } target)
             {
-                context.Skip(context.Finder.Missing(drop.Kind, name), drop.IfExists);
+                SqlException missing = context.Finder.Missing(drop.Kind, name);
+                if (missing.SqlState == SqlState.UndefinedTable)
+                    missing = new SqlException(missing.SqlState, $"{NamedObject.WordOf(drop.Kind)} \"{name.Name}\" does not exist");
+                context.Skip(missing, drop.IfExists);
                 continue;
             }
 

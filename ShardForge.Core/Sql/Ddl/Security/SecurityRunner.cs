@@ -61,7 +61,7 @@ internal sealed class SecurityRunner(DdlContext context)
 
         _grants.Run(grant);
         _grants.Save();
-        return grant.IsRevoke ? "REVOKE ROLE" : "GRANT ROLE";
+        return grant.IsAlterGroup ? "ALTER ROLE" : grant.IsRevoke ? "REVOKE ROLE" : "GRANT ROLE";
     }
 
     private string Create(DefineRole define)

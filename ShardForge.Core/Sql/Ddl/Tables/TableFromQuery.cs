@@ -25,8 +25,8 @@ internal static class TableFromQuery
         string schema = context.SchemaOf(create.Name);
         if (context.Catalog.IsTaken(schema, create.Name.Name))
         {
-            return create.IfNotExists ? null : throw new SqlException(
-                SqlState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists");
+            context.Skip(new SqlException(SqlState.DuplicateTable, $"relation \"{create.Name.Name}\" already exists"), create.IfNotExists);
+            return null;
         }
 
         QueryPlan query = plan.Queries.Plan(source, outer: null);

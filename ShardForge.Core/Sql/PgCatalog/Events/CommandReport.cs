@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Syntax;
@@ -31,7 +32,8 @@ internal sealed class CommandReport(DdlOutcome outcome, string tag)
         CreateStatistics create when Get(ObjectKind.Table, create.Table).Relation!.Table! is var table => [.. table.Statistics
             .ExceptBy(outcome.Before.Catalog.GetTable(table.Id).Statistics.Select(static each => each.Id), static each => each.Id)
             .Select(each => Row(tag, ObjectAddress.Of(each)))],
-        CreateSchema { Elements: [] } create when (create.Name ?? create.Owner!) is var name =>
+        CreateSchema { Elements: [] } create
+            when (create.Name ?? outcome.Before.Evaluation.Server!.GetRole(create.Owner!).Name) is var name =>
             outcome.Before.Catalog.HasSchema(name) ? [] : [Row(Get(ObjectKind.Schema, new ObjectName(0, null, name)))],
 
         // PostgreSQL replaces a view in two steps.

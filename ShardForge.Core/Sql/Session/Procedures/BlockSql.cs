@@ -405,7 +405,7 @@ internal sealed class BlockSql
         foreach (BlockLoop loop in calls.SelectMany(static call => call.Regions).OfType<BlockLoop>())
             await loop.HoldAsync().ConfigureAwait(false);
         SessionTransaction transaction = Session.Transaction;
-        TransactionModes? modes = chains ? new TransactionModes(0, transaction.Level, transaction.IsReadOnly, IsDeferrable: null) : null;
+        TransactionModes? modes = chains ? transaction.Modes : null;
         calls.ForEach(static call => (call.Sql._store, call.Sql.HasEndedTransaction) = (null, true));
         if (commits)
             await Session.CommitAsync(_context.Cancellation).ConfigureAwait(false);

@@ -54,7 +54,7 @@ internal sealed class UtilityStatements(BlockRunner runner)
             return Set(parsed, new SetVariable(0, name, [], IsLocal: false));
         if (sql is not null)
             arguments = [.. runner.Variables.Types.Select((type, slot) => runner.Variables.Get(slot) with { Type = type })];
-        using ScriptRun script = parsed.Statement is not Explain && PreparedStatements.FindExecute(parsed.Statement) is { } execute
+        using ScriptRun script = PreparedStatements.FindExecute(parsed.Statement) is { } execute
             ? OpenPrepared(execute, parsed.Statement)
             : new ScriptRun(_session,
                 new PreparedText([parsed], sql is null ? null : new BlockBinder(sql, runner).CreateNames(areInRow: false)),

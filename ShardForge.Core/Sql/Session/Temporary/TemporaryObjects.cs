@@ -99,7 +99,10 @@ internal sealed class TemporaryObjects(SqlSession session)
             return;
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         DdlContext context = new(store, catalog, session.CreateContext(catalog), cancellationToken);
-        foreach (Table table in catalog.TablesIn(Schema!).Where(table => _actions.ContainsKey(table.Id)))
+
+        // Tables are dropped last, because a drop takes the partitions with it.
+        foreach (Table table in catalog.TablesIn(Schema!).Where(table => _actions.ContainsKey(table.Id))
+            .OrderBy(table => _actions[table.Id] == OnCommitAction.Drop))
         {
             ObjectName name = new(0, Schema, table.Name);
             PlacedRange rows = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);

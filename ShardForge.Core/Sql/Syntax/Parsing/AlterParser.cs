@@ -13,6 +13,8 @@ internal sealed class AlterParser(Grammar grammar)
         int position = _tokens.Expect("alter");
         if (_tokens.Accept("default", "privileges"))
             return _grammar.Grants.ParseDefaults(position);
+        if (_tokens.Is("group") && (_tokens.Peek(2).Is("add") || _tokens.Peek(2).Is("drop")))
+            return ParseGroupMembers(position);
         ObjectKind kind = _grammar.Definitions.ParseKind() ?? throw Unsupported();
         if (kind == ObjectKind.Database)
             return new DatabaseParser(_grammar).ParseAlter(position);
@@ -51,6 +53,14 @@ internal sealed class AlterParser(Grammar grammar)
             ? _tokens.List(ParseTableAction)
             : [ParseCommonAction() ?? throw Unsupported()];
         return new Alter(position, kind, name, ifExists, actions) { IsOnly = target.IsOnly };
+    }
+
+    private Grant ParseGroupMembers(int position)
+    {
+        _tokens.Expect("group");
+        (string group, bool drops) = (_tokens.RoleName(), _tokens.Take().Is("drop"));
+        _tokens.Expect("user");
+        return new Grant(position, drops, [group], Kind: null, [], _tokens.List(() => _tokens.RoleName())) { IsAlterGroup = true };
     }
 
     public Reindex ParseReindex()

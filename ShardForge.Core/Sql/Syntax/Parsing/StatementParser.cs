@@ -101,7 +101,8 @@ internal sealed class StatementParser(Grammar grammar)
             "explain" => ParseExplain(),
             "analyze" or "analyse" or "vacuum" => ParseAnalyze(),
             "do" => ParseDo(),
-            "checkpoint" or "import" or "load" or "security" =>
+            "checkpoint" => new Checkpoint(_tokens.Take().Position),
+            "import" or "load" or "security" =>
                 throw SqlException.NotSupported(first.Text.ToUpperInvariant(), first.Position),
             _ => throw _tokens.Unexpected(),
         };

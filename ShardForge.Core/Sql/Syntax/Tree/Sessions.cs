@@ -130,6 +130,8 @@ internal sealed record Listen(int Position, string Channel) : Statement(Position
 /// <summary>UNLISTEN. A null <paramref name="Channel"/> means all channels.</summary>
 internal sealed record Unlisten(int Position, string? Channel) : Statement(Position);
 
+internal sealed record Checkpoint(int Position) : Statement(Position);
+
 internal sealed record ColumnPrivilege(int Position, string Privilege, string Column) : SyntaxNode(Position);
 
 /// <summary>GRANT or REVOKE, of privileges on objects or of role membership.</summary>
@@ -143,6 +145,9 @@ internal sealed record Grant(int Position, bool IsRevoke, IReadOnlyList<string> 
 {
     /// <summary>Whether WITH GRANT OPTION was given. In REVOKE, this means that only the grant option is revoked.</summary>
     public bool WithGrantOption { get; init; }
+
+    /// <summary>Whether a membership was written as ALTER GROUP … ADD USER or DROP USER.</summary>
+    public bool IsAlterGroup { get; init; }
 
     public bool IsCascade { get; init; }
 
