@@ -43,6 +43,10 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     // The arbiter key for which the current row has waited last. If it is a duplicate, the keys before it are not checked again.
     private byte[]? _awaited;
 
+    // The existing keys that the current row has read after a wait. A waiter holds a key while it reads it, and then passes it on. So if
+    // each had to read the key again in its next round, it would find the next waiter there and queue again, and none would ever finish.
+    private readonly Dictionary<byte[], RowLockResult> _readAfterWait = new(ByteOrder.Instance);
+
     private UniqueKeys Keys => _writer.Keys;
 
     private TransactionRowLocks Locks => run.Transaction.Transaction.Rows;
@@ -59,15 +63,23 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             await TryLockAsync(rows[next..]).ConfigureAwait(false);
             KeyToLock? blocked = null;
             while (next < rows.Count && (blocked = await TryWriteAsync(rows, next, written).ConfigureAwait(false)) is null)
+            {
                 (next, _awaited) = (next + 1, null);
+                _readAfterWait.Clear();
+            }
+
             _writer.Exclusions?.End();
             Locks.Restore([.. _asked.Where(each => !_kept.Contains(each.Key) && !Writes.Contains(each.Key))
                 .Select(static each => (each.Key, each.Value))]);
             foreach (byte[] done in _asked.Keys.Where(each => !_kept.Contains(each)))
                 _asked.Remove(done);
             _kept.Clear();
-            if (blocked is { } key)
-                await LockAsync([key]).ConfigureAwait(false);
+            if (blocked is not { } key)
+                continue;
+            if (await LockAsync([key]).ConfigureAwait(false) is [{ IsPresent: true } found])
+                _readAfterWait[key.Item.Key] = found;
+            else
+                _readAfterWait.Clear();
         }
     }
 
@@ -75,7 +87,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     {
         // If a primary key conflict leads to an update, one lock request serves both the insert and the update.
         bool isUpdatedByKey = action.Update is not null && action.IsArbiter(table.PrimaryKey);
-        Keys.Forget();
+        Keys.ResetTo(_readAfterWait);
         await LockAsync([.. rows.SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)
             .Select(key => isUpdatedByKey && ReferenceEquals(key, row.Key)
                 ? RowToLock(key, RowLockKeep.Always, LockWait.SkipLocked) : Keys.ToLock(key, RowLockKeep.IfAbsent, LockWait.SkipLocked)))])
@@ -117,8 +129,8 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             && Keys.KeysOfNew(row.Key, row.Values, action.Indexes).FirstOrDefault(key => !Keys.IsKnown(key)) is { } arbiter)
         {
             _awaited = arbiter;
-            return ReferenceEquals(arbiter, row.Key)
-                ? RowToLock(arbiter, RowLockKeep.Always, LockWait.Wait) : Keys.ToLock(arbiter, RowLockKeep.Never);
+            return ReferenceEquals(arbiter, row.Key) && action.Update is not null
+                ? RowToLock(arbiter, RowLockKeep.Always, LockWait.Wait) : Keys.ToLock(arbiter, RowLockKeep.IfAbsent);
         }
 
         if (action.Update is null && _writer.Exclusions is { } exclusions
@@ -193,6 +205,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
         {
             _writer.Exclusions?.End();
+            _readAfterWait.Clear();
             await Keys.LockAsync([Keys.ToLock(conflict.Key, RowLockKeep.Never)], stopsAtDuplicate: false).ConfigureAwait(false);
             return Keys[conflict.Key] is { Value: not null } entry && Timestamp.Later(entry.Written, found.Written) <= run.View.ReadAt
                 && UniqueKeys.IsSame(table.Storage.RowKeyOf(conflict.Index, conflict.Key, entry.Value), key)

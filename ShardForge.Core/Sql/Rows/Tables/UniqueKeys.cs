@@ -30,7 +30,13 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
 
     public RowLockResult this[byte[] key] => _known[key];
 
-    public void Forget() => _known.Clear();
+    /// <summary>Forgets all results but these, which hold until their keys are read again.</summary>
+    public void ResetTo(Dictionary<byte[], RowLockResult> results)
+    {
+        _known.Clear();
+        foreach ((byte[] key, RowLockResult result) in results)
+            _known.Add(key, result);
+    }
 
     public void NoteWritten(byte[] key, byte[]? value) =>
         _known[key] = new RowLockResult(value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, value);
