@@ -9,6 +9,8 @@ namespace ShardForge.Sql.Planner.Joins;
 /// <summary>Matches a statement's expressions against the key columns of an index, and against the predicate of a partial index.</summary>
 internal sealed class IndexMatch(TableItem item, TableIndex index)
 {
+    private const int ExpandedElementsMax = 100;
+
     public IndexLayout Layout { get; } = item.Table.Storage.LayoutOf(index);
 
     /// <summary>Whether an expression is the key column at a position. The two may have different collations.</summary>
@@ -39,6 +41,8 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
 
     private bool Implies(BoundExpression known, BoundExpression wanted) => (known, wanted) switch
     {
+        _ when Expand(wanted) is { } parts => Implies(known, parts),
+        _ when Expand(known) is { } parts => Implies(parts, wanted),
         (_, LogicValue { IsAnd: true }) => wanted.Operands.All(part => Implies(known, part)),
         (LogicValue { IsAnd: false }, _) => known.Operands.All(part => Implies(part, wanted)),
         (LogicValue, _) when known.Operands.Any(part => Implies(part, wanted)) => true,
@@ -46,6 +50,28 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         (FunctionValue { Function.IsStrict: true }, NullTestValue { IsNegated: true, Operands: [var value] }) =>
             !value.Type.IsRow && known.Operands.Any(operand => IsSame(value, operand)),
         _ => IsSame(AsTest(wanted), AsTest(known)) || IsNarrower(known, wanted),
+    };
+
+    /// <summary>Rewrites a condition as AND or OR, or returns null.</summary>
+    /// <remarks>A dump has <c>a &lt;&gt; all (array[1, 2])</c> where the application's statements say <c>a not in (1, 2)</c>.</remarks>
+    private static LogicValue? Expand(BoundExpression condition) => condition switch
+    {
+        NotValue { Operands: [var inner] } when (inner as LogicValue ?? Expand(inner)) is { } logic =>
+            new(!logic.IsAnd, [.. logic.Operands.Select(static part => new NotValue(part))]),
+        ArrayComparisonValue { Operands: [{ Type.Collation: null } value, ConstantValue { Value.IsNull: false } list] } any
+            when list is { Type.Collation: null, Value.Array.Elements: { Length: <= ExpandedElementsMax } elements } =>
+            new(any.IsAll, [.. elements.Select(each =>
+                new FunctionValue(any.Resolved, [value, new ConstantValue(list.Type.Element!, each)]))]),
+        _ => null,
+    };
+
+    /// <summary>Reads a comparison with a constant, which may stand under NOT, or returns null.</summary>
+    private static (BoundExpression Value, string Symbol, ConstantValue Limit)? AsComparison(BoundExpression condition) => condition switch
+    {
+        FunctionValue { Operands: [var value, ConstantValue { Value.IsNull: false } limit] } call => (value, call.Function.Name, limit),
+        NotValue { Operands: [var inner] } when AsComparison(inner) is var (value, symbol, limit) =>
+            (value, symbol switch { "=" => "<>", "<>" => "=", "<" => ">=", ">=" => "<", ">" => "<=", "<=" => ">", _ => "" }, limit),
+        _ => null,
     };
 
     /// <summary>Normalizes <c>a = true</c> to <c>a</c>, and <c>a = false</c> to <c>not a</c>.</summary>
@@ -56,13 +82,12 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
     /// <summary>Returns whether one comparison with a constant implies another, as <c>a &gt; 5</c> implies <c>a &gt;= 0</c>.</summary>
     private bool IsNarrower(BoundExpression known, BoundExpression wanted)
     {
-        if (known is not FunctionValue { Operands: [var value, ConstantValue { Value.IsNull: false } bound] } have
-            || wanted is not FunctionValue { Operands: [var same, ConstantValue { Value.IsNull: false } limit] } need
+        if (AsComparison(known) is not var (value, have, bound) || AsComparison(wanted) is not var (same, need, limit)
             || bound.Type != limit.Type || !Collation.HaveSameOrder(bound.Type.Collation, limit.Type.Collation)
             || !bound.Type.Format.HasOrder || !IsSame(same, value))
             return false;
         int order = bound.Type.Format.Compare(bound.Value, limit.Value);
-        return (have.Function.Name, need.Function.Name) switch
+        return (have, need) switch
         {
             ("=", "=") or ("<>", "<>") => order == 0,
             ("=", "<>") => order != 0,
