@@ -21,6 +21,8 @@ public sealed class ViewTextTests
         " SELECT name COLLATE \"C\" AS name/   FROM items/  WHERE id = ANY (ARRAY[1, 2]);")]
     [TestCase("v as select name, b.* from items left join stock.bins b on item = id", true,
         " SELECT items.name,/    b.item,/    b.\"Place\"/   FROM items/     LEFT JOIN stock.bins b ON b.item = items.id;")]
+    [TestCase("v as select 1 + 1 as a, null::varchar(3) as b, 'stock'::regnamespace::oid as c", true,
+        " SELECT 1 + 1 AS a,/    NULL::character varying(3) AS b,/    'stock'::regnamespace::oid AS c;")]
     public async Task A_simple_view_is_deparsed(string view, bool isPretty, string text) =>
         Assert.That(await PrintAsync($"create view {view}", isPretty), Is.EqualTo(text));
 
@@ -30,12 +32,10 @@ public sealed class ViewTextTests
         alter table items add name int; set search_path = ''
         """, isPretty: true), Is.EqualTo(" SELECT id,/    title AS name,/    price/   FROM public.items/  WHERE title <> ''::text;"));
 
-    [TestCase("select count(*) from public.items")]
-    [TestCase("select trim(name) as a from public.items")]
-    [TestCase("select 1 + 1 as a")]
-    [TestCase("select concat(name, 'x') as a from public.items")]
-    [TestCase("select null::varchar(3) as a")]
-    [TestCase("select 'stock'::regnamespace::oid as a")]
+    [TestCase("select rank() over () from public.items")]
+    [TestCase("select null as a union select 1")]
+    [TestCase("select name as id from public.items order by items.id")]
+    [TestCase("select 2 as a, id from public.items order by a")]
     public async Task A_view_that_would_lose_something_is_shown_as_written(string query) =>
         Assert.That(await PrintAsync($"create view v as {query}", isPretty: false), Is.EqualTo($" {query};"));
 

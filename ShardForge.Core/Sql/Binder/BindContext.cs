@@ -45,6 +45,9 @@ internal abstract class BindContext
 
     public RowLayout Layout { get; } = new();
 
+    /// <summary>The forms of the expressions if they are bound to be printed, and null otherwise.</summary>
+    public WrittenForms? Written { get; init; }
+
     /// <summary>
     /// Counts volatile calls and locking clauses as they are bound. A query has side effects if the count grows while it is bound.
     /// </summary>

@@ -50,7 +50,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         BoundExpression[] arguments = [.. call.Arguments.Select(argument => expressions.Bind(argument.Value, scope))];
         if (plan.TryBindWaitingCall(call, arguments, scope) is { } waiting)
             return waiting;
-        if (call.Name.Name == "pg_typeof" && arguments is [{ DeclaredType: var declared }]
+        if (call.Name.Name == "pg_typeof" && plan.Written is null && arguments is [{ DeclaredType: var declared }]
             && (declared.Parent is not null || arguments[0] is ConstantValue))
             return new ConstantValue(SqlTypes.RegType, SqlValue.From((long)declared.Oid));
         if (call.Name.Name == "pg_collation_for" && arguments is [{ Type.Category: TypeCategory.Unknown }])

@@ -33,7 +33,7 @@ internal static class CollationBinder
     /// <summary>Gives a value another collation.</summary>
     public static BoundExpression Relabel(BoundExpression value, Collation? collation, bool isExplicit = false) =>
         value.DeclaredType.WithCollation(collation, isExplicit) is var type && ReferenceEquals(type, value.DeclaredType) ? value
-        : TypeBinder.Fold(new CastValue(
+        : TypeBinder.FoldAlways(new CastValue(
             value, new SqlCast(value.Type, type, CastContext.Implicit, Body: null) { IsCollation = true }, value.Modifier,
                 isExplicit: false));
 

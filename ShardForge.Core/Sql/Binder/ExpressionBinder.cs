@@ -66,6 +66,7 @@ internal sealed class ExpressionBinder
         StackGuard.Check();
         int firstSubquery = scope.Subqueries.Count;
         BoundExpression bound = BindAsWritten(expression, scope);
+        _plan.Written?.Syntax.TryAdd(bound, expression);
         if (expression is FunctionCall ? VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsVolatileCall: true }]
             : bound is FunctionValue { Function.Volatility: Volatility.Volatile })
         {
@@ -131,15 +132,15 @@ internal sealed class ExpressionBinder
         CastExpression cast => BindCast(cast, scope),
         BinaryOperation operation => BindOperator(operation, scope),
         UnaryOperation operation => Operate(operation.Operator, null, Bind(operation.Operand, scope)),
-        AndExpression and => TypeBinder.Fold(new LogicValue(isAnd: true, BindAnd(and, scope))),
-        OrExpression or => TypeBinder.Fold(new LogicValue(isAnd: false, BindOr(or, scope))),
+        AndExpression and => Types.Fold(new LogicValue(isAnd: true, BindAnd(and, scope))),
+        OrExpression or => Types.Fold(new LogicValue(isAnd: false, BindOr(or, scope))),
         NotExpression not => new NotValue(BindCondition(not.Operand, scope, "NOT")),
         NullTest test => new NullTestValue(BindValue(test.Operand, scope), test.IsNegated),
         BooleanTest test => new BooleanTestValue(BindCondition(test.Operand, scope, NameOf(test)), test.Value, test.IsNegated),
         DistinctTest test => BindDistinct(test, scope),
         BetweenExpression between => SharedOperand.Bind(Bind(between.Operand, scope), value => BindBetween(between, value, scope)),
         InList list => BindInList(list, scope),
-        ArrayComparison comparison => BindArrayComparison(comparison, scope),
+        ArrayComparison comparison => CompareWithArray(comparison, Bind(comparison.Left, scope), Bind(comparison.Array, scope)),
         CaseExpression @case => WithoutSets(scope, () => @case.Operand is null ? BindCase(@case, operand: null, scope)
             : SharedOperand.Bind(BindValue(@case.Operand, scope), operand => BindCase(@case, operand, scope))),
         CoalesceExpression coalesce => WithoutSets(scope, () => BindCoalesce(coalesce, scope)),
@@ -303,7 +304,13 @@ internal sealed class ExpressionBinder
         BoundExpression[] cast = new BoundExpression[arguments.Length];
         for (int i = 0; i < cast.Length; i++)
             cast[i] = Types.CastImplicitly(arguments[i], resolved.Arguments[i], position);
-        return TypeBinder.Fold(new FunctionValue(CollationBinder.Apply(WithActualTypes(resolved, cast), cast, position), cast));
+        for (int i = 0; _plan.Written is { } written && i < cast.Length; i++)
+        {
+            if (resolved.Arguments[i] == SqlTypes.Any && arguments[i].Type == SqlTypes.Unknown)
+                written.Untyped.Add(cast[i]);
+        }
+
+        return Types.Fold(new FunctionValue(CollationBinder.Apply(WithActualTypes(resolved, cast), cast, position), cast));
     }
 
     /// <summary>Replaces each parameter of the pseudo-type "any" with the type of the actual argument.</summary>
@@ -382,14 +389,17 @@ internal sealed class ExpressionBinder
     {
         BoundExpression low = Bind(between.Low, scope);
         BoundExpression high = Bind(between.High, scope);
+        if (_plan.Written is not null && between is { IsNegated: true, IsSymmetric: false })
+            return new LogicValue(isAnd: false, [Compare("<", low), Compare(">", high)]);
         BoundExpression within = Within(low, high);
         if (between.IsSymmetric)
             within = new LogicValue(isAnd: false, [within, Within(high, low)]);
         return between.IsNegated ? new NotValue(within) : within;
 
-        LogicValue Within(BoundExpression from, BoundExpression to) => new(isAnd: true,
-            [Operate(new OperatorName(between.Position, null, ">="), value, from),
-                Operate(new OperatorName(between.Position, null, "<="), value, to)]);
+        LogicValue Within(BoundExpression from, BoundExpression to) => new(isAnd: true, [Compare(">=", from), Compare("<=", to)]);
+
+        BoundExpression Compare(string symbol, BoundExpression limit) =>
+            Operate(new OperatorName(between.Position, null, symbol), value, limit);
     }
 
     private BoundExpression BindInList(InList list, Scope scope)
@@ -402,6 +412,10 @@ internal sealed class ExpressionBinder
                     scope)
                 : Equal(Bind(row, scope), Bind(value, scope), value.Position))]);
         }
+        else if (_plan.Written is not null)
+        {
+            return SharedOperand.Bind(Bind(list.Operand, scope), operand => BindPrintedList(list, operand, scope));
+        }
         else
         {
             within = SharedOperand.Bind(Bind(list.Operand, scope),
@@ -409,6 +423,19 @@ internal sealed class ExpressionBinder
         }
 
         return list.IsNegated ? new NotValue(within) : within;
+    }
+
+    private BoundExpression BindPrintedList(InList list, BoundExpression operand, Scope scope)
+    {
+        (OperatorName name, int columnUses) = (new(list.Position, null, list.IsNegated ? "<>" : "="), scope.ColumnUses);
+        BoundExpression[] values = BindList(list, operand.Type, scope);
+        if (values is [var only])
+            return Operate(name, operand, only);
+        return scope.ColumnUses == columnUses && values[0].Type is { IsRow: false, IsArray: false, IsPseudo: false } type
+            && Array.TrueForAll(values, value => value.Type == type)
+            ? CompareWithArray(new ArrayComparison(list.Position, Operator: name, Left: list.Operand, Array: list, IsAll: list.IsNegated),
+                operand, Types.Fold(new ArrayValue(type.Array, values)))
+            : new LogicValue(list.IsNegated, Array.ConvertAll(values, value => Operate(name, operand, value)));
     }
 
     /// <summary>
@@ -435,10 +462,8 @@ internal sealed class ExpressionBinder
         return values;
     }
 
-    private BoundExpression BindArrayComparison(ArrayComparison comparison, Scope scope)
+    private ArrayComparisonValue CompareWithArray(ArrayComparison comparison, BoundExpression left, BoundExpression array)
     {
-        BoundExpression left = Bind(comparison.Left, scope);
-        BoundExpression array = Bind(comparison.Array, scope);
         if (array.Type == SqlTypes.Unknown)
         {
             // The operator decides the type where it is not the left operand's, as for path ~ any ('{a.*}').
@@ -509,7 +534,7 @@ internal sealed class ExpressionBinder
         }
 
         branches.Add(results[0]);
-        return TypeBinder.Fold(new CaseValue(results[0].Type, CommonModifier(results), branches));
+        return Types.Fold(new CaseValue(results[0].Type, CommonModifier(results), branches));
     }
 
     private BoundExpression BindCoalesce(CoalesceExpression coalesce, Scope scope)
@@ -517,7 +542,7 @@ internal sealed class ExpressionBinder
         BoundExpression[] values =
             ToCommonType("COALESCE", new BranchGuards(_plan, scope).BindInTurn(coalesce.Arguments, argument => Bind(argument, scope),
             static value => new NullTestValue(value, isNegated: false)), coalesce.Position);
-        return TypeBinder.Fold(new CoalesceValue(values[0].Type, CommonModifier(values), values));
+        return Types.Fold(new CoalesceValue(values[0].Type, CommonModifier(values), values));
     }
 
     private BoundExpression BindNullIf(NullIfExpression nullIf, BoundExpression left, Scope scope)
@@ -530,14 +555,14 @@ internal sealed class ExpressionBinder
         // The result has the type that the first argument was cast to for the comparison.
         SqlType type = resolved.Arguments[0].IsPseudo ? left.Type : resolved.Arguments[0];
         type = CollationDerivation.Of([left.Type, right.Type], nullIf.Position).ApplyTo(type);
-        return TypeBinder.Fold(new NullIfValue(Types.CastImplicitly(left, type, nullIf.Position), equality));
+        return Types.Fold(new NullIfValue(Types.CastImplicitly(left, type, nullIf.Position), equality));
     }
 
     private BoundExpression BindExtreme(GreatestLeastExpression extreme, Scope scope)
     {
         BoundExpression[] values = ToCommonType(extreme.IsGreatest
             ? "GREATEST" : "LEAST", BindAll(extreme.Arguments, scope), extreme.Position);
-        return TypeBinder.Fold(new GreatestLeastValue(values[0].Type, extreme.IsGreatest, values));
+        return Types.Fold(new GreatestLeastValue(values[0].Type, extreme.IsGreatest, values));
     }
 
     private BoundExpression BindArray(ArrayConstructor array, Scope scope)
@@ -545,7 +570,7 @@ internal sealed class ExpressionBinder
         if (array.Elements.Count == 0)
             return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
         BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
-        return TypeBinder.Fold(new ArrayValue(values[0].Type.IsArray ? values[0].Type : values[0].Type.Array, values));
+        return Types.Fold(new ArrayValue(values[0].Type.IsArray ? values[0].Type : values[0].Type.Array, values));
     }
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>
@@ -557,7 +582,7 @@ internal sealed class ExpressionBinder
             ? BindArray(inner, type, fields, scope) : Bind(element, scope))];
         type = CollationDerivation.Of(values.Select(static value => value.Type), array.Position).ApplyTo(type);
         SqlType part = values.Any(static value => value.Type.IsArray) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
-        return TypeBinder.Fold(new ArrayValue(type, [.. values.Select(value =>
+        return Types.Fold(new ArrayValue(type, [.. values.Select(value =>
             Types.Convert(value, part, fields, CastContext.Explicit, array.Position)
                 ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
     }

@@ -29,7 +29,7 @@ internal sealed class SubscriptBinder(BindContext plan)
 
         BoundExpression whole = plan.Expressions.Bind(operand, scope);
         if (whole.Type == SqlTypes.Jsonb)
-            return TypeBinder.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
+            return plan.Types.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
         if (whole.Type.Format is HstoreFormat)
             return plan.Expressions.Operate(new OperatorName(0, null, "->"), whole, BindHstoreKey(steps, scope));
         if (whole.Type == SqlTypes.Name)
@@ -47,10 +47,10 @@ internal sealed class SubscriptBinder(BindContext plan)
         }
 
         if (!steps.Exists(static step => step is ArraySlice))
-            return TypeBinder.Fold(new ArrayElementValue(whole, [.. steps.Select(step => BindIndex(((ArrayElement)step).Index, scope)!)]));
+            return plan.Types.Fold(new ArrayElementValue(whole, [.. steps.Select(step => BindIndex(((ArrayElement)step).Index, scope)!)]));
 
         // If any subscript is a slice, a plain subscript n means the slice 1:n.
-        return TypeBinder.Fold(new ArraySliceValue(whole, [.. steps.Select(step => step is ArraySlice slice
+        return plan.Types.Fold(new ArraySliceValue(whole, [.. steps.Select(step => step is ArraySlice slice
             ? new ArrayBounds(BindIndex(slice.Lower, scope), BindIndex(slice.Upper, scope))
             : new ArrayBounds(new ConstantValue(SqlTypes.Int4, SqlValue.From(1L)), BindIndex(((ArrayElement)step).Index, scope)))]));
     }

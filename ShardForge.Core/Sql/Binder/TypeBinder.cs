@@ -170,7 +170,7 @@ internal sealed class TypeBinder(BindContext plan)
             SqlValue value = type.Format.Parse(literal.Value.Text, modifier, isStored && (type.Element ?? type).Format is ObjectNameFormat
                 ? ForLiterals with { SkipsPrivilegeChecks = true } : ForLiterals);
             NoteLiteral(literal, type, value);
-            return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier) { WasQuoted = true };
+            return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
         }
         catch (SqlException error)
         {
@@ -218,11 +218,15 @@ internal sealed class TypeBinder(BindContext plan)
         || (type.IsUserDefined || type.Fields is not null ? type.Contains(part => part.Category == category)
             : (type.Element ?? type.RangeElement ?? type.MemberRange) is { } part && Holds(StackGuard.Descend(part), category));
 
+    /// <summary>Folds a constant unless it is to be printed. The oid in <c>nextval(16390)</c> is printed as a name even then.</summary>
+    public BoundExpression Fold(BoundExpression expression) =>
+        plan.Written is { Folds: false } && expression.Type != SqlTypes.RegClass ? expression : FoldAlways(expression);
+
     /// <summary>
     /// Constant folding: evaluates a constant expression at plan time. If evaluation fails, the expression is kept, so that the error is
     /// raised only when a row needs the value.
     /// </summary>
-    public static BoundExpression Fold(BoundExpression expression)
+    public static BoundExpression FoldAlways(BoundExpression expression)
     {
         if (expression is ConstantValue || !expression.IsConstant)
             return expression;
@@ -232,7 +236,6 @@ internal sealed class TypeBinder(BindContext plan)
             {
                 ChosenModifier = expression is CaseValue or CoalesceValue or NullIfValue or GreatestLeastValue
                     ? new ConstantFoldingEffects(0, 0).ModifierOf(expression) : null,
-                WasArrayConstructor = expression is ArrayValue { Operands: [{ Type.IsArray: false }, ..] },
             };
         }
         catch (Exception error) when (error is SqlException or OperationCanceledException)

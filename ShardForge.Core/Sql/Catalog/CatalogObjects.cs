@@ -248,8 +248,8 @@ internal sealed class CatalogObjects
         foreach (TableCheckConstraint check in table.Checks)
         {
             yield return new ConstraintEntry(Oids.Of(check.Oid), check.Name, entry, 'c', new Lazy<IReadOnlyList<int>>(
-                () => [.. Enumerable.Range(1, table.Columns.Count)
-                    .Where(number => ExpressionColumns.Mentions(check.Condition, table.Columns[number - 1].Name))]))
+                () => [.. ExpressionColumns.NamesIn(check.Condition)
+                    .SelectMany(name => entry.Columns.Where(column => column.Name == name), static (_, column) => column.Number)]))
             { Check = check };
         }
 

@@ -15,8 +15,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     /// <summary>Returns the user-defined types and row types of the listed objects, without their array types.</summary>
     public IEnumerable<SqlType> DefinedBy(CatalogObjects objects) =>
-        objects.Types.Select(type => Get(type.Oid)).Concat(objects.Relations
-            .Where(static relation => !CatalogObjects.IsSystem(relation.Schema)).Select(FindRow).OfType<SqlType>());
+        objects.Types.Select(type => Get(type.Oid)).Concat(objects.Relations.Select(FindRow).OfType<SqlType>());
 
     /// <summary>Returns the OID of the type definition or relation that an array type or row type is derived from.</summary>
     public static uint SourceOf(uint type) => type & ~(RowBit | UserTypes.ArrayBit);
@@ -74,7 +73,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     /// <summary>Returns the OID of a relation's row type, or 0 if <c>pg_type</c> lists none.</summary>
     public static uint RowOidOf(RelationEntry relation) => relation.Kind == 'c' ? relation.Oid
-        : relation.Kind is 'r' or 'v' or 'm' && !CatalogObjects.IsSystem(relation.Schema) ? relation.Oid | RowBit : 0;
+        : relation.Kind is 'r' or 'v' or 'm' ? relation.Oid | RowBit : 0;
 
     private SqlType? FindRow(RelationEntry relation) => relation.Kind is 'r' or 'v' or 'm'
         ? CatalogDependencies.NoteAll(_rows).GetOrAdd(relation.Oid,

@@ -12,6 +12,10 @@ internal static class ExpressionColumns
     public static bool Mentions(string expression, string column) =>
         Find(expression).Any(token => token.Text == column);
 
+    /// <summary>Returns the columns in the order in which the expression first names them.</summary>
+    public static IEnumerable<string> NamesIn(string expression) =>
+        Find(expression).Select(static token => token.Text).Distinct(StringComparer.Ordinal);
+
     public static string Rename(string expression, string column, string newName)
     {
         StringBuilder text = new();

@@ -124,12 +124,6 @@ internal sealed class ConstantValue(SqlType type, SqlValue value, int modifier =
     /// <summary>The position of a string literal in the statement's text, for error messages.</summary>
     public int Position { get; init; }
 
-    /// <summary>Whether the value was parsed from a string literal, as in <c>'0'::numeric</c>, and not converted from a number.</summary>
-    public bool WasQuoted { get; init; }
-
-    /// <summary>Whether the value was folded from <c>ARRAY[…]</c> with elements that are no arrays.</summary>
-    public bool WasArrayConstructor { get; init; }
-
     /// <summary>Whether this is a string literal of an expression that the catalog stores.</summary>
     public bool IsStored { get; init; }
 

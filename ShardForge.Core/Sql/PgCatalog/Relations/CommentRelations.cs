@@ -41,7 +41,8 @@ internal static class CommentRelations
             Add(catalog, $"{name}(oid, name) text",
                 static (arguments, server, _) => Find(new CommentKey(arguments[1].Text, OidOf(arguments[0])), server));
         Add(catalog, "obj_description(oid) text", static (arguments, server, _) =>
-            Find(server.Catalog.Defined.CommentsOn(OidOf(arguments[0])).Keys.FirstOrDefault(static key => key.Column == 0), server));
+            Find(server.Catalog.Defined.CommentsOn(OidOf(arguments[0])).Keys.FirstOrDefault(static key => key.Column == 0)
+                ?? s_public.Key with { Oid = OidOf(arguments[0]) }, server));
         Add(catalog, "col_description(oid, int4) text", static (arguments, server, _) =>
             server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
             && (arguments[1].Integer == 0 ? 0 : relation.Columns.FirstOrDefault(each => each.Number == arguments[1].Integer)?.Id) is { } id

@@ -20,7 +20,7 @@ internal static class DefinitionViews
             IsCached = true,
             ["schemaname"] = static table => Text(table.Schema.Name),
             ["tablename"] = static table => Text(table.Name),
-            ["hasindexes"] = static table => Flag(table.Table?.Indexes.Count > 0),
+            ["hasindexes"] = static table => Flag(table.Indexes.Count > 0),
         }.With("hastriggers", RowRuleRelations.HasTriggers).With("rowsecurity", RowRuleRelations.HasRowSecurity)
             .With("hasrules", RewriteRelations.HasRules)
             .With("tableowner", static (table, context) => OwnerOf(table, context)),
@@ -31,8 +31,7 @@ internal static class DefinitionViews
             ["schemaname"] = static index => Text(index.Schema.Name),
             ["tablename"] = static index => Text(index.Owner!.Name),
             ["indexname"] = static index => Text(index.Name),
-            ["indexdef"] = static index => Text(IndexText.Of(index, hidesSchema: false, isPretty: false, EvaluationContext.Default)),
-        },
+        }.With("indexdef", static (index, context) => Text(IndexText.Of(index, hidesSchema: false, isPretty: false, context))),
         ["pg_sequences"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)
         {
             IsCached = true,
@@ -54,8 +53,7 @@ internal static class DefinitionViews
             IsCached = true,
             ["schemaname"] = static view => Text(view.Schema.Name),
             ["viewname"] = static view => Text(view.Name),
-            ["definition"] = static view => Text(view.View?.Text),
-        }.With("viewowner", static (view, context) => OwnerOf(view, context)),
+        }.With("definition", ViewText.CellOf).With("viewowner", static (view, context) => OwnerOf(view, context)),
         ["pg_matviews"] =
             new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static relation => relation.Kind == 'm'))
             {
@@ -64,8 +62,7 @@ internal static class DefinitionViews
                 ["matviewname"] = static view => Text(view.Name),
                 ["hasindexes"] = static view => Flag(view.Table!.Indexes.Any(static index => !index.IsHidden)),
                 ["ispopulated"] = static view => Flag(view.View!.IsPopulated),
-                ["definition"] = static view => Text(view.View!.Text),
-            }.With("matviewowner", OwnerOf),
+            }.With("definition", ViewText.CellOf).With("matviewowner", OwnerOf),
     };
 
     private static SqlValue OwnerOf(RelationEntry relation, EvaluationContext context) =>

@@ -1,7 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog.Texts;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Types.Cell;
 
@@ -40,7 +39,8 @@ internal static class InformationConstraints
             ["is_deferrable"] = static part => Word(part.Rule is { Timing: not ConstraintTiming.Immediate }),
             ["initially_deferred"] = static part => Word(part.Rule is { Timing: ConstraintTiming.Deferred }),
             ["enforced"] = static _ => Word(true),
-            ["nulls_distinct"] = static part => Text(part.Rule?.Kind == 'u' ? "YES" : null),
+            ["nulls_distinct"] = static part =>
+                part.Rule is { Kind: 'u', Index.Index: { } index } ? Word(!index.IsNullsNotDistinct) : SqlValue.Null,
         }.InDatabase("constraint_catalog", "table_catalog"),
         ["information_schema.referential_constraints"] = new SystemRows<ConstraintEntry>(
             static server => server.Objects.Constraints.Where(static rule => rule.ForeignKey is not null))
@@ -62,9 +62,8 @@ internal static class InformationConstraints
             ["constraint_name"] = static part => Text(part.Name),
         }.InDatabase("constraint_catalog").With("check_clause", static (part, context) => Text(part.Rule is { } rule
             ? DefinitionText.OfConstraint(rule, isPretty: false, context)["CHECK ".Length..]
-            : $"{Identifiers.Quote(part.Column!.Name)} IS NOT NULL")),
-        ["information_schema.key_column_usage"] = new SystemRows<Part>(
-            static server => Columns(server).Where(static part => part.Rule!.Kind != 'c'))
+            : $"{part.Column!.Name} IS NOT NULL")),
+        ["information_schema.key_column_usage"] = new SystemRows<Part>(Columns)
         {
             IsCached = true,
             ["constraint_schema"] = static part => Text(part.Table.Schema.Name),
@@ -82,7 +81,7 @@ internal static class InformationConstraints
             ["table_schema"] = static part => Text(part.Table.Schema.Name),
             ["table_name"] = static part => Text(part.Table.Name),
             ["column_name"] = static part => Text(part.Column!.Name),
-            ["constraint_schema"] = static part => Text(part.Table.Schema.Name),
+            ["constraint_schema"] = static part => Text(part.Rule!.Relation.Schema.Name),
             ["constraint_name"] = static part => Text(part.Name),
         }.InDatabase("table_catalog", "constraint_catalog"),
         ["information_schema.constraint_table_usage"] = new SystemRows<Part>(
@@ -92,7 +91,7 @@ internal static class InformationConstraints
             IsCached = true,
             ["table_schema"] = static part => Text(part.Table.Schema.Name),
             ["table_name"] = static part => Text(part.Table.Name),
-            ["constraint_schema"] = static part => Text(part.Table.Schema.Name),
+            ["constraint_schema"] = static part => Text(part.Rule!.Relation.Schema.Name),
             ["constraint_name"] = static part => Text(part.Name),
         }.InDatabase("table_catalog", "constraint_catalog"),
     };
@@ -117,6 +116,7 @@ internal static class InformationConstraints
         .SelectMany(static table =>
             table.Columns.Where(static column => column.IsNotNull).Select(column => new Part(table, Rule: null, column)));
 
-    private static IEnumerable<Part> Columns(ServerView server) => server.Objects.Constraints.SelectMany(static rule =>
-        rule.Columns.Select((number, i) => new Part(rule.Relation, rule, rule.Relation.Columns[number - 1], i + 1)));
+    private static IEnumerable<Part> Columns(ServerView server) => server.Objects.Constraints
+        .Where(static rule => rule.Kind is not ('c' or 'x')).SelectMany(static rule =>
+            rule.Columns.Select((number, i) => new Part(rule.Relation, rule, rule.Relation.Columns[number - 1], i + 1)));
 }

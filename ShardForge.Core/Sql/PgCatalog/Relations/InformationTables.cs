@@ -36,10 +36,10 @@ internal static class InformationTables
             IsCached = true,
             ["object_schema"] = static column => Text(column.Relation.Schema.Name),
             ["object_name"] = static column => Text(column.Relation.Name),
-            ["object_type"] = static column => Text(column.Relation.Kind == 'v' ? "VIEW" : "TABLE"),
+            ["object_type"] = static _ => Text("TABLE"),
             ["collection_type_identifier"] = static column => Text($"{column.Number}"),
             ["data_type"] = static column => TypeFacts.NameOf(column.Type.Element!),
-            ["udt_schema"] = static _ => Text(SystemRelation.PgCatalog),
+            ["udt_schema"] = static column => Text(column.Type.Element!.Schema),
             ["udt_name"] = static column => Text(column.Type.Element!.Name),
             ["dtd_identifier"] = static column => Text($"a{column.Number}"),
         }.InDatabase("object_catalog", "udt_catalog"),
@@ -64,9 +64,8 @@ internal static class InformationTables
             IsCached = true,
             ["table_schema"] = static view => Text(view.Schema.Name),
             ["table_name"] = static view => Text(view.Name),
-            ["view_definition"] = static view => Text(view.View?.Text),
             ["check_option"] = static view => Text(view.View?.CheckOption?.ToUpperInvariant() ?? "NONE"),
-        }.With("is_trigger_updatable", RowRuleRelations.HasInsteadOf(TriggerType.Update))
+        }.With("view_definition", ViewText.CellOf).With("is_trigger_updatable", RowRuleRelations.HasInsteadOf(TriggerType.Update))
             .With("is_trigger_deletable", RowRuleRelations.HasInsteadOf(TriggerType.Delete))
             .With("is_trigger_insertable_into", RowRuleRelations.HasInsteadOf(TriggerType.Insert))
             .InDatabase("table_catalog").With("is_updatable", IsUpdatable).With("is_insertable_into", IsInsertable),
@@ -107,6 +106,7 @@ internal static class InformationTables
             ["identity_cycle"] = static column => Word(IdentityOf(column)?.IsCycle == true),
             ["is_generated"] = static column => Text(column.Column?.Generated is null ? "NEVER" : "ALWAYS"),
         }.InDatabase("table_catalog", "udt_catalog")
+            .With("domain_catalog", static (column, context) => Text(column.Type.IsDomain ? context.DatabaseName : null))
             .With("is_updatable", static (column, context) =>
                 Word(new UpdatableRelations(context).IsUpdatable(column.Relation, column.Number - 1)))
             .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text

@@ -161,6 +161,8 @@ internal static class ObjectRelations
             ["connoinherit"] = static constraint => Flag(constraint.Check?.IsNoInherit
                 ?? (!PartitionRelations.IsInherited(constraint) && constraint is not { Kind: 'f', Relation.Table.IsPartitioned: true })),
             ["conkey"] = static constraint => Cell.Array(SqlTypes.Int2, constraint.Columns.Select(static number => Number(number))),
+            ["confdelsetcols"] = static constraint => constraint.ForeignKey is { OnDeleteColumns: [_, ..] ids }
+                ? Cell.Array(SqlTypes.Int2, ids.Select(id => Number(constraint.Relation.FindColumn(id)!.Number))) : SqlValue.Null,
             ["conbin"] = static constraint => Text(constraint.Check?.Condition),
         },
         ["pg_sequence"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)

@@ -7,12 +7,20 @@ using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
-/// <summary>The rows of <c>pg_opclass</c> for the built-in classes of GIN, GiST, SP-GiST and BRIN.</summary>
+/// <summary>The rows of <c>pg_opclass</c> for the built-in classes other than the defaults of B-trees.</summary>
 internal static class OperatorClassRelations
 {
+    private static readonly OperatorClass[] s_patterns =
+    [
+        new("btree", "text_pattern_ops", "text", TokenScheme.None, IsDefault: false) { Oid = 4_217 },
+        new("btree", "varchar_pattern_ops", "text", TokenScheme.None, IsDefault: false) { Oid = 4_218 },
+        new("btree", "bpchar_pattern_ops", "bpchar", TokenScheme.None, IsDefault: false) { Oid = 4_219 },
+    ];
+
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
-        ["pg_opclass"] = new SystemRows<OperatorClass>(static _ => OperatorClasses.All.Where(static each => each.Extension is null))
+        ["pg_opclass"] = new SystemRows<OperatorClass>(
+            static _ => OperatorClasses.All.Where(static each => each.Extension is null).Concat(s_patterns))
         {
             IsCached = true,
             ["oid"] = static each => Number(each.Oid),
@@ -27,7 +35,8 @@ internal static class OperatorClassRelations
 
     /// <summary>Returns the operator class of each key column of an index.</summary>
     public static IEnumerable<uint> OidsOf(RelationEntry index) => index.Index!.Method is null or "btree" or "hash"
-        ? index.Columns.Take(index.Index.Columns.Count).Select(static column => BaseType.Of(column.Type).OperatorClass)
+        ? index.Columns.Zip(index.Index.Columns, static (column, key) =>
+            s_patterns.FirstOrDefault(each => each.Name == key.OperatorClass)?.Oid ?? BaseType.Of(column.Type).OperatorClass)
         : index.Table!.Storage.LayoutOf(index.Index).Classes.Select(static each => each.Extension is null ? each.Oid
             : BuiltInExtensions.OidOf(BuiltInExtensions.Find(each.Extension)!.OperatorClasses
                 .First(own => own.Name == each.Name && own.Method == each.Method)));

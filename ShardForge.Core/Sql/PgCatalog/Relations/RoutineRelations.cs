@@ -94,6 +94,10 @@ internal static class RoutineRelations
             ["is_null_call"] = static entry => entry.Routine.IsProcedure ? SqlValue.Null : Word(entry.Routine.IsStrict),
             ["schema_level_routine"] = static _ => Word(true),
             ["security_type"] = static entry => Text(entry.Routine.IsSecurityDefiner ? "DEFINER" : "INVOKER"),
+            ["dtd_identifier"] = static entry => Text(entry.Routine.IsProcedure ? null : "0"),
+            ["max_dynamic_result_sets"] = static _ => Number(0),
+            ["as_locator"] = static _ => Word(false),
+            ["is_udt_dependent"] = static _ => Word(false),
         }.InDatabase("specific_catalog", "routine_catalog", "type_udt_catalog"),
         ["information_schema.parameters"] = new SystemRows<Entry>(static server =>
             UsableRoutinesOf(server).SelectMany(static entry => entry.Routine.Parameters.Select((_, i) => entry with { Index = i })))

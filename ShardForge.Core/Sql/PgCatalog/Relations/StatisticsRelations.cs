@@ -42,7 +42,7 @@ internal static class StatisticsRelations
     }
 
     public static SqlValue CountRows(RelationEntry relation, EvaluationContext context) =>
-        Real(Find(relation, context.Server!)?.Rows ?? (relation.Kind == 'r' ? -1 : 0));
+        Real(Find(relation, context.Server!)?.Rows ?? relation.Kind switch { 'i' => 0, 'S' => 1, _ => -1 });
 
     public static SqlValue CountPages(RelationEntry relation, EvaluationContext context) =>
         Cell.Number(relation.Kind == 'i' ? 0 : ((Find(relation, context.Server!)?.Bytes ?? 0) + PageBytes - 1) / PageBytes);

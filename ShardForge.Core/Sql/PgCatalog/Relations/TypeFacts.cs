@@ -11,7 +11,8 @@ internal static class TypeFacts
     private const int TextBytesMax = 1 << 30;
     private const int FullPrecision = 6;
 
-    public static SqlValue NameOf(SqlType type) => Text(type.IsArray ? "ARRAY" : type.IsUserDefined ? "USER-DEFINED" : type.DisplayName);
+    public static SqlValue NameOf(SqlType type) =>
+        Text(type.IsArray ? "ARRAY" : type.IsUserDefined ? "USER-DEFINED" : type.NameIn(EvaluationContext.Default));
 
     public static SqlValue LengthOf(SqlType type, int modifier) =>
         (type == SqlTypes.VarChar || type == SqlTypes.Char) && modifier >= 0 ? Number(modifier - ModifierHeader)

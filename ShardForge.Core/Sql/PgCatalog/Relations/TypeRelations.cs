@@ -1,16 +1,24 @@
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
 using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
-/// <summary>The <c>pg_catalog</c> relations that describe built-in types, functions, access methods and operator classes.</summary>
+/// <summary>The <c>pg_catalog</c> relations that describe built-in types, casts, functions, access methods and operator classes.</summary>
 internal static class TypeRelations
 {
     public const uint PgCatalogOid = 11;
-    private const uint InternalLanguage = 12;
+    private const uint InternalLanguage = 12, FirstCastOid = 10_000;
 
     private sealed record Method(uint Oid, string Name, string Handler, char Kind);
+
+    private sealed record Cast(long Oid, SqlCast Rule)
+    {
+        /// <summary>The function with the target's name, or null if the cast needs none or that is not listed.</summary>
+        public BuiltInFunction? Function => Rule.Body is null ? null : BuiltInFunction.All.FirstOrDefault(each =>
+            each.Name == Rule.Target.Name && each.Arguments is [var source] && source == Rule.Source.Name);
+    }
 
     private sealed record Language(uint Oid, string Name, bool IsTrusted, bool IsProcedural);
 
@@ -90,6 +98,16 @@ internal static class TypeRelations
             ["opcowner"] = static _ => Number(Role.Administrator.Oid),
             ["opcintype"] = static type => Number(type.Oid == SqlTypes.RegProc.Oid ? SqlTypes.Oid.Oid : type.Oid),
             ["opcdefault"] = static _ => Flag(true),
+        },
+        ["pg_cast"] = new SystemRows<Cast>(static _ => Casts.All().Select(static (cast, i) => new Cast(FirstCastOid + i, cast)))
+        {
+            IsCached = true,
+            ["oid"] = static cast => Number(cast.Oid),
+            ["castsource"] = static cast => Number(cast.Rule.Source.Oid),
+            ["casttarget"] = static cast => Number(cast.Rule.Target.Oid),
+            ["castfunc"] = static cast => Number(cast.Function?.Oid ?? 0),
+            ["castcontext"] = static cast => Letter("iae"[(int)cast.Rule.Context]),
+            ["castmethod"] = static cast => Letter(cast.Rule.Body is null ? 'b' : 'f'),
         },
         ["pg_am"] = new SystemRows<Method>(static _ => s_methods)
         {

@@ -55,6 +55,7 @@ internal static class UserTypeRelations
                 ["typoutput"] = static entry => entry.FunctionAt(1),
                 ["typreceive"] = static entry => entry.FunctionAt(2),
                 ["typsend"] = static entry => entry.FunctionAt(3),
+                ["typanalyze"] = static entry => entry.FunctionAt(6),
                 ["typalign"] = static entry => Letter(BaseType.Of(entry.Type).Alignment),
                 ["typstorage"] = static entry => Letter(BaseType.Of(entry.Type).Storage),
                 ["typnotnull"] = static entry => Flag(entry.Type.Definition?.IsNotNull == true),
@@ -94,6 +95,9 @@ internal static class UserTypeRelations
             ["contype"] = static _ => Letter('c'),
             ["convalidated"] = static check => Flag(check.Rule.IsValidated),
             ["contypid"] = static check => Number(check.Domain.Type.Oid),
+            ["confupdtype"] = static _ => Letter(' '),
+            ["confdeltype"] = static _ => Letter(' '),
+            ["confmatchtype"] = static _ => Letter(' '),
             ["conislocal"] = static _ => Flag(true),
             ["conbin"] = static check => Text(check.Rule.Condition),
         },
@@ -106,6 +110,13 @@ internal static class UserTypeRelations
             ["dtd_identifier"] = static _ => Text("1"),
         }.InDatabase("domain_catalog", "udt_catalog").With("domain_default", DefaultOf), static entry => entry.Type.Parent!,
             static entry => entry.Parent!.Modifier),
+        ["information_schema.domain_udt_usage"] = new SystemRows<Entry>(static server => TypesOf(server, UserTypeKind.Domain))
+        {
+            ["udt_schema"] = static entry => Text(entry.Type.Parent!.Schema),
+            ["udt_name"] = static entry => Text(entry.Type.Parent!.Name),
+            ["domain_schema"] = static entry => Text(entry.Type.Schema),
+            ["domain_name"] = static entry => Text(entry.Type.Name),
+        }.InDatabase("udt_catalog", "domain_catalog"),
         ["information_schema.domain_constraints"] = new SystemRows<Check>(ChecksOf)
         {
             ["constraint_schema"] = static check => Text(check.Domain.Type.Schema),
@@ -146,6 +157,8 @@ internal static class UserTypeRelations
                 ["attribute_name"] = static column => Text(column.Name),
                 ["ordinal_position"] = static column => Number(column.Number),
                 ["is_nullable"] = static column => Word(column.Type.Definition?.IsNotNull != true),
+                ["dtd_identifier"] = static column => Text($"{column.Number}"),
+                ["is_derived_reference_attribute"] = static _ => Word(false),
                 ["attribute_udt_schema"] = static column => Text(column.Type.Schema),
                 ["attribute_udt_name"] = static column => Text(column.Type.Name),
             }.InDatabase("udt_catalog", "attribute_udt_catalog"), static column => column.Type, static column => column.Modifier),
@@ -179,7 +192,7 @@ internal static class UserTypeRelations
         Scope scope = new(outer: null);
         BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
         int fields = type.Base == SqlTypes.Interval ? type.ModifierOr(TypeModifier.None) : TypeModifier.None;
-        return new ExpressionPrinter(new ScopeTable("", []), isPretty: false, context) { Steps = scope.Subqueries }
+        return new ExpressionPrinter(plan.Written!, new ScopeTable("", []), isPretty: false, context) { Steps = scope.Subqueries }
             .Print(value.Type == SqlTypes.Unknown ? plan.Types.Assign(value, type.Base, fields, 0) : value, text);
     }
 
@@ -190,11 +203,13 @@ internal static class UserTypeRelations
 
     private static string Describe(Check check, bool isPretty, EvaluationContext context)
     {
-        BoundExpression condition = DomainBinder.BindCondition(CreatePlan(context), check.Rule.Condition, check.Domain.Type.Base);
-        string text = new ExpressionPrinter(new ScopeTable("", []), isPretty, context).Print(condition, check.Rule.Condition);
+        PlanContext plan = CreatePlan(context);
+        BoundExpression condition = DomainBinder.BindCondition(plan, check.Rule.Condition, check.Domain.Type.Base);
+        string text = new ExpressionPrinter(plan.Written!, new ScopeTable("", []), isPretty, context)
+            .Print(condition, check.Rule.Condition);
         return $"({text}){(check.Rule.IsValidated ? "" : " NOT VALID")}";
     }
 
     private static PlanContext CreatePlan(EvaluationContext context) =>
-        new(context.Server!.Catalog, context with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
+        new(context.Server!.Catalog, context with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null)) { Written = new() };
 }

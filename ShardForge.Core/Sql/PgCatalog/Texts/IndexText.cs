@@ -27,8 +27,8 @@ internal static class IndexText
     private static string OfBody(Table table, TableIndex index, bool isPretty, EvaluationContext context, bool isConstraint)
     {
         IEnumerable<string> columns = index.Columns.Select((column, i) => OfColumn(table, column, isPretty, context)
-            + CollationRelations.ClauseOf(table, column, context) + ClassOf(table, index, column, context) + OrderOf(column)
-            + (isConstraint ? $" WITH {index.Operators[i]}" : ""));
+            + CollationRelations.ClauseOf(table, column, context) + ClassOf(table, index, column, context)
+            + ExpressionPrinter.OrderOf(column.IsDescending, column.IsNullsFirst) + (isConstraint ? $" WITH {index.Operators[i]}" : ""));
         string? condition = index.Condition is null ? null : OperatorText.QualifyIfUnprinted(
             StoredExpression.WriteOfIndex(table, index.Condition, isPretty, context), index.Condition, table, context);
         IEnumerable<string> options = index.Options.Select(static option => option.Split('=', 2)).Select(static parts =>
@@ -68,12 +68,4 @@ internal static class IndexText
 
     private static string IncludedOf(Table table, TableIndex index) =>
         index.Included.Count == 0 ? "" : $" INCLUDE ({string.Join(", ", index.Included.Select(id => NameOf(table, id)))})";
-
-    private static string OrderOf(IndexColumn column) => (column.IsDescending, column.IsNullsFirst) switch
-    {
-        (true, true) => " DESC",
-        (true, false) => " DESC NULLS LAST",
-        (false, true) => " NULLS FIRST",
-        _ => "",
-    };
 }

@@ -51,10 +51,10 @@ internal static class TriggerText
         if (trigger.When is not { } when)
             return null;
         EvaluationContext neutral = EvaluationContext.Default with { Host = context.As(Role.Administrator).Host };
-        PlanContext plan = new(context.Server!.Catalog, neutral, new ParameterTable([], names: null));
+        PlanContext plan = new(context.Server!.Catalog, neutral, new ParameterTable([], names: null)) { Written = new() };
         Scope scope = RuleBinder.CreateScope(plan, relation, alias: "");
         BoundExpression value = RuleBinder.Bind(plan, relation, when, scope);
-        return new ExpressionPrinter(scope.Tables[0], isPretty, context) { Steps = scope.Subqueries, NameOfRowPart = Name }
+        return new ExpressionPrinter(plan.Written, scope.Tables[0], isPretty, context) { Steps = scope.Subqueries, NameOfRowPart = Name }
             .Print(value, when.Text);
 
         string? Name(BoundExpression part) => part switch

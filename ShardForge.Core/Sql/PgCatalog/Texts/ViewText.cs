@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -20,11 +21,13 @@ namespace ShardForge.Sql.PgCatalog.Texts;
 /// </code></remarks>
 internal static class ViewText
 {
+    public static SqlValue CellOf(RelationEntry relation, EvaluationContext context) =>
+        Cell.Text(relation.View is { } view ? Of(view, isPretty: false, context) : null);
+
     public static string Of(View view, bool isPretty, EvaluationContext context)
     {
         CatalogImage catalog = context.Server!.Catalog;
-        PlanContext plan =
-            new(catalog, context.As(Role.Administrator) with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
+        PlanContext plan = CreatePlan(context);
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = ViewExpander.Plan(plan, view);
         if (ViewPrinter.TryPrint(view, plan, isPretty, context) is { } printed)
@@ -56,6 +59,15 @@ internal static class ViewText
         // pg_dump strips the last character, which it expects to be a semicolon.
         return $" {text};";
     }
+
+    /// <summary>Returns the part of a parse tree that says where each column comes from. PostgREST finds a view's keys by it.</summary>
+    public static string TargetListOf(View view, EvaluationContext context) => "({QUERY :targetList (" + string.Join(' ',
+        ViewExpander.Plan(CreatePlan(context), view).Columns.Select(static column => (column.Value as SlotValue)?.Origin ?? default)
+            .Select(static (origin, i) => FormattableString.Invariant(
+                $"{{TARGETENTRY :resno {i + 1} :resorigtbl {origin.Relation} :resorigcol {origin.Number}}}"))) + ")})";
+
+    private static PlanContext CreatePlan(EvaluationContext context) => new(
+        context.Server!.Catalog, context.As(Role.Administrator) with { SkipsPrivilegeChecks = true }, new ParameterTable([], names: null));
 
     private static bool IsBeforeStar(Token token) =>
         token.Is("select") || token.Is("distinct") || token.Is("all") || token.Is(",") || token.Is(".") || token.Is(")");

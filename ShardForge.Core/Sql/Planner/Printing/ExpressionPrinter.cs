@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
@@ -21,9 +22,17 @@ namespace ShardForge.Sql.Planner.Printing;
 /// <remarks><code>
 /// balance &gt;= 0        (balance &gt;= (0)::numeric)        pretty: balance &gt;= 0::numeric
 /// </code></remarks>
-internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, EvaluationContext context)
+internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bool isPretty, EvaluationContext context)
 {
-    private bool _hasZoneClause;
+    // Stands for a line break, which also removes the spaces before it. No name or literal can contain this character.
+    private const char LineBreak = '\0';
+    private const int CaseIndent = 4;
+
+    /// <summary>The number of spaces before a CASE, which starts a new line.</summary>
+    public int Indent { get; set; }
+
+    /// <summary>The aggregate calls of the expression's query.</summary>
+    public IReadOnlyList<AggregateCall> Aggregates { get; init; } = [];
 
     /// <summary>The calls that were bound as steps before the expression.</summary>
     public IReadOnlyList<Subquery> Steps { get; init; } = [];
@@ -39,13 +48,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     {
         try
         {
-            // The parser turns AT TIME ZONE into this qualified call.
-            _hasZoneClause = stored.Contains("pg_catalog.\"timezone\"(", StringComparison.Ordinal);
-
-            // An oid is another one after a restore, so a name that was cast to one has to stay a name.
-            string text = Print(expression);
-            return text.Contains("'::oid", StringComparison.Ordinal) && stored.Contains("reg", StringComparison.Ordinal) ? Enclose(stored)
-                : text;
+            return PrintOrThrow(expression);
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {
@@ -54,7 +57,10 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
     }
 
     /// <exception cref="SqlException">0A000: the expression has an unsupported part.</exception>
-    public string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
+    public string PrintOrThrow(BoundExpression expression) =>
+        string.Join('\n', Print(expression).Split(LineBreak).Select(static line => line.TrimEnd(' ')));
+
+    private string Print(BoundExpression expression) => StackGuard.Descend(expression) switch
     {
         _ when NameOfRowPart?.Invoke(expression) is { } name => name,
         ConstantValue { Type.IsCollationExplicit: true } constant => PrintCollate(PrintConstant(constant), constant.Type.Collation!),
@@ -66,9 +72,10 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         SlotValue slot when Steps.FirstOrDefault(each => each.Slot == slot.Slot) is { } step =>
             step.Query.Node is SequenceNode or TransactionCallNode
             ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
+        SlotValue slot when Aggregates.FirstOrDefault(each => each.Slot == slot.Slot) is { } call => PrintAggregate(call, SyntaxOf(slot)),
         SlotValue when names.Columns.Count == 0 => "VALUE",
         DomainValue value => value.DeclaredType.Parent is null
-            ? Print(value.Operands[0]) : PrintCast(value.Operands[0], value.DeclaredType.NameIn(context)),
+            ? Print(value.Operands[0]) : PrintCast(WithoutImplicitCast(value.Operands[0]), value.DeclaredType.NameIn(context)),
         RoutineValue call => SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)
             + PrintArguments(call.Arguments, call.Routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic)),
         FunctionValue { Function.Schema: { } schema } call when SymbolOf(call) is null =>
@@ -80,24 +87,25 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value) + (value.Modifier < 0 ? "" : FormattableString.Invariant($"({value.Modifier})")),
         CastValue { Type.IsArray: true } cast when cast.Operand.Type == SqlTypes.Point => Print(cast.Operand),
+        CastValue { Operand: ConstantValue { Modifier: < 0 } constant, Modifier: >= 0 } cast when constant.Type == cast.Type =>
+            PrintConstant(new ConstantValue(cast.Type, constant.Value, cast.Modifier)),
         CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
         FunctionValue call when SymbolOf(call) is not null => PrintOperator(NameOf(call.Function), call.Operands),
         FunctionValue call when FormFunctions.Has(call.Function) => throw SqlException.NotSupported("The text of SQL/JSON"),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
-        FunctionValue { Function.Name: "timezone", Operands: [var zone, var time] } when _hasZoneClause =>
-            $"({PrintOperand(time)} AT TIME ZONE {PrintOperand(zone)})",
+        FunctionValue call when SyntaxOf(call) is FunctionCall { Name.Schema: SystemRelation.PgCatalog }
+            && PrintSqlSyntax(call) is { } text => text,
         FunctionValue call => $"{NameOfBuiltIn(call.Function.Name)}({PrintAll(call.Operands)})",
-        LogicValue { IsAnd: false } choice when ListOf(choice) is { } list => list,
         LogicValue logic =>
-            Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", logic.Operands.Select(each => PrintCondition(each, logic)))),
+            Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", PartsOf(logic).Select(each => PrintCondition(each, logic)))),
         NotValue not => Bracket($"NOT {PrintCondition(not.Operands[0], not)}"),
         NullTestValue test => Bracket($"{PrintOperand(test.Operands[0])} IS {(test.IsNegated ? "NOT " : "")}NULL"),
         BooleanTestValue test => Bracket($"{PrintOperand(test.Operands[0])} {test.Words}"),
         DistinctTestValue { Operands: [var left, var right, ConstantValue] } test when IsBareNull(left) || IsBareNull(right) =>
             PrintTestOfNull(IsBareNull(right) ? left : right, test.IsNegated),
         DistinctTestValue test when (test.Operands[2] is FunctionValue equality ? equality.Operands : test.Operands) is var sides =>
-            Bracket($"{PrintOperand(sides[0])} IS {(test.IsNegated ? "NOT " : "")}DISTINCT FROM {PrintOperand(sides[1])}"),
+            PrintDistinct(sides[0], sides[1], test.IsNegated),
         NullIfValue { Operands: [_, FunctionValue equality] } => $"NULLIF({PrintAll(equality.Operands)})",
         ArrayElementValue { Operands: [var array, ..] } element =>
             (array is SlotValue or CastValue { Operand: SlotValue { Type.Category: TypeCategory.Geometric } }
@@ -105,15 +113,67 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
         ArrayComparisonValue any => Bracket(
             $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} "
-            + $"({PrintOperand(any.Operands[1], isClear: any.Operands[1] is not SlotValue)})"),
+            + $"({PrintOperand(any.Operands[1], isClear: any.Operands[1] is not (SlotValue or FunctionValue))})"),
         CoalesceValue coalesce => $"COALESCE({PrintAll(coalesce.Operands)})",
         GreatestLeastValue extreme => $"{(extreme.IsGreatest ? "GREATEST" : "LEAST")}({PrintAll(extreme.Operands)})",
         ArrayValue array when array.Operands.Any(static each => each.DeclaredType.IsDomain) =>
             throw SqlException.NotSupported("The text of an array of a domain"),
         ArrayValue array => $"ARRAY[{PrintAll(array.Operands)}]",
-        CaseValue @case => PrintCase(@case.Operands),
+        CaseValue @case => PrintCase(@case),
         _ => throw SqlException.NotSupported($"The text of {expression.GetType().Name}"),
     };
+
+    public static string OrderOf(bool isDescending, bool isNullsFirst) =>
+        (isDescending ? " DESC" : "") + (isNullsFirst == isDescending ? "" : isNullsFirst ? " NULLS FIRST" : " NULLS LAST");
+
+    private Expression? SyntaxOf(BoundExpression value) => forms.Syntax.GetValueOrDefault(value);
+
+    // The binder adds the same cast again when it reads the text.
+    private BoundExpression WithoutImplicitCast(BoundExpression value) => SyntaxOf(value) is not null ? value
+        : value is ConstantValue constant ? new ConstantValue(constant.Type, constant.Value) : (value as CastValue)?.Operand ?? value;
+
+    // PostgreSQL's parser reads (a and b) and c as one list.
+    private IEnumerable<BoundExpression> PartsOf(LogicValue logic) =>
+        logic.Operands is [LogicValue first, ..] && first.IsAnd == logic.IsAnd && SyntaxOf(first) is AndExpression or OrExpression
+            ? PartsOf(first).Concat(logic.Operands.Skip(1)) : logic.Operands;
+
+    private string PrintDistinct(BoundExpression left, BoundExpression right, bool isNegated)
+    {
+        string test = Bracket($"{PrintOperand(left)} IS DISTINCT FROM {PrintOperand(right)}");
+        return isNegated ? Bracket($"NOT {test}") : test;
+    }
+
+    /// <summary>Prints a call that the parser has made of the standard's syntax, or returns null for any other function.</summary>
+    private string? PrintSqlSyntax(FunctionValue call) => (call.Function.Name, WrittenOperandsOf(call)) switch
+    {
+        ("timezone", [var zone, var time]) => $"({PrintOperand(time)} AT TIME ZONE {PrintOperand(zone)})",
+        ("position", [var whole, var part]) => $"POSITION(({Print(part)}) IN ({Print(whole)}))",
+        ("substring", [var text, var start]) when start.Type == SqlTypes.Int4 => $"SUBSTRING({Print(text)} FROM {Print(start)})",
+        ("substring", [var text, var start, var count]) when start.Type == SqlTypes.Int4 =>
+            $"SUBSTRING({Print(text)} FROM {Print(start)} FOR {Print(count)})",
+        ("btrim" or "ltrim" or "rtrim", var operands) =>
+            $"TRIM({call.Function.Name[0] switch { 'b' => "BOTH", 'l' => "LEADING", _ => "TRAILING" }}"
+            + $"{(operands.Length > 1 ? $" {Print(operands[1])}" : "")} FROM {Print(operands[0])})",
+        _ => null,
+    };
+
+    private BoundExpression[] WrittenOperandsOf(FunctionValue call) => [.. call.Operands.Select(WithoutImplicitCast)];
+
+    private string PrintAggregate(AggregateCall call, Expression? syntax)
+    {
+        if (syntax is not FunctionCall { WithinGroup: [], Form: null } written || call.Function.Schema is not null)
+            throw SqlException.NotSupported("The text of this aggregate");
+        string order = written.OrderBy.Count == 0 ? "" : " ORDER BY " + string.Join(", ", call.OrderBy.Select(key =>
+            EncloseKey(key.Value, Print(key.Value)) + OrderOf(key.IsDescending, key.IsNullsFirst)));
+        return $"{NameOfBuiltIn(call.Function.Name)}({(call.IsDistinct ? "DISTINCT " : "")}"
+            + $"{(written.IsStar ? "*" : PrintAll(call.Arguments))}{order})"
+            + (call.Filter is null ? "" : $" FILTER (WHERE {Print(call.Filter)})");
+    }
+
+    /// <summary>Adds the parentheses of a key of ORDER BY or GROUP BY, where a constant would be read as a column's number.</summary>
+    public string EncloseKey(BoundExpression key, string text) => key is ConstantValue ? throw SqlException.NotSupported("A constant key")
+        : SyntaxOf(key) is not ColumnReference && (isPretty || SyntaxOf(key) is FunctionCall || key is CastValue { KeepsValue: false })
+            ? $"({text})" : text;
 
     private string PrintSubquery(Subquery step, string query)
     {
@@ -198,7 +258,7 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
 
     private string PrintCondition(BoundExpression operand, BoundExpression around) => PrintOperand(operand, isClear: operand switch
     {
-        LogicValue { IsAnd: false } choice => around is LogicValue { IsAnd: false } && ListOf(choice) is null,
+        LogicValue { IsAnd: false } => around is LogicValue { IsAnd: false },
         LogicValue or NotValue => around is LogicValue,
         _ => operand is not ArrayComparisonValue,
     });
@@ -223,41 +283,22 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
             ? (single == SqlTypes.Bit ? "\"bit\"" : single.Name) + (single == type ? "" : "[]")
             : type.Oid < Oids.FirstUserOid ? TypeModifier.Format(type, modifier) : type.NameIn(context);
 
-    /// <summary>
-    /// Prints an IN list such as <c>a in (1, 2)</c>, which is bound as an OR of equalities. Returns null for any other OR.
-    /// </summary>
-    private string? ListOf(LogicValue choice)
-    {
-        if (choice.Operands.Count < 2 || choice.Operands[0] is not FunctionValue { Function.Name: "=", Operands: [var value, _] } first)
-            return null;
-        List<BoundExpression> values = [];
-        foreach (BoundExpression operand in choice.Operands)
-        {
-            if (operand is not FunctionValue { Function.Name: "=", Operands: [var left, ConstantValue right] } || !left.Matches(value))
-                return null;
-            values.Add(right);
-        }
-
-        return Bracket($"{PrintOperand(value)} {NameOf(first.Function)} ANY (ARRAY[{PrintAll(values)}])");
-    }
-
     private string PrintConstant(ConstantValue constant)
     {
-        StackGuard.Check();
-        string type = NameOf(constant.Type, TypeModifier.None);
+        string cast = forms.Untyped.Contains(constant) ? "" : $"::{NameOf(constant.Type, constant.Modifier)}";
         if (constant.Value.IsNull)
-            return $"NULL::{type}";
-        if (constant is { WasArrayConstructor: true, Type.Element: { IsPseudo: false } element })
-            return $"ARRAY[{string.Join(", ", constant.Value.Array.Elements.Select(each => PrintConstant(new(element, each))))}]";
+            return cast.Length == 0 ? "NULL::unknown" : $"NULL{cast}";
+        if (constant.Type.IsArray && SyntaxOf(constant) is CastExpression { Operand: ArrayConstructor { Elements: [] } })
+            return $"ARRAY[]{cast}";
         string text = constant.Type.Format.Format(constant.Value, context);
         if (constant.Type == SqlTypes.Boolean)
             return constant.Value.Boolean ? "true" : "false";
         bool isPlain = text.Length > 0 && char.IsAsciiDigit(text[^1]) && !text.StartsWith('-');
         if (constant.Type == SqlTypes.Int4 && isPlain)
             return text;
-        if (constant.Type == SqlTypes.Numeric && isPlain && (!constant.WasQuoted || text.Contains('.', StringComparison.Ordinal)))
-            return text.Contains('.', StringComparison.Ordinal) ? text : isPretty ? $"{text}::numeric" : $"({text})::numeric";
-        return $"'{text.Replace("'", "''", StringComparison.Ordinal)}'::{type}";
+        if (constant.Type == SqlTypes.Numeric && isPlain && text.Contains('.', StringComparison.Ordinal))
+            return constant.Modifier < 0 ? text : text + cast;
+        return $"'{text.Replace("'", "''", StringComparison.Ordinal)}'{cast}";
     }
 
     private static string PrintContext(ContextValue value) => value.Name switch
@@ -273,10 +314,21 @@ internal sealed class ExpressionPrinter(ScopeTable names, bool isPretty, Evaluat
         var name => $"{name[..^4]}_{name[^4..]}".ToUpperInvariant(),
     };
 
-    private string PrintCase(IReadOnlyList<BoundExpression> branches)
+    private string PrintCase(CaseValue value)
     {
-        IEnumerable<string> conditions = Enumerable.Range(0, branches.Count / 2)
-            .Select(i => $"\n    WHEN {Print(branches[2 * i])} THEN {Print(branches[(2 * i) + 1])}");
-        return $"\nCASE{string.Concat(conditions)}\n    ELSE {Print(branches[^1])}\nEND";
+        IReadOnlyList<BoundExpression> branches = value.Operands;
+        BoundExpression[] tests = [.. branches.SkipLast(1).Where(static (_, i) => i % 2 == 0)];
+
+        // CASE x WHEN has no place for the schema of an extension's operator.
+        bool hasOperand = SyntaxOf(value) is CaseExpression { Operand: not null }
+            && Array.TrueForAll(tests, test => test is FunctionValue equality && NameOf(equality.Function) == "=");
+        string outer = LineBreak + new string(' ', Indent), inner = outer + new string(' ', CaseIndent);
+        Indent += CaseIndent;
+        string text = $"{outer}CASE{(hasOperand ? $" {Print(WithoutImplicitCast(tests[0].Operands[0]))}" : "")}"
+            + string.Concat(tests.Select((test, i) =>
+                $"{inner}WHEN {Print(hasOperand ? WithoutImplicitCast(test.Operands[1]) : test)} THEN {Print(branches[(2 * i) + 1])}"))
+            + $"{inner}ELSE {Print(branches[^1])}{outer}END";
+        Indent -= CaseIndent;
+        return text;
     }
 }

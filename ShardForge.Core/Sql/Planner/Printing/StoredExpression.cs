@@ -20,7 +20,7 @@ internal static class StoredExpression
 
         // Literals such as 'users'::regclass need the catalog. No other session state may affect the result.
         EvaluationContext neutral = EvaluationContext.Default with { Host = context.As(Role.Administrator).Host };
-        PlanContext plan = new(catalog, neutral, new ParameterTable([], names: null));
+        PlanContext plan = new(catalog, neutral, new ParameterTable([], names: null)) { Written = new() };
         ScopeTable names = new(table?.Name ?? "", table is null ? [] : [.. table.Columns.Select(column =>
             new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })])
         {
@@ -29,7 +29,7 @@ internal static class StoredExpression
         Scope scope = new(outer: null);
         scope.Tables.Add(names);
         BoundExpression value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
-        return new ExpressionPrinter(names, isPretty, context)
+        return new ExpressionPrinter(plan.Written, names, isPretty, context)
         {
             Steps = scope.Subqueries,
             TextOfQuery = query => new SubqueryPrinter(plan, scope, isPretty, context).Print(query),

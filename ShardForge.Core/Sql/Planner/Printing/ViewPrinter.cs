@@ -7,9 +7,9 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Printing;
 
-/// <summary>Deparses a view as <c>pg_get_viewdef</c> does, if it has only a select list, tables, joins and WHERE.</summary>
+/// <summary>Deparses a view as <c>pg_get_viewdef</c> does, if it has no subquery, CTE or window.</summary>
 /// <remarks>
-/// A dump recreates the view from this text. So the text is used only if it binds to the same expressions, and has lost no word.
+/// A dump recreates the view from this text. So the text is used only if it binds to the same expressions.
 /// </remarks>
 internal sealed class ViewPrinter : SubqueryPrinter
 {
@@ -23,21 +23,36 @@ internal sealed class ViewPrinter : SubqueryPrinter
     {
         (_view, _names) = (view, names);
         Qualifies = view.Query.Body is not SelectBody { From: [NamedTable] };
+        NamesEveryColumn = true;
+        _written.Aggregates = Scope.Aggregates;
     }
+
+    protected override Scope WrittenScope => _written;
 
     /// <summary>Returns null for a view of another form. <paramref name="planned"/> is the context that has planned the view.</summary>
     public static string? TryPrint(View view, PlanContext planned, bool isPretty, EvaluationContext context)
     {
-        PlanContext plan = new(planned.Catalog, planned.Evaluation, new ParameterTable([], names: null));
+        PlanContext plan = new(planned.Catalog, planned.Evaluation, new ParameterTable([], names: null)) { Written = new() };
         try
         {
-            string text = plan.BindInside(view, () => new ViewPrinter(plan, view, planned.Names!, isPretty, context).Print(view.Query));
-            return OnlyAdds(view, text) ? text : null;
+            return plan.BindInside(view, () => PrintBranches(view.Query));
         }
         catch (SqlException error)
             when (error.SqlState is SqlState.FeatureNotSupported or SqlState.SyntaxError or SqlState.StatementTooComplex)
         {
             return null;
+        }
+
+        string PrintBranches(Query query)
+        {
+            StackGuard.Check();
+            if (query is not { With: null, OrderBy: [], Limit: null, Offset: null, Locks: [], Body: SetOperation set })
+                return new ViewPrinter(plan, view, planned.Names!, isPretty, context).Print(query);
+            QueryBody[] branches = [set.Left, .. set.Between.Select(static each => each.Right), set.Right];
+            return branches.Skip(1).Any(static each => each is not SelectBody)
+                || (set.Left is SetOperation left && (left.Kind != set.Kind || left.IsAll != set.IsAll)) ? throw Unsupported()
+                : string.Join($"\n{set.Kind.ToString().ToUpperInvariant()}{(set.IsAll ? " ALL" : "")}\n",
+                    branches.Select(each => PrintBranches(query with { Body = each })));
         }
     }
 
@@ -47,49 +62,24 @@ internal sealed class ViewPrinter : SubqueryPrinter
             static each => each.First.Column?.Id ?? each.First.Number,
             (read, each) => new ScopeColumn(Plan.Layout, read.Name, each.First.Type, each.First.Modifier) { Original = each.Second })]));
 
-    protected override IEnumerable<string> PrintItems(IReadOnlyList<SelectItem> items)
+    // In a set operation, an untyped literal gets its type from the other branches.
+    protected override IEnumerable<(SelectItem Item, string Name)> NameItems(IReadOnlyList<SelectItem> items)
     {
-        Expression[] values = [.. items.SelectMany(item => item.Value is AllColumns all ? Expand(all) : [item.Value])];
-        return values.Length != _view.Columns.Count ? throw Unsupported() : values.Zip(_view.Columns, (value, column) =>
-        {
-            (string text, string name) = (Print(value, isCondition: false), Identifiers.Quote(column.Name));
-            return value is ColumnReference && (text == name || text.EndsWith($".{name}", StringComparison.Ordinal))
-                ? text : $"{text} AS {name}";
-        });
+        SelectItem[] all = [.. items.SelectMany(item => item.Value is AllColumns star
+            ? Expand(star).Select(column => item with { Value = column, Alias = null }) : [item])];
+        return all.Length != _view.Columns.Count ? throw Unsupported() : all.Zip(_view.Columns, static (item, column) =>
+            item.Value is StringLiteral or NullLiteral && column.TypeOid != SqlTypes.Text.Oid ? throw Unsupported() : (item, column.Name));
     }
 
     protected override string Print(Expression expression, bool isCondition)
     {
+        string text = base.Print(expression, isCondition);
+        Plan.Written!.Folds = true;
         BoundExpression bound = Bind(expression, _written, isCondition);
-        string text = Print(bound, _written);
         BoundExpression again = Plan.BindAs(rule: null, () => Bind(SqlParser.ParseExpression(text), Scope, isCondition));
+        Plan.Written.Folds = false;
         return again.Matches(bound) && TypeOf(again) == TypeOf(bound) ? text : throw Unsupported();
     }
-
-    /// <summary>
-    /// Returns whether the printed text has the literals of the written one, and all its words in their order. The binder folds constants
-    /// and rewrites <c>trim(a)</c> as <c>btrim(a)</c>, and a restored view should be neither.
-    /// </summary>
-    private static bool OnlyAdds(View view, string text)
-    {
-        (List<Token> written, List<Token> printed) = (Lexer.Read(view.Text, null, out _), Lexer.Read(text, null, out _));
-        HashSet<string> optional = ["(", ")", ".", "*", "as", "inner", "outer", .. view.Reads.Select(static read => read.Name)];
-        int next = 0;
-        for (int at = 0; at + 1 < written.Count; at++)
-        {
-            if (optional.Contains(written[at].Text) || written[at + 1].Is("."))
-                continue;
-            string word = written[at].Is("like") ? "~~" : written[at].Is("ilike") ? "~~*" : written[at].Text;
-            if ((next = printed.FindIndex(next, token => token.Text == word) + 1) == 0)
-                return false;
-        }
-
-        return LiteralsOf(written).SequenceEqual(LiteralsOf(printed));
-    }
-
-    private static IEnumerable<(TokenKind Kind, string Text)> LiteralsOf(List<Token> tokens) => tokens
-        .Where(static token => token.Kind is TokenKind.String or TokenKind.Integer or TokenKind.Decimal)
-        .Select(static token => (token.Kind, token.Text));
 
     private static (uint Type, int Modifier, uint? Collation) TypeOf(BoundExpression value) =>
         (value.DeclaredType.Oid, value.Modifier, value.Type.Collation?.Oid);

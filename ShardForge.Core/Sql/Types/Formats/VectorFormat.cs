@@ -31,7 +31,11 @@ internal sealed class VectorFormat(string typeName, SqlType element) : TypeForma
 
     public override SqlValue Read(ReadOnlySpan<byte> bytes) => _array.Read(bytes);
 
-    public override int Compare(SqlValue left, SqlValue right) => _array.Compare(left, right);
+    public override int Compare(SqlValue left, SqlValue right) => _array.Compare(Rebase(left), Rebase(right));
 
-    public override int Hash(SqlValue value) => _array.Hash(value);
+    public override int Hash(SqlValue value) => _array.Hash(Rebase(value));
+
+    // A vector that was cast from an array has that array's lower bound, which comparisons ignore.
+    private SqlValue Rebase(SqlValue value) =>
+        value.Array.LowerBounds is [0] ? value : SqlValue.From(Create(_element, value.Array.Elements));
 }
