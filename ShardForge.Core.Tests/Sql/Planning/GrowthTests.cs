@@ -29,6 +29,7 @@ public sealed class GrowthTests
     [TestCase("do $$ declare a int[]; begin for i in 1..# loop a := a || array[i, i]; end loop; end $$", 1_000)]
     [TestCase("do $$ declare a int[]; begin for i in 1..# loop a[i] := i; end loop; end $$", 1_000)]
     [TestCase("do $$ declare a int[] := array_fill(0, array[#]); begin for i in 2..# loop a[i] := a[i - 1] + 1; end loop; end $$", 1_000)]
+    [TestCase("do $$ declare a int[] := array_fill(0, array[2, #]); begin for i in 1..# loop a[2][i] := a[1][i]; end loop; end $$", 1_000)]
     [TestCase("do $$ declare s text := ''; begin for i in 1..# loop s := s || i || ', '; end loop; end $$", 1_000)]
     [TestCase("do $$ declare j jsonb := '[]'; begin for i in 1..# loop j := j || to_jsonb(i); end loop; end $$", 1_000)]
     [TestCase("select count(*) from t where (a, b) in ((0, 0)‖, (#, 1)‖)", 100)]

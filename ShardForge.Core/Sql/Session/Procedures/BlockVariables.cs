@@ -67,23 +67,32 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         {
             Store(slot, value);
         }
-        else if (target.Path is not [{ Field: null, IsSlice: false }] || !TrySetElement(slot, subscripts[0], value))
+        else if (!Array.TrueForAll(target.Path, static part => part is { Field: null, IsSlice: false })
+            || !TrySetElement(slot, subscripts, value))
         {
             _values[slot] = Converter.SetPart(
                 _values[slot], new TypeField(program.Variables[slot].Name, type, declared.Modifiers[slot]), target.Path, subscripts, value);
         }
     }
 
-    private bool TrySetElement(int slot, Datum subscript, Datum value)
+    private bool TrySetElement(int slot, ReadOnlySpan<Datum> subscripts, Datum value)
     {
         // Points, cubes and multiranges are kept as arrays too, so the value alone does not tell.
-        if (_values[slot].Reference is not SqlArray { Lengths: [int length] } array
-            || Types[slot] is not { IsDomain: false, Element: { } elementType }
-            || Converter.Convert(subscript, SqlTypes.Int4) is not { IsNull: false, Integer: < int.MaxValue and long index }
-            || index < array.LowerBounds[0] || index - array.LowerBounds[0] > length)
+        if (_values[slot].Reference is not SqlArray array || array.Lengths.Length != subscripts.Length
+            || Types[slot] is not { IsDomain: false, Element: { } elementType })
             return false;
+        long at = 0;
+        for (int i = 0; i < subscripts.Length; i++)
+        {
+            // Only an array of one dimension can grow.
+            if (Converter.Convert(subscripts[i], SqlTypes.Int4) is not { IsNull: false, Integer: < int.MaxValue and long index }
+                || index < array.LowerBounds[i] || index - array.LowerBounds[i] >= array.Lengths[i] + (subscripts.Length == 1 ? 1 : 0))
+                return false;
+            at = (at * array.Lengths[i]) + index - array.LowerBounds[i];
+        }
+
         SqlValue element = Converter.Convert(value, elementType, declared.Modifiers[slot]);
-        if (index - array.LowerBounds[0] == length)
+        if (at == array.AsSpan().Length)
         {
             _values[slot] = SqlValue.From(array.Extend([element]));
             return true;
@@ -91,7 +100,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
 
         if (!ReferenceEquals((_owned ??= []).GetValueOrDefault(slot), array))
             _values[slot] = SqlValue.From(_owned[slot] = array = array with { Elements = array.AsSpan().ToArray() });
-        array.Elements[index - array.LowerBounds[0]] = element;
+        array.Elements[at] = element;
         return true;
     }
 
