@@ -14,7 +14,8 @@ public sealed class StatementTests
             "Alterations.txt", "Applications.txt", "With.txt", "GroupingSets.txt", "Sessions.txt", "RowLocks.txt", "Edges.txt",
             "Dependencies.txt", "RareForms.txt", "NamesInStrings.txt", "StoredTexts.txt", "Sizes.txt", "IndexWays.txt",
             "SystemColumns.txt", "TransactionIds.txt", "UpdatableViews.txt", "Notations.txt", "TransactionModes.txt",
-            "Constants.txt", "Zones.txt", "Unicode.txt", "Clock.txt", "Renames.txt", "TypeChanges.txt")] string file)
+            "Constants.txt", "Zones.txt", "Unicode.txt", "Clock.txt", "Renames.txt", "TypeChanges.txt",
+            "RepeatedStatements.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -25,6 +25,10 @@ public sealed class BatchedInsertTests
                 'begin insert into audit (item) values (to_jsonb(new)); return null; end';
             create trigger audited after update on item for each row execute function audit();
             create trigger audited after update on owned for each row execute function audit();
+            create table stamped (id int primary key, n int); insert into stamped select * from item;
+            create function stamp() returns trigger language plpgsql as
+                'begin insert into audit (item) values (jsonb_build_array(txid_current(), new.id)); return null; end';
+            create trigger audited after update on stamped for each row execute function stamp();
             create table wanted (id int primary key, owner int references owner);
             create table taken (id int primary key)
             """);
@@ -38,6 +42,7 @@ public sealed class BatchedInsertTests
 
     [TestCase("update item set n = n + 1")]
     [TestCase("update owned set owner = id")]
+    [TestCase("update stamped set n = n + 1")]
     public async Task An_audit_trigger_needs_no_round_trip_for_each_row(string statement)
     {
         for (int node = 0; node < _cluster.Count; node++)

@@ -98,14 +98,16 @@ internal static class FastPathPlanner
     /// <para>Saves: the snapshot, and the requests for a number and for locks, which up to 1,024 rows share.</para>
     /// <para>Correct because: the rows are written in their order before anything could notice that they are missing
     /// (<see cref="InsertBatch"/>). The transaction already holds the table's lock, so its definition cannot have changed.</para>
-    /// <para>Falls back when: that lock is not held yet, or the call is in a block with EXCEPTION. Nothing has been done by then.</para>
+    /// <para>Falls back when: that lock is not held yet, the row needs a transaction id that is not assigned yet, or the call is in a
+    /// block with EXCEPTION. Nothing has been done by then.</para>
     /// </remarks>
     private static bool IsBatchedInsert(StatementPlan plan, PlanContext context) => context.Parameters.Variables?.Block is not null
         && plan is { IsReusable: true, ReadsWhileWriting: false, Rows: { Columns: [], Node: InsertNode { CanBeBatched: true } insert } }
         && insert.Table.Storage.OutdatedUniqueIndexes.Length == 0 && !RevealingRoutines.AreCalledBy(context)
         && plan.Catalog.GetReferences(insert.Table) is { Deferrable: [] } references
         && Array.TrueForAll(references.Outgoing, static link => link.IsToPrimaryKey)
-        && !insert.Values.Concat(insert.Source.Reads!).OfType<BoundExpression>().Any(VolatilityCheck.MayChangeSettings);
+        && !insert.Values.Concat(insert.Source.AndAllBelow().SelectMany(static node => node.Reads ?? [])).OfType<BoundExpression>()
+            .Any(VolatilityCheck.MayChangeSettings);
 
     /// <summary><c>optimistic_autocommit</c>: the fast path for a write outside a transaction block, which locks no rows (R52).</summary>
     /// <remarks>

@@ -46,15 +46,19 @@ internal sealed class InsertBatch
     public bool IsOverdue() => !IsEmpty && ++_turns > TurnsMax;
 
     /// <summary>Evaluates the row of an insert. <paramref name="describe"/> returns the statement's lines in an error's context.</summary>
-    public void Add(InsertNode insert, StatementRun run, Func<EvaluationContext, string> describe)
+    /// <returns>False if that would have to wait. Nothing has been done then.</returns>
+    public bool TryAdd(InsertNode insert, StatementRun run, Func<EvaluationContext, string> describe)
     {
+        if (insert.EvaluateOne(run) is not { } row)
+            return false;
+
         // The rest needs no parameters, so the rows of one statement share a run, and the others' runs die young.
-        SqlValue[] row = insert.EvaluateOne(run);
         _entries.Add(new Entry(Last = insert, _entries is [.., var last] && last.Insert == insert ? last.Run : run, row)
         {
             Describe = describe,
         });
         _bytes += StatementMemory.SizeOf(row);
+        return true;
     }
 
     /// <summary>Postpones foreign key events. Returns false if one of them is not just an immediate check of a child row.</summary>

@@ -72,7 +72,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     public bool IsPlain => Checks is null && OnConflict is null && Triggers is null && Policies is null;
 
     /// <summary>Whether the statement evaluates one row without a wait, and only writes it, as <see cref="InsertBatch"/> needs.</summary>
-    public bool CanBeBatched => IsPlain && (IsSingleRow || Source is SingleRowNode);
+    public bool CanBeBatched => IsPlain && ImmediateRow.CanCompute(Source);
 
     /// <summary>Whether an autocommit execution has to take its locks from the start (R52).</summary>
     /// <remarks>A single row gets the same numbers in a retry. An upsert that always writes its primary key is validated there.</remarks>
@@ -129,10 +129,11 @@ internal sealed class InsertNode : PlanNode, IRowChange
         TryListOwnLocks(locks, row, run) && ParentRows.TryListLocks(locks, Table, row, run.Context);
 
     /// <summary>Evaluates the only row, but draws no numbers yet. Requires <see cref="CanBeBatched"/>.</summary>
-    public SqlValue[] EvaluateOne(StatementRun run)
+    /// <returns>Null if that would have to wait.</returns>
+    public SqlValue[]? EvaluateOne(StatementRun run)
     {
-        SqlValue[] source = new SqlValue[run.Width];
-        source = (Source as ValuesNode)?.RowOf(0, run, source) ?? source;
+        if (ImmediateRow.TryCompute(Source, run) is not { } source)
+            return null;
         SqlValue[] row = new SqlValue[Values.Length];
         for (int i = 0; i < row.Length; i++)
         {

@@ -11,6 +11,10 @@ internal sealed class TransactionCallNode(string function, BoundExpression? argu
 {
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(result.Slot, result.Type)];
 
+    public SqlType Type => result.Type;
+
+    public bool ReturnsOwnId => function is "pg_current_xact_id" or "txid_current";
+
     public static bool Runs(string name) => name is "pg_current_xact_id" or "pg_current_xact_id_if_assigned" or "pg_current_snapshot"
         or "pg_xact_status" or "txid_current" or "txid_current_if_assigned" or "txid_current_snapshot" or "txid_status";
 

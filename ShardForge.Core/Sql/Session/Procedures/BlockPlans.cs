@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Session.FastPath;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Procedures;
@@ -75,8 +76,13 @@ internal sealed class BlockPlanCache
 /// </remarks>
 internal sealed class BlockPlans(BlockProgram program, VariableConflict conflict)
 {
+    private const int DynamicLengthMax = 4_096;
+
     private readonly BlockBinding?[] _values = new BlockBinding?[program.Texts.Count], _plans = new BlockBinding?[program.Texts.Count];
     private DeclaredTypes? _declared;
+
+    // The last statement of each EXECUTE, by the index of the next step. A generic trigger builds the same text for all rows of a table.
+    private DynamicPlan?[]? _dynamic;
 
     public VariableConflict Conflict => conflict;
 
@@ -104,6 +110,27 @@ internal sealed class BlockPlans(BlockProgram program, VariableConflict conflict
 
     /// <summary>Returns the cached plan of a statement if it is still valid, without planning.</summary>
     public BlockBinding? FindPlan(EmbeddedSql sql, BlockRunner runner) => FindValid(ref _plans[sql.Index], runner);
+
+    /// <summary>Returns the statement that the running EXECUTE has parsed before, if it had the same text.</summary>
+    public ParsedStatement? FindDynamic(BlockRunner runner, string text) =>
+        _dynamic?[runner.Next]?.Parsed is { } known && known.Surrounded.Span.SequenceEqual(text) ? known : null;
+
+    public BlockBinding GetDynamic(BlockRunner runner, ParsedStatement parsed, SqlType[] types, bool isOfCursor)
+    {
+        if (_dynamic?[runner.Next] is { Binding.Plan.Estimates.AreOutdated: false } known && ReferenceEquals(known.Parsed, parsed)
+            && known.Binding.Catalog == runner.Context.Catalog
+            && types.Zip(known.Types).All(static pair => ReferenceEquals(pair.First, pair.Second)))
+        {
+            return known.Binding;
+        }
+
+        BlockBinding binding = BlockBinder.BindDynamic(parsed.Statement, types, isOfCursor, runner.Context);
+        if (binding.IsReusable && parsed.Surrounded.Length <= DynamicLengthMax)
+            (_dynamic ??= new DynamicPlan?[program.Steps.Count + 1])[runner.Next] = new DynamicPlan(parsed, types, binding);
+        return binding;
+    }
+
+    private sealed record DynamicPlan(ParsedStatement Parsed, SqlType[] Types, BlockBinding Binding);
 
     private static BlockBinding Keep(ref BlockBinding? place, BlockBinding binding) => binding.IsReusable ? place = binding : binding;
 

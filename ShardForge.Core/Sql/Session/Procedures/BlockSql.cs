@@ -144,7 +144,7 @@ internal sealed class BlockSql
             ?? throw new SqlException(SqlState.NullNotAllowed, "query string argument of EXECUTE is null");
         Datum[] arguments = Array.ConvertAll(
             operands[1..], static each => each.Type == SqlTypes.Unknown ? each with { Type = SqlTypes.Text } : each);
-        IReadOnlyList<ParsedStatement> statements = Parse(text);
+        IReadOnlyList<ParsedStatement> statements = _context.Plans.FindDynamic(_runner, text) is { } known ? [known] : Parse(text);
         if (use != RowsUse.Now && statements.Count != 1)
             throw new SqlException(SqlState.InvalidCursorDefinition, "cannot open multi-query plan as cursor");
         BlockRows rows = new(text, Shape: null, AsyncEnumerable.Empty<List<SqlValue[]>>());
@@ -212,7 +212,7 @@ internal sealed class BlockSql
             || (_runner.Inserts?.Last != insert && !store.Tables!.TryReuse(plan)))
             return false;
         _running = (statement.Sql.Source, false, false);
-        (_runner.Inserts ??= new InsertBatch()).Add(insert, new StatementRun
+        bool isAdded = (_runner.Inserts ??= new InsertBatch()).TryAdd(insert, new StatementRun
         {
             Parameters = _runner.Variables.Lend(binding.Slots),
             Context = _context.Evaluation,
@@ -225,6 +225,8 @@ internal sealed class BlockSql
             References = insert.Table.ForeignKeys.Count == 0 ? null : new ForeignKeyQueue(plan.Catalog, store.Deferred),
         }, statement.Describe);
         _running = null;
+        if (!isAdded)
+            return false;
         _runner.RowCount = 1;
         _runner.Variables.SetFound(isFound: true);
         return true;
@@ -279,7 +281,7 @@ internal sealed class BlockSql
         : throw new SqlException(SqlState.InvalidCursorDefinition, $"cannot open {rows.Binding?.Plan!.Tag ?? "utility"} query as cursor");
 
     private BlockBinding Bind(ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments, RowsUse use) => sql is null
-        ? BlockBinder.BindDynamic(parsed.Statement, Array.ConvertAll(arguments, static each => each.Type), use == RowsUse.Cursor, _context)
+        ? _context.Plans.GetDynamic(_runner, parsed, Array.ConvertAll(arguments, static each => each.Type), use == RowsUse.Cursor)
         : _context.Plans.GetPlan(sql, _runner, sql.CurrentOf is (int slot, _) ? _runner.Cursors.NameIn(slot) : null);
 
     private async ValueTask<BlockRows> RunUtilityAsync(ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments)
