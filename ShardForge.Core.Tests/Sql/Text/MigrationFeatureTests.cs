@@ -15,7 +15,8 @@ public sealed class MigrationFeatureTests
 {
     [Test]
     public async Task Rare_features_match_PostgreSQL(
-        [Values("Encryption.txt", "Migrations.txt", "RareTypes.txt", "RowTypes.txt", "SchemaScripts.txt")] string file)
+        [Values("Encryption.txt", "Migrations.txt", "RareTypes.txt", "RowTypes.txt", "SchemaScripts.txt", "Geometry.txt", "Xml.txt")]
+        string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

@@ -35,7 +35,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         foreach (Table table in tables)
         {
-            if (table is { IsPartitioned: true } or { Parent: not 0 } or { Inherits: not 0 })
+            if (table is { IsPartitioned: true } or { Parent: not 0 } or { Inherits: not [] })
             {
                 throw new InvalidOperationException($"The table {table.Name} is partitioned or has a parent, and cannot be restored by "
                     + "itself. Restore its database under another name, and copy the rows. No table was restored.");

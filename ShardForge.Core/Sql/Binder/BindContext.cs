@@ -239,9 +239,10 @@ internal abstract class BindContext
     }
 
     /// <exception cref="SqlException">42P01: the table does not exist.</exception>
-    public Table GetTable(ObjectName name) => FindTable(name) ?? throw (FindView(name) is null
-        ? MissingRelation(name)
-        : ObjectFinder.WrongKind(ObjectKind.Table, name));
+    public Table GetTable(ObjectName name) => FindTable(name) ?? throw (
+        FindView(name) is not null ? ObjectFinder.WrongKind(ObjectKind.Table, name)
+        : SystemRelation.TryGet(name.Schema ?? SystemRelation.PgCatalog, name.Name, out _)
+            ? SqlException.NotSupported($"Changing the system relation \"{name.Name}\"", name.Position) : MissingRelation(name));
 
     public static SqlException MissingRelation(ObjectName name) =>
         new(SqlState.UndefinedTable, $"relation \"{name}\" does not exist", name.Position);

@@ -15,8 +15,16 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
 {
     public BoundExpression Bind(FunctionCall call, Scope scope)
     {
-        if (!call.IsStored && plan is { View: null, Parameters.Variables: null })
+        if (call is { IsStored: false, Form: not XmlForm } && plan is { View: null, Parameters.Variables: null })
             SizeLimits.CheckArguments(call.Arguments.Count, call.Position);
+
+        // In xmlforest(a), the element keeps its name when the column is renamed.
+        if (call.Form is XmlForm { Keyword: "xmlforest" or "xmlattributes" })
+        {
+            plan.Names?.OutputNames.UnionWith(call.Arguments.Chunk(3)
+                .Where(static each => each[1].Value is BooleanLiteral { Value: true }).Select(static each => each[2].Position));
+        }
+
         if (call.Form is not (null or JsonAggregateForm))
             return BindWith(FormFunctions.Of(call.Form), call, scope);
         if (plan.TryBindRoutine(call, scope) is { } routine)

@@ -40,6 +40,8 @@ internal sealed class SubscriptBinder(BindContext plan)
                 : throw SqlException.NotSupported("A slice of a point", expression.Position);
         }
 
+        if (whole.Type.Category == TypeCategory.Geometric)
+            throw SqlException.NotSupported($"A subscript of type {whole.Type}", expression.Position);
         if (!whole.Type.IsArray)
         {
             throw new SqlException(SqlState.DatatypeMismatch,

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -29,7 +30,7 @@ internal static class SystemColumns
     {
         if (name.Parts[^1] is not ("ctid" or "xmax" or "tableoid") || FindTable(name, scope) is not (Scope owner, ScopeTable names))
             return null;
-        if (plan.Names is not null)
+        if (plan.Names is not null && name.Parts[^1] != "tableoid")
             throw SqlException.NotSupported($"The system column {name.Parts[^1]} in a stored definition", name.Position);
         if (names.Table is null)
         {
@@ -37,7 +38,9 @@ internal static class SystemColumns
                 $"The system column {name.Parts[^1]} of a table with children, or with partitions whose keys differ,", name.Position);
         }
 
-        SlotValue xmin = Read(names.Columns.First(static column => column is { IsSystem: true, Name: "xmin" }), isStored: false);
+        ScopeColumn version = names.Columns.First(static column => column is { IsSystem: true, Name: "xmin" });
+        plan.Names?.Columns.Add(new UsedColumn(name.Position, name.Parts.Count - 1, names, version));
+        SlotValue xmin = Read(version, isStored: false);
         if (name.Parts[^1] == "ctid")
         {
             BoundExpression[] parts = [.. names.Table.PrimaryKey.Columns
@@ -47,8 +50,9 @@ internal static class SystemColumns
 
         if (name.Parts[^1] == "tableoid")
         {
-            return new CaseValue(SqlTypes.Oid, TypeModifier.None, [new NullTestValue(xmin, isNegated: false),
-                new ConstantValue(SqlTypes.Oid, SqlValue.Null), new ConstantValue(SqlTypes.Oid, SqlValue.From((long)names.RelationOid))]);
+            SqlFunction function = FormFunctions.Of(new TableOidForm())[0];
+            return new FunctionValue(new ResolvedFunction(function, function.Arguments, function.Result),
+                [new ConstantValue(SqlTypes.Oid, SqlValue.From((long)names.RelationOid)), xmin]);
         }
 
         if (names.Inserted is not { } inserted)

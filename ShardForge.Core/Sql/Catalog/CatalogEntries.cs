@@ -83,8 +83,11 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
     /// <summary>The default expression, or null if there is none. A sequence default is written as <c>nextval(</c>oid<c>)</c>.</summary>
     public string? Default { get; init; }
 
+    /// <summary>The expression of a generated column, or null.</summary>
+    public string? Generated { get; init; }
+
     /// <summary>The expression in <c>pg_attrdef</c>: the default, or the expression of a generated column.</summary>
-    public string? Expression => Column?.Generated ?? Default;
+    public string? Expression => Generated ?? Default;
 
     public uint ExpressionOid => (Relation.Oid * 2_048) + (uint)Number;
 

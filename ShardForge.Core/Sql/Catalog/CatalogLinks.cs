@@ -159,8 +159,8 @@ internal sealed class CatalogLinks
         keys.AddRange(MarkIf(table.Statistics.Count > 0, CatalogMark.Statistics));
         if (table.Parent != 0)
             keys.Add(UseOf(table.Parent));
-        if (table.Inherits != 0)
-            keys.Add(UseOf(table.Inherits));
+        foreach (long parent in table.Inherits)
+            keys.Add(UseOf(parent));
         foreach (Column column in table.Columns)
         {
             if ((column.Default ?? column.Generated) is { } text)

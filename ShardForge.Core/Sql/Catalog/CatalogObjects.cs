@@ -212,6 +212,7 @@ internal sealed class CatalogObjects
             new ColumnEntry(entry, i + 1, column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
             {
                 Default = DefaultOf(column),
+                Generated = column.Generated is { } text ? WithTypeOf(column, text) : null,
                 Sequence = Array.FindLast(owned, each => each.OwnerColumn == column.Id) is { } sequence ? FindEntry(sequence.Id) : null,
             })];
         entry.Indexes = [.. table.Indexes.Where(static index => !index.IsHidden).Select(index => CreateIndex(entry, table, index))];
@@ -266,17 +267,16 @@ internal sealed class CatalogObjects
                 : $"NULL::{NameOfAnyLength(column.Type)}";
         }
 
-        // The fields of an interval type, such as "interval day", decide what '5' means, so the cast keeps them.
         if (column.Default is { } text)
-        {
-            return !text.StartsWith('\'') && !text.StartsWith("E'", StringComparison.Ordinal) ? text
-                : column.Type == SqlTypes.Interval ? $"({text})::{TypeModifier.Format(column.Type, column.Modifier)}"
-                : $"({text})::{NameOfAnyLength(column.Type)}";
-        }
-
+            return WithTypeOf(column, text);
         return column is { SequenceId: { } id, Identity: IdentityKind.None } && _image.FindSequence(id) is not null
             ? $"nextval({Oids.Of(id)})" : null;
     }
+
+    // Gives a bare literal its type. The fields of an interval type, such as "interval day", decide what '5' means, so the cast keeps them.
+    private static string WithTypeOf(Column column, string text) => text is not (['\'', ..] or ['E', '\'', ..]) ? text
+        : column.Type == SqlTypes.Interval ? $"({text})::{TypeModifier.Format(column.Type, column.Modifier)}"
+        : $"({text})::{NameOfAnyLength(column.Type)}";
 
     // A cast to "character" or "bit" would cut the value to a length of 1.
     private static string NameOfAnyLength(SqlType type) =>

@@ -65,7 +65,8 @@ internal sealed class CatalogTypes(CatalogImage catalog)
     };
 
     /// <summary>Whether a released build lacked this built-in type, so that a program may mean its own by that name.</summary>
-    public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml";
+    public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml"
+        or "lseg" or "path" or "box" or "polygon" or "line" or "circle";
 
     public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)
         ?? ((catalog.IsTaken(schema, name) || SystemRelation.TryGet(schema, name, out _))

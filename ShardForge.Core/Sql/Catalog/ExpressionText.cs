@@ -62,6 +62,11 @@ internal static class ExpressionText
             case FunctionCall { Form: JsonBuildForm form } call:
                 AppendJson(text, call, form);
                 break;
+            case FunctionCall { Form: XmlForm { Keyword: "is document" } } call:
+                AppendParts(text, call.Arguments[0].Value, " IS DOCUMENT)");
+                break;
+            case FunctionCall { Form: XmlForm form }:
+                throw SqlException.NotSupported($"{form.Keyword.ToUpperInvariant()} in a definition", expression.Position);
             case FunctionCall call:
                 AppendCall(text, call);
                 break;

@@ -5,14 +5,17 @@ internal static class Inheritance
 {
     /// <summary>Returns a table's own children, in the order of their creation.</summary>
     public static IEnumerable<Table> HeirsOf(this CatalogImage catalog, Table table) =>
-        table.HasHadHeirs ? catalog.UsersOf(table.Id, catalog.FindTable).Where(each => each.Inherits == table.Id) : [];
+        table.HasHadHeirs ? catalog.UsersOf(table.Id, catalog.FindTable).Where(each => each.Inherits.Contains(table.Id)) : [];
 
-    /// <summary>Returns a table and its children or partitions, level by level.</summary>
+    /// <summary>Whether a table has a check of this name that its children inherit.</summary>
+    public static bool Hands(this Table table, string check) => table.Checks.Any(each => each.Name == check && !each.IsNoInherit);
+
+    /// <summary>Returns a table and its children or partitions, level by level and each once.</summary>
     public static List<Table> FamilyOf(this CatalogImage catalog, Table table)
     {
         List<Table> family = catalog.TreeOf(table);
         for (int i = 0; i < family.Count; i++)
-            family.AddRange(catalog.HeirsOf(family[i]));
+            family.AddRange(catalog.HeirsOf(family[i]).Where(heir => heir.Inherits is [_] || !family.Exists(each => each.Id == heir.Id)));
         return family;
     }
 

@@ -28,8 +28,8 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 {
     public const string Plpgsql = "plpgsql";
 
-    /// <summary>The role of the first part of an operator, and of a cast.</summary>
-    public const string OperatorRole = "operator", CastRole = "cast";
+    /// <summary>The role of the first part of an operator, of a cast, and of a function in C.</summary>
+    public const string OperatorRole = "operator", CastRole = "cast", LibraryRole = "library";
 
     /// <summary>The name of every cast. Its schema is <c>pg_catalog</c>, and its parameters are the source and the target.</summary>
     public const string CastName = DerivedRoutineParser.CastName;
@@ -65,7 +65,7 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
     public IReadOnlyList<RoutineSetting> AllSettings => Settings.Count > 0 || SearchPath is null ? Settings
         : [new RoutineSetting("search_path", string.Join(", ", SearchPath.Select(Identifiers.Quote)))];
 
-    /// <summary>What an aggregate, an operator or a cast consists of. A function or procedure has no parts.</summary>
+    /// <summary>What an aggregate, an operator or a cast consists of. A routine in SQL or PL/pgSQL has no parts.</summary>
     public IReadOnlyList<RoutinePart> Parts { get; init; } = [];
 
     public RoutinePart? FindPart(string role) => Parts.FirstOrDefault(part => part.Role == role);
@@ -79,7 +79,10 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
     /// <summary>Whether the routine is called by its name, and has a row in <c>pg_proc</c>.</summary>
     public bool IsCallable => !IsOperator && !IsCast;
 
-    public string Language => Extension is not null ? "c" : IsAggregate ? "internal" : IsProcedural ? Plpgsql : "sql";
+    /// <summary>The file that a function in the language C names, or null. The body of such a function is its symbol.</summary>
+    public string? Library => Parts is [{ Role: LibraryRole } part] ? part.Text : null;
+
+    public string Language => (Extension ?? Library) is not null ? "c" : IsAggregate ? "internal" : IsProcedural ? Plpgsql : "sql";
 
     /// <summary>
     /// The letter for <c>proparallel</c>. Like COST, ROWS and LEAKPROOF, it is shown in the catalog and has no other effect.

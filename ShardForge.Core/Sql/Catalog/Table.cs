@@ -72,8 +72,8 @@ internal sealed record Table
 
     public bool IsPartitioned => Strategy != PartitionStrategy.None;
 
-    /// <summary>The id of the table that INHERITS has named, or 0.</summary>
-    public long Inherits { get; init; }
+    /// <summary>The ids of the tables that INHERITS has named, in that order.</summary>
+    public IReadOnlyList<long> Inherits { get; init; } = [];
 
     /// <summary>Whether another table has ever inherited from this one. No other table is searched for children.</summary>
     public bool HasHadHeirs { get; init; }

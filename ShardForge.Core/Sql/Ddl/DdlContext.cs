@@ -176,9 +176,15 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
         {
             Cancellation.ThrowIfCancellationRequested();
             string name = Join(parts, number == 0 ? label : $"{label}{number}");
-            if (!taken.Contains(name) && !IsTaken(schema, name))
+            if (!taken.Contains(name) && !IsTaken(schema, name) && (label is "idx" or "seq" or "stat" || !IsOfOtherConstraint(name)))
                 return name;
         }
+
+        // After "alter table t rename to old", the foreign key of a new table t is t_a_fkey1, and later migrations rely on that name.
+        // The table's own family is left to the caller, who knows what the statement has dropped.
+        bool IsOfOtherConstraint(string name) => Catalog.Links.Named(name).Select(Catalog.FindTable).Any(other => other?.Schema == schema
+            && (other.Checks.Any(each => each.Name == name) || other.ForeignKeys.Any(each => each.Name == name))
+            && !(Catalog.TryGetTable(schema, parts[0], out Table? own) && Catalog.FamilyOf(own).Exists(each => each.Id == other.Id)));
     }
 
     /// <summary>Whether a relation name is in use. The name of an index or sequence that this statement has dropped is free.</summary>

@@ -70,7 +70,7 @@ internal sealed class DdlLocks(DdlContext context)
         }
         catch (SqlException error) when (error.SqlState == SqlState.Deadlock && context.Evaluation.Frame is null
             && context.Schema.Session.Transaction is { Status: TransactionStatus.Idle } or { IsImplicit: true }
-            && wanted.Any(each => Catalog.FindTable(each.Id) is { Parent: not 0 } or { Inherits: not 0 }))
+            && wanted.Any(each => Catalog.FindTable(each.Id) is { Parent: not 0 } or { Inherits: not [] }))
         {
             if (Tables.TryGiveWay())
                 throw new StatementOutdatedException();

@@ -41,8 +41,10 @@ internal static class SqlState
     public const string InvalidLimit = "2201W";
     public const string InvalidOffset = "2201X";
     public const string CharacterNotInRepertoire = "22021";
+    public const string NotAnXmlDocument = "2200L";
     public const string InvalidXmlDocument = "2200M";
     public const string InvalidXmlContent = "2200N";
+    public const string InvalidXmlComment = "2200S";
     public const string InvalidSampleRepeat = "2202G";
     public const string InvalidSampleArgument = "2202H";
     public const string InvalidParameterValue = "22023";

@@ -11,14 +11,13 @@ internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =
     [
-        "line", "lseg", "box", "path", "polygon", "circle",
-        "macaddr8", "query_int", "regoper",
+        "macaddr8", "regoper",
         "anycompatiblemultirange", "internal",
     ];
 
     private static readonly HashSet<string> s_functions =
     [
-        "xmlagg", "xmlcomment",
+        "area", "bound_box", "center", "diagonal", "diameter", "isclosed", "isopen", "npoints", "pclose", "popen", "radius", "slope",
         "query_to_xml", "table_to_xml", "lo_create", "lo_creat", "lo_open", "lo_get", "lo_from_bytea", "lo_import", "lo_unlink",
         "armor", "dearmor", "pgp_key_id", "pgp_pub_encrypt", "pgp_pub_decrypt",
         "cash_words", "cashlarger", "cashsmaller", "crosstab2", "crosstab3", "crosstab4", "connectby", "normal_rand",

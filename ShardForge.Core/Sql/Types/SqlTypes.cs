@@ -57,6 +57,18 @@ internal static class SqlTypes
     public static readonly SqlType Lsn = Of("pg_lsn", 3220, 3221, TypeCategory.User, new LsnFormat(), length: 8);
     public static readonly SqlType Xml = Of("xml", 142, 143, TypeCategory.User, new XmlFormat());
     public static readonly SqlType Point = Of("point", 600, 1017, TypeCategory.Geometric, new PointFormat(), length: 16);
+
+    /// <summary>The other geometric types.</summary>
+    public static readonly IReadOnlyList<SqlType> Shapes =
+    [
+        Of("lseg", 601, 1018, TypeCategory.Geometric, new ShapeFormat("lseg"), length: 32),
+        Of("path", 602, 1019, TypeCategory.Geometric, new ShapeFormat("path")),
+        Of("box", 603, 1020, TypeCategory.Geometric, new ShapeFormat("box"), length: 32),
+        Of("polygon", 604, 1027, TypeCategory.Geometric, new ShapeFormat("polygon")),
+        Of("line", 628, 629, TypeCategory.Geometric, new ShapeFormat("line"), length: 24),
+        Of("circle", 718, 719, TypeCategory.Geometric, new ShapeFormat("circle"), length: 24),
+    ];
+
     public static readonly SqlType Xid8 = Of("xid8", 5069, 271, TypeCategory.User, new Xid8Format(), length: 8);
     public static readonly SqlType Snapshot = Of("pg_snapshot", 5038, 5039, TypeCategory.User, new SnapshotFormat());
     public static readonly SqlType TxidSnapshot = Of("txid_snapshot", 2970, 2949, TypeCategory.User, new SnapshotFormat());
@@ -215,6 +227,7 @@ internal static class SqlTypes
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
         AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, CString, AnyMultirange, EventTrigger, DdlCommand, .. Multiranges,
+        .. Shapes,
     ];
 
     public static IReadOnlyList<SqlType> WithArrays { get; } = [.. All, .. Arrays()];

@@ -39,7 +39,7 @@ internal sealed class AggregateCall
 
     /// <summary>Whether the accumulator retains all its input values, as that of <c>array_agg</c> does.</summary>
     public bool Collects => _collects ??= Function.RetainsInputs
-        || Function.Name is "array_agg" or "string_agg" or "mode" or "percentile_cont" or "percentile_disc"
+        || Function.Name is "array_agg" or "string_agg" or "xmlagg" or "mode" or "percentile_cont" or "percentile_disc"
         or "json_agg" or "jsonb_agg" or "json_object_agg" or "jsonb_object_agg";
 
     public IEnumerable<BoundExpression?> Reads => [Filter, .. Arguments, .. OrderBy.Select(static key => key.Value)];

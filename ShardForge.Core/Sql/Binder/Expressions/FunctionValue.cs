@@ -168,5 +168,7 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
 internal static class CastErrors
 {
     public static SqlException CannotCast(SqlType source, SqlType target, int position) =>
-        new(SqlState.CannotCoerce, $"cannot cast type {source} to {target}", position);
+        (source.Category, target.Category) is (TypeCategory.Geometric, TypeCategory.Geometric)
+            ? SqlException.NotSupported($"A cast from {source} to {target}", position)
+            : new(SqlState.CannotCoerce, $"cannot cast type {source} to {target}", position);
 }

@@ -120,7 +120,7 @@ internal sealed class DependencyGraph(DdlContext context)
     private IEnumerable<uint> NeedsOfPartitioning(Table table) => table.Indexes.Where(static index => index.IsPartitionKey)
         .SelectMany(key => key.Expressions.SelectMany(text => _texts.Bind(text, table.Columns).Needs)
             .Concat(table.Columns.Where(key.DependsOn).Select(static column => column.DeclaredType.Oid)))
-        .Concat(((long[])[table.Parent, table.Inherits]).Where(static id => id != 0).Select(Oids.Of));
+        .Concat(table.Inherits.Append(table.Parent).Where(static id => id != 0).Select(Oids.Of));
 
     private IEnumerable<uint> NeedsOf(Routine routine) =>
     [
@@ -191,7 +191,7 @@ internal sealed class DependencyGraph(DdlContext context)
         IEnumerable<uint> ExtensionsOf(TableIndex index) => index.Method is null ? [] : table.Storage.LayoutOf(index).Classes
             .Select(each => _catalog.Extensions.OwnerOfOperatorClass(each.Name, each.Method)?.Oid).OfType<uint>();
 
-        IEnumerable<uint> Needs(string? text) => text is null ? [] : _texts.Bind(text, table.Columns).Needs;
+        IEnumerable<uint> Needs(string? text) => text is null ? [] : _texts.Bind(text, table.Columns, table: table).Needs;
 
         // A CHECK constraint or index is dropped with any of its columns, and is then not listed separately.
         IEnumerable<uint> NeedsBeyondColumns(string text) => Needs(text).Except(table.Columns

@@ -71,6 +71,8 @@ internal sealed class RoutineDefinitions(DdlContext context)
     // An older node would take the routine for a function in SQL, or ignore its settings.
     private async ValueTask RequireFeaturesAsync(Routine routine)
     {
+        if (routine.Library is not null)
+            _ = ExtensionCalls.BindLibraryBody(routine);
         if (routine.IsProcedural || routine.Settings.Count + routine.Parts.Count > 0)
         {
             await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation,
@@ -115,13 +117,19 @@ internal sealed class RoutineDefinitions(DdlContext context)
         bool isProcedural = language == Routine.Plpgsql;
         if (isProcedural && create.BodyKind != RoutineBodyKind.Text)
             throw Invalid("inline SQL function body only valid for language SQL");
-        if (language != "sql" && !isProcedural)
+        IReadOnlyList<string> source = create.Options.FirstOrDefault(static option => option.Name == "as")?.Values ?? [];
+        bool isNative = language == "c" && source is ["$libdir/unaccent" or "unaccent", "unaccent_dict"];
+        if (isNative && !context.Evaluation.Server!.User.IsSuperuser)
+            throw AccessErrors.Denied("permission denied for language c");
+        if (language != "sql" && !isProcedural && !isNative)
         {
             throw language is "c" or "internal"
                 ? SqlException.NotSupported($"A function or procedure in language {language}", create.Position)
                 : new SqlException(SqlState.UndefinedObject, $"language \"{language}\" does not exist");
         }
 
+        if (source.Count > 1 && !isNative)
+            throw Invalid($"only one AS item needed for language \"{language}\"");
         if (create.Parameters.Count > ParametersMax)
             throw new SqlException(SqlState.TooManyArguments, $"functions cannot have more than {ParametersMax} arguments");
         List<RoutineParameter> parameters = [];
@@ -141,6 +149,8 @@ internal sealed class RoutineDefinitions(DdlContext context)
             ReturnsSet = create.Result?.IsSetOf ?? parameters.Exists(static each => each.Mode == ParameterMode.Table),
             Body = create.Body ?? throw Invalid("no function body specified"),
             BodyKind = create.BodyKind,
+            Parts = isNative ? [new RoutinePart(Routine.LibraryRole, source[0], Oid: 0)] : [],
+            Cost = isNative ? 1 : 100,
         };
         return create.Options.Where(static option => option.Name is not ("as" or "language")).Aggregate(routine, Apply);
     }

@@ -28,13 +28,17 @@ internal sealed class StoredTexts(DdlContext context)
 
     /// <summary>
     /// Binds an expression. <paramref name="type"/> is the target type, which a default that is an untyped literal needs.
+    /// <paramref name="table"/> is needed if the expression may name the whole row.
     /// </summary>
-    public BoundText Bind(string text, IEnumerable<Column> columns, SqlType? type = null)
+    public BoundText Bind(string text, IEnumerable<Column> columns, SqlType? type = null, Table? table = null)
     {
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
         Scope scope = new(outer: null);
-        scope.Tables.Add(
-            new ScopeTable("", [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+        scope.Tables.Add(new ScopeTable(table?.Name ?? "", [.. columns.Select(
+            column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })])
+        {
+            RelationOid = table is null ? 0 : Oids.Of(table.Id),
+        });
         return Collect(text, plan, () =>
         {
             BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
@@ -299,6 +303,6 @@ internal sealed class StoredTexts(DdlContext context)
             .All(static pair => pair.First.Value.AsSpan().SequenceEqual(pair.Second.Value)))
             context.Change.Replace(table, changed);
 
-        string? Change(string? text, SqlType? type = null) => text is null ? null : change(Bind(text, table.Columns, type));
+        string? Change(string? text, SqlType? type = null) => text is null ? null : change(Bind(text, table.Columns, type, table));
     }
 }

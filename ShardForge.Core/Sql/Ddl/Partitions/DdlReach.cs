@@ -27,14 +27,14 @@ internal static class DdlReach
 
         // With ONLY, what the children have inherited becomes their own, and the partitions are checked for NOT NULL.
         DropColumn => true,
-        DropConstraint drop => table.IsPartitioned || InheritanceAlteration.Hands(table, drop.Constraint),
+        DropConstraint drop => table.IsPartitioned || table.Hands(drop.Constraint),
         SetColumnNullable { IsNullable: false } set => !isOnly || (table.IsPartitioned && IsNullable(table, set.Column)),
         AddConstraint { Constraint: KeyConstraint { IsPrimary: true } key } =>
             !isOnly || (table.IsPartitioned && key.Columns.Any(name => IsNullable(table, name))),
         AddConstraint { Constraint: CheckConstraint check } => !isOnly && !check.IsNoInherit,
         AddConstraint or AlterConstraint or SetTriggerMode => !isOnly && table.IsPartitioned,
-        ValidateConstraint validate => !isOnly && InheritanceAlteration.Hands(table, validate.Constraint),
-        RenameConstraint rename => !isOnly && InheritanceAlteration.Hands(table, rename.Constraint),
+        ValidateConstraint validate => !isOnly && table.Hands(validate.Constraint),
+        RenameConstraint rename => !isOnly && table.Hands(rename.Constraint),
         _ => !isOnly,
     };
 

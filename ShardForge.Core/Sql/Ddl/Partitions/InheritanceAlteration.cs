@@ -9,15 +9,22 @@ internal sealed class InheritanceAlteration(DdlContext context)
 {
     private readonly PartitionSteps _steps = new(context);
 
+    // A table with several parents is reached through each of them, but takes every action once.
+    private readonly HashSet<(long Table, AlterAction Action)> _done = [];
+
     public async ValueTask RunAsync(Alter alter, Table table)
     {
-        Table? parent = table.Inherits == 0 ? null : context.Catalog.GetTable(table.Inherits);
-        bool hasHeirs = context.Catalog.HeirsOf(table).Any();
+        List<Table> family = context.Catalog.FamilyOf(table);
+        bool hasHeirs = family.Count > 1;
+        long[] outside = [.. family.SelectMany(static each => each.Inherits).Except(family.Select(static each => each.Id))];
         foreach (AlterAction action in alter.Actions)
         {
-            if (parent is not null && ChangesPartOf(parent, action))
-                throw new SqlException(SqlState.InvalidTableDefinition,
-                    $"cannot change what \"{table.Name}\" inherits from \"{parent.Name}\"");
+            if ((action is DropColumn or DropConstraint ? table.Inherits : outside).Select(context.Catalog.GetTable)
+                .FirstOrDefault(each => ChangesPartOf(each, action)) is { } parent)
+            {
+                throw new SqlException(SqlState.InvalidTableDefinition, $"cannot change what is inherited from \"{parent.Name}\"");
+            }
+
             if (hasHeirs && alter.IsOnly && NeedsHeirs(table, action))
             {
                 throw new SqlException(
@@ -35,17 +42,14 @@ internal sealed class InheritanceAlteration(DdlContext context)
         await AlterAsync(table, alter.Actions, alter.IsOnly).ConfigureAwait(false);
     }
 
-    /// <summary>Whether a table has a check of this name that its children inherit.</summary>
-    public static bool Hands(Table table, string check) => table.Checks.Any(each => each.Name == check && !each.IsNoInherit);
-
     private static bool ChangesPartOf(Table parent, AlterAction action) => action switch
     {
         DropColumn drop => parent.FindColumn(drop.Column) >= 0,
         RenameColumn rename => parent.FindColumn(rename.Column) >= 0,
         SetColumnType set => parent.FindColumn(set.Column) >= 0,
         DropExpression drop => parent.FindColumn(drop.Column) >= 0,
-        DropConstraint drop => Hands(parent, drop.Constraint),
-        RenameConstraint rename => Hands(parent, rename.Constraint),
+        DropConstraint drop => parent.Hands(drop.Constraint),
+        RenameConstraint rename => parent.Hands(rename.Constraint),
         _ => false,
     };
 
@@ -53,7 +57,7 @@ internal sealed class InheritanceAlteration(DdlContext context)
     {
         AddColumn or SetColumnType or RenameColumn or DropExpression
             or AddConstraint { Constraint: CheckConstraint { IsNoInherit: false } } => true,
-        RenameConstraint rename => Hands(table, rename.Constraint),
+        RenameConstraint rename => table.Hands(rename.Constraint),
         ValidateConstraint validate => table.Checks.Any(each => each.Name == validate.Constraint && !each.IsValidated && !each.IsNoInherit),
         _ => false,
     };
@@ -63,19 +67,23 @@ internal sealed class InheritanceAlteration(DdlContext context)
         StackGuard.Check();
         await _steps.AlterAsync(table, actions).ConfigureAwait(false);
         Table changed = (await _steps.ReadCatalogAsync().ConfigureAwait(false)).GetTable(table.Id);
-        foreach (Table heir in context.Catalog.HeirsOf(table))
+        foreach (long id in context.Catalog.HeirsOf(table).Select(static each => each.Id))
         {
-            AlterAction[] own = isOnly ? [] : [.. actions.SelectMany(action => Translate(action, table, changed, heir)),
+            // A child keeps what another parent still hands down.
+            CatalogImage catalog = await _steps.ReadCatalogAsync().ConfigureAwait(false);
+            Table heir = catalog.GetTable(id);
+            AlterAction[] own = isOnly ? [] : [.. actions.Where(action => action is DropColumn or DropConstraint
+                    ? !heir.Inherits.Any(parent => ChangesPartOf(catalog.GetTable(parent), action))
+                    : _done.Add((id, action))).SelectMany(action => Translate(action, table, changed, heir)),
                 .. changed.Checks.Where(check => check.Id >= table.NextPartId && !check.IsNoInherit
                     && PartitionSteps.FindCopy(changed, check, heir, SqlState.DuplicateObject) is null).Select(Add)];
             if (own.Length > 0)
                 await AlterAsync(heir, own, isOnly: false).ConfigureAwait(false);
 
-            // What is new comes from the parent, and what the parent has lost is the child's own now.
-            Table now = (await _steps.ReadCatalogAsync().ConfigureAwait(false)).GetTable(heir.Id);
-            HashSet<int> shared = [.. now.Columns.Where(each => changed.FindColumn(each.Name) >= 0).Select(static each => each.Id),
-                .. now.Checks.Where(each => Hands(changed, each.Name)).Select(static each => each.Id)];
-            Table marked = InheritanceRunner.WithInherited(now, (id, was) => shared.Contains(id) && (was || id >= heir.NextPartId));
+            // After DROP with ONLY, the part is the child's own, whatever its other parents have.
+            catalog = await _steps.ReadCatalogAsync().ConfigureAwait(false);
+            Table now = catalog.GetTable(id);
+            Table marked = InheritanceRunner.WithInherited(isOnly ? actions.Aggregate(now, Adopt) : now, catalog, heir.NextPartId);
             if (!marked.Columns.SequenceEqual(now.Columns) || !marked.Checks.SequenceEqual(now.Checks))
                 await _steps.ReplaceAsync(heir.Id, _ => marked).ConfigureAwait(false);
         }
@@ -83,6 +91,13 @@ internal sealed class InheritanceAlteration(DdlContext context)
         static AlterAction Add(TableCheckConstraint check) => new AddConstraint(0,
             new CheckConstraint(0, check.Name, SqlParser.ParseExpression(check.Condition)) { IsNotValid = !check.IsValidated });
     }
+
+    private static Table Adopt(Table heir, AlterAction drop) => heir with
+    {
+        Columns = [.. heir.Columns.Select(each => each.Name == (drop as DropColumn)?.Column ? each with { IsInherited = false } : each)],
+        Checks = [.. heir.Checks.Select(
+            each => each.Name == (drop as DropConstraint)?.Constraint ? each with { IsInherited = false } : each)],
+    };
 
     /// <summary>Returns what a child has to do for an action of its parent, apart from adding checks.</summary>
     private static IEnumerable<AlterAction> Translate(AlterAction action, Table parent, Table changed, Table heir)
@@ -103,8 +118,8 @@ internal sealed class InheritanceAlteration(DdlContext context)
             DropConstraint drop when heir.Checks.Any(each => each.Name == drop.Constraint && each.IsInherited) => [action],
             SetColumnType or RenameColumn or SetColumnDefault or SetColumnNullable or DropExpression
                 or SetColumnSetting { Setting.Name: "statistics" or "storage" } => [action],
-            RenameConstraint rename when Hands(parent, rename.Constraint) => [action],
-            ValidateConstraint validate when Hands(parent, validate.Constraint) => [action],
+            RenameConstraint rename when parent.Hands(rename.Constraint) => [action],
+            ValidateConstraint validate when parent.Hands(validate.Constraint) => [action],
             AddConstraint { Constraint: KeyConstraint { IsPrimary: true } key } =>
                 key.Columns.Select(static AlterAction (column) => new SetColumnNullable(0, column, IsNullable: false)),
             _ => [],

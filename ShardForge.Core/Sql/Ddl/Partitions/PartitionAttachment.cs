@@ -64,7 +64,7 @@ internal sealed class PartitionAttachment(DdlContext context)
         await _steps.LockTreeAsync(table, TableLockMode.AccessExclusive).ConfigureAwait(false);
         if (table.Parent != 0)
             throw new SqlException(SqlState.WrongObjectType, $"\"{table.Name}\" is already a partition");
-        if (table.Inherits != 0 || Catalog.HeirsOf(table).Any())
+        if (table.Inherits.Count > 0 || Catalog.HeirsOf(table).Any())
             throw new SqlException(SqlState.WrongObjectType, "cannot attach inheritance parent or child as partition");
         if (Catalog.LineOf(parent).Any(each => each.Id == table.Id))
         {

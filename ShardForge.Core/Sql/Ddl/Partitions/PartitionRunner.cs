@@ -20,9 +20,9 @@ internal sealed class PartitionRunner(DdlContext context)
             case CreateTable { PartitionOf: { } of } create:
                 await new PartitionAttachment(context).CreateAsync(create, of).ConfigureAwait(false);
                 return "CREATE TABLE";
-            case CreateTable { Inherits: { } parent } create when !context.Catalog.IsTaken(context.SchemaOf(create.Name), create.Name.Name)
+            case CreateTable { Inherits: not [] } create when !context.Catalog.IsTaken(context.SchemaOf(create.Name), create.Name.Name)
                 && !create.IsStep:
-                await new InheritanceRunner(context).CreateAsync(create, parent).ConfigureAwait(false);
+                await new InheritanceRunner(context).CreateAsync(create).ConfigureAwait(false);
                 return "CREATE TABLE";
             case Alter { Actions: [SetParent set] } alter when context.CreatePlan().FindTable(alter.Name) is { } table:
                 await new InheritanceRunner(context).SetParentAsync(table, set).ConfigureAwait(false);
@@ -30,7 +30,7 @@ internal sealed class PartitionRunner(DdlContext context)
 
             // DROP … CASCADE has a step of its own for each table.
             case Alter { Kind: ObjectKind.Table, IsStep: false } alter when !context.Evaluation.SkipsPrivilegeChecks
-                && context.CreatePlan().FindTable(alter.Name) is { } table && (table.Inherits != 0 || Catalog.HeirsOf(table).Any())
+                && context.CreatePlan().FindTable(alter.Name) is { } table && (table.Inherits.Count > 0 || Catalog.HeirsOf(table).Any())
                 && alter.Actions is not [AttachPartition or DetachPartition or RenameTo or SetSchema]:
                 await new InheritanceAlteration(context).RunAsync(alter, table).ConfigureAwait(false);
                 return "ALTER TABLE";

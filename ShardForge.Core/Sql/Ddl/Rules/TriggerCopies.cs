@@ -11,7 +11,7 @@ internal sealed class TriggerCopies(DdlContext context)
     public void Check(RowRuleStatement statement, RelationEntry relation, RowRules rules)
     {
         if (statement is CreateTrigger { Transitions.Count: > 0 } create && create.Type.HasFlag(TriggerType.Row)
-            && relation.Table is { IsPartitioned: true } or { Parent: not 0 } or { Inherits: not 0 })
+            && relation.Table is { IsPartitioned: true } or { Parent: not 0 } or { Inherits: not [] })
         {
             throw new SqlException(
                 SqlState.FeatureNotSupported, "ROW triggers with transition tables are not supported on partitions and child tables");

@@ -89,7 +89,7 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
         return NamesOf(id, catalog).All(name => catalog.HasSchema(name.Schema)
                 && catalog.Links.Named(name.Schema, name.Name).Sum(other => NamesOf(other, catalog).Count(each => each == name)) == 1)
             && (table is not { Parent: not 0 } || catalog.FindTable(table.Parent) is not null)
-            && (table is not { Inherits: not 0 } || catalog.FindTable(table.Inherits) is not null)
+            && (table?.Inherits ?? []).All(parent => catalog.FindTable(parent) is not null)
             && (catalog.Defined.Find(Oids.Of(id)) is not { Schema: not SystemRelation.PgCatalog } defined || catalog.HasSchema(defined.Schema))
             && (table?.ForeignKeys ?? []).Concat(losesKeys ? catalog.ReferencesTo(id).Select(static reference => reference.Key) : [])
                 .All(key => catalog.FindTable(key.ReferencedTable) is { } target && key.TryFindTarget(target) is not null);

@@ -21,6 +21,7 @@ internal static class NewerExpressions
     private static readonly string[] s_functionParts =
     [
         "tsvector", "tsquery", "pg_current_xact_id", "pg_current_snapshot", "multirange", "point", "pg_input_", "pg_column_size",
+        "box", "circle", "lseg", "xmlcomment",
         "xml_is_", "xpath", "any_value", "range_agg", "agg_strict", "agg_unique", "uuid_in", "uuid_out", "textin", "textout", "int4in",
         "int4out", "int8in", "int8out", "boolin", "boolout", "byteain", "byteaout", "json_in", "json_out", "jsonb_in", "jsonb_out",
         "date_add", "date_subtract", "array_sample", "array_shuffle", "random_normal", "pg_wal_lsn_diff", "pg_sleep_", "typmodin",
@@ -37,6 +38,7 @@ internal static class NewerExpressions
         SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
         SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary, SqlTypes.RegOperator,
         SqlTypes.Cid, SqlTypes.Lsn, SqlTypes.Xml, SqlTypes.Point, SqlTypes.CString, SqlTypes.AnyMultirange, .. SqlTypes.Multiranges,
+        .. SqlTypes.Shapes,
     ];
 
     /// <summary>Raises the feature level if the expressions of some tables need that.</summary>

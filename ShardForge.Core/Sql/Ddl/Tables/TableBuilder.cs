@@ -40,8 +40,8 @@ internal sealed class TableBuilder
     public Table Build(CreateTable create)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_context.Cancellation);
-        if (create.Inherits is { } parent)
-            AddParent(parent);
+        foreach (ObjectName parent in create.Inherits)
+            AddParent(parent, create);
 
         // Columns and LIKE clauses are added in their written order.
         foreach (SyntaxNode part in create.Columns.Concat<SyntaxNode>(create.Likes).OrderBy(static part => part.Position))
@@ -53,14 +53,10 @@ internal sealed class TableBuilder
             SizeLimits.CheckColumns(_columns.Count);
         }
 
-        foreach (ColumnDefinition column in create.Columns)
-        {
-            foreach (Constraint constraint in column.Constraints)
-                AddConstraint(constraint, column.Name);
-        }
-
-        foreach (Constraint constraint in create.Constraints)
-            AddConstraint(constraint, columnName: null);
+        IEnumerable<Constraint> ofColumns = create.Columns.SelectMany(static column => column.Constraints,
+            static (column, each) => each is KeyConstraint key ? key with { Columns = [column.Name] } : each);
+        foreach (Constraint constraint in KeyConstraint.Merge(ofColumns.Concat(create.Constraints)))
+            AddConstraint(constraint);
         if (!_indexes.Exists(static index => index.IsPrimary))
             AddHiddenKey();
         Table table = new()
@@ -142,14 +138,21 @@ internal sealed class TableBuilder
         Put(BuildColumn(definition, TakeColumnId(definition.Name, definition.Position)));
     }
 
-    private void AddParent(ObjectName name)
+    private void AddParent(ObjectName name, CreateTable create)
     {
-        AddLike(new LikeTable(0, name, ["compression", "constraints", "defaults", "generated", "storage"]));
+        Table parent = _context.CreatePlan().GetTable(name);
+        Table before = SoFar with { Columns = [.. _columns], Catalog = _context.Catalog };
+        foreach (Column column in before.Columns.Where(each => parent.FindColumn(each.Name) >= 0))
+            InheritanceRunner.RequireAgreement(before, column, parent, create);
+        AddLike(new LikeTable(0, name, ["compression", "defaults", "generated", "storage"]));
         for (int i = 0; i < _columns.Count; i++)
             _columns[i] = _columns[i] with { IsInherited = true };
-        _checks.RemoveAll(static check => check.IsNoInherit);
-        for (int i = 0; i < _checks.Count; i++)
-            _checks[i] = _checks[i] with { IsInherited = true };
+        SizeLimits.CheckColumns(_columns.Count);
+        foreach (TableCheckConstraint check in parent.Checks.Where(static each => !each.IsNoInherit))
+        {
+            if (PartitionSteps.FindCopy(parent, check, before with { Checks = _checks }, SqlState.DuplicateObject) is null)
+                _checks.Add(new TableCheckConstraint(_nextPartId++, check.Name, check.Condition) { IsInherited = true });
+        }
     }
 
     /// <summary>Returns a new id, or that of the inherited column with the same name.</summary>
@@ -363,14 +366,13 @@ internal sealed class TableBuilder
 
     // ---- constraints
 
-    /// <summary>Adds a key or CHECK constraint. <paramref name="columnName"/> is null for a table constraint.</summary>
-    private void AddConstraint(Constraint constraint, string? columnName)
+    private void AddConstraint(Constraint constraint)
     {
         Interrupts.Check();
         switch (constraint)
         {
             case KeyConstraint key:
-                AddKey(key, key.Columns.Count > 0 ? key.Columns : [columnName!]);
+                AddKey(key);
                 break;
             case ExclusionConstraint exclusion:
                 _exclusions.Add((exclusion, _nextPartId++));
@@ -420,13 +422,13 @@ internal sealed class TableBuilder
         }
     }
 
-    private void AddKey(KeyConstraint key, IReadOnlyList<string> names)
+    private void AddKey(KeyConstraint key)
     {
         if (key.IsPrimary)
             RequireNoPrimaryKey(key.Position);
         int id = key is { IsPrimary: true, IsDeferrable: false } ? 0 : _nextPartId++;
-        _indexes.Add(new IndexBuilder(_context).Build(SoFar, key with { Columns = names }, id));
-        foreach (int ordinal in key.IsPrimary ? names.Select(SoFar.FindColumn) : [])
+        _indexes.Add(new IndexBuilder(_context).Build(SoFar, key, id));
+        foreach (int ordinal in key.IsPrimary ? key.Columns.Select(SoFar.FindColumn) : [])
             _columns[ordinal] = _columns[ordinal] with { IsNotNull = true };
     }
 }

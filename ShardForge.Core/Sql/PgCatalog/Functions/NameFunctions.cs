@@ -87,7 +87,16 @@ internal static class NameFunctions
         foreach ((string type, NamedKind kind) in kinds)
         {
             Add(catalog, $"to_{type}(text) {type}", (arguments, server, context) =>
-                server.Names.Find(kind, arguments[0].Text, context) is { } oid ? Number(oid) : SqlValue.Null);
+            {
+                try
+                {
+                    return server.Names.Find(kind, arguments[0].Text, context) is { } oid ? Number(oid) : SqlValue.Null;
+                }
+                catch (SqlException error) when (error.SqlState == SqlState.InvalidName)
+                {
+                    return SqlValue.Null;
+                }
+            });
         }
     }
 

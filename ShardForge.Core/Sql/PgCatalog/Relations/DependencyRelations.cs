@@ -13,15 +13,15 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// The <c>pg_depend</c> rows from which pg_dump orders its output: the objects that must exist before an object is created.
 /// </summary>
 /// <remarks>
-/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object. Those of foreign keys and indexes are
-/// in <see cref="PartDependencies"/>.
+/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object, unless they are on a routine. Those
+/// of foreign keys and indexes are in <see cref="PartDependencies"/>.
 /// </remarks>
 internal static class DependencyRelations
 {
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
-    private const uint CollationClass = 3_456, EventTriggerClass = 3_466;
+    private const uint CollationClass = 3_456, EventTriggerClass = 3_466, ConstraintClass = 2_606, RuleClass = 2_618;
 
-    private sealed record Edge(NamedObject From, NamedObject To);
+    private sealed record Edge((uint Class, uint Oid) From, NamedObject To);
 
     private sealed record DefaultEdge(ColumnEntry From, uint Sequence);
 
@@ -30,7 +30,7 @@ internal static class DependencyRelations
         ["pg_depend"] = new SystemRows<Edge>(Read)
         {
             IsCached = true,
-            ["classid"] = static edge => Number(ClassOf(edge.From)),
+            ["classid"] = static edge => Number(edge.From.Class),
             ["objid"] = static edge => Number(edge.From.Oid),
             ["refclassid"] = static edge => Number(ClassOf(edge.To)),
             ["refobjid"] = static edge => Number(edge.To.Oid),
@@ -55,7 +55,7 @@ internal static class DependencyRelations
     };
 
     // Finding dependencies reads no rows, so it needs no store.
-    private static DdlContext ContextOf(ServerView server) =>
+    public static DdlContext ContextOf(ServerView server) =>
         new(store: null!, server.Catalog, server.OwnSession.Context, CancellationToken.None);
 
     private static IEnumerable<DefaultEdge> ReadDefaults(ServerView server)
@@ -78,17 +78,34 @@ internal static class DependencyRelations
         DependencyGraph graph = new(ContextOf(server));
         foreach (NamedObject item in NamedObject.InSchemas(server.Objects))
         {
-            IEnumerable<uint> needs = graph.PartsOf(item).Where(static part => !IsCreatedLater(part)).SelectMany(static part => part.Needs);
             NamedObject schema = NamedObject.Of(server.Objects.FindSchema(item.Schema!)!);
-            foreach (NamedObject needed in needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
-                .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid)).OfType<NamedObject>())
+            IEnumerable<Edge> edges =
+                from part in graph.PartsOf(item).Where(static part => !IsCreatedLater(part))
+                from needed in part.Needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
+                    .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid)).OfType<NamedObject>()
+                select new Edge((needed.Definition is Routine ? AddressOf(part) : null) ?? (ClassOf(item), item.Oid), needed);
+            foreach (Edge edge in edges.DistinctBy(static each => (each.From, each.To.Oid)))
             {
+                // Only the rule of a view needs a materialized view, which pg_dump may have to postpone until a key exists.
+                if (item.Relation?.View is not null && edge.To.Relation is { Kind: 'm' })
+                    continue;
+
                 // A table is created before the sequences that it owns, so that dependency is left out.
-                if (needed.Relation?.Sequence is not { } sequence || Oids.Of(sequence.OwnerTable) != item.Oid)
-                    yield return new Edge(item, needed);
+                if (edge.To.Relation?.Sequence is not { } sequence || Oids.Of(sequence.OwnerTable) != item.Oid)
+                    yield return edge;
             }
         }
     }
+
+    // A function can in turn depend on the relation that calls it. pg_dump breaks that cycle by adding the calling part later.
+    private static (uint Class, uint Oid)? AddressOf(Dependent part) => (part.Whole.Relation, part.Removal) switch
+    {
+        ({ View: not null } view, null) => (RuleClass, view.Oid),
+        ({ } relation, Alter { Actions: [SetColumnDefault set] }) => (DefaultClass, relation.GetColumn(set.Column).ExpressionOid),
+        ({ } relation, Alter { Actions: [DropConstraint drop] })
+            when relation.Constraints.FirstOrDefault(each => each.Name == drop.Constraint) is { } found => (ConstraintClass, found.Oid),
+        _ => null,
+    };
 
     private static bool IsCreatedLater(Dependent part) => part.Removal is Drop or DropRowRule
         || (part is { Removal: Alter { Actions: [DropConstraint constraint] }, Whole.Relation.Table: { } table }

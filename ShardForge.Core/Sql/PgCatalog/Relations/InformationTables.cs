@@ -109,7 +109,7 @@ internal static class InformationTables
             .With("domain_catalog", static (column, context) => Text(column.Type.IsDomain ? context.DatabaseName : null))
             .With("is_updatable", static (column, context) =>
                 Word(new UpdatableRelations(context).IsUpdatable(column.Relation, column.Number - 1)))
-            .With("generation_expression", static (column, context) => Text(column.Column?.Generated is { } text
+            .With("generation_expression", static (column, context) => Text(column.Generated is { } text
                 ? DefinitionText.OfExpression(text, column.Relation, isPretty: false, context) : null))
             .With("column_default", static (column, context) =>
                 Text(column.Default is null ? null

@@ -90,7 +90,7 @@ internal static class ObjectRelations
                 _ => "",
             }),
             ["attislocal"] = static column => Flag(PartitionRelations.IsLocal(column)),
-            ["attinhcount"] = static column => Number(PartitionRelations.IsInherited(column) ? 1 : 0),
+            ["attinhcount"] = static column => Number(PartitionRelations.CountParents(column)),
             ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget
                 ?? column.Relation.Index?.StatisticsTargets.Skip(column.Number - 1).FirstOrDefault(-1) ?? -1),
         }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
@@ -154,9 +154,9 @@ internal static class ObjectRelations
             ["confmatchtype"] = static constraint => Letter(constraint.ForeignKey is { } key ? key.IsMatchFull ? 'f' : 's' : ' '),
             ["confkey"] = static constraint => constraint.ForeignKey is null ? SqlValue.Null
                 : Cell.Array(SqlTypes.Int2, constraint.ReferencedColumns.Select(static number => Number(number))),
-            ["conislocal"] = static constraint => Flag(constraint.Relation.Table is { Inherits: not 0 }
+            ["conislocal"] = static constraint => Flag(constraint.Relation.Table is { Inherits: not [] }
                 ? constraint.Check?.IsInherited != true : !PartitionRelations.IsInherited(constraint)),
-            ["coninhcount"] = static constraint => Number(PartitionRelations.IsInherited(constraint) ? 1 : 0),
+            ["coninhcount"] = static constraint => Number(PartitionRelations.CountParents(constraint)),
             ["conparentid"] = static constraint => Number(PartitionRelations.ParentOf(constraint)),
             ["connoinherit"] = static constraint => Flag(constraint.Check?.IsNoInherit
                 ?? (!PartitionRelations.IsInherited(constraint) && constraint is not { Kind: 'f', Relation.Table.IsPartitioned: true })),
@@ -176,18 +176,6 @@ internal static class ObjectRelations
             ["seqmin"] = static entry => Number(entry.Sequence!.Min),
             ["seqcache"] = static entry => Number(entry.Sequence!.Cache),
             ["seqcycle"] = static entry => Flag(entry.Sequence!.IsCycle),
-        },
-        ["pg_depend"] = new SystemRows<ColumnEntry>(
-            static server => server.Objects.UserColumns.Where(static column => column.Sequence is not null))
-        {
-            // Tools read these rows to find a column's sequence.
-            IsCached = true,
-            ["classid"] = static _ => Number(ClassOid),
-            ["objid"] = static column => Number(column.Sequence!.Oid),
-            ["refclassid"] = static _ => Number(ClassOid),
-            ["refobjid"] = static column => Number(column.Relation.Oid),
-            ["refobjsubid"] = static column => Number(column.Number),
-            ["deptype"] = static column => Letter(column.Column!.Identity == IdentityKind.None ? 'a' : 'i'),
         },
     };
 

@@ -1,23 +1,27 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Types;
 using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
-/// <summary>The <c>pg_depend</c> rows of indexes and constraints.</summary>
+/// <summary>The <c>pg_depend</c> rows of indexes, constraints and owned sequences.</summary>
 /// <remarks>
 /// A parallel pg_restore orders its work by them alone. Without them it could add a foreign key before the referenced key exists, or
 /// validate it before the rows are loaded.
 /// </remarks>
 internal static class PartDependencies
 {
-    private const uint ConstraintClass = 2_606, RelationClass = ObjectRelations.ClassOid;
+    private const uint ConstraintClass = 2_606, RuleClass = 2_618, RelationClass = ObjectRelations.ClassOid;
 
     private sealed record Edge(uint Class, uint Oid, uint NeededClass, uint Needed, int Column, char Kind);
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
         ["pg_depend"] = new SystemRows<Edge>(static server =>
-            server.Objects.Relations.SelectMany(OfIndex).Concat(server.Objects.Constraints.SelectMany(OfConstraint)))
+            server.Objects.Relations.SelectMany(OfIndex).Concat(server.Objects.Constraints.SelectMany(OfConstraint))
+                .Concat(server.Objects.Relations.SelectMany(each => OnOwner(each, server.Catalog).Concat(OnKeys(each, server)))))
         {
             IsCached = true,
             ["classid"] = static edge => Number(edge.Class),
@@ -28,6 +32,21 @@ internal static class PartDependencies
             ["deptype"] = static edge => Letter(edge.Kind),
         },
     };
+
+    // Tools read these rows to find a column's sequence. A column can own several.
+    private static IEnumerable<Edge> OnOwner(RelationEntry table, CatalogImage catalog) =>
+        from sequence in table is { Index: null, Table.Id: long id } ? catalog.UsersOf(id, catalog.FindSequence) : []
+        from column in table.Columns
+        where column.Id == sequence.OwnerColumn
+        select new Edge(RelationClass, Oids.Of(sequence.Id), RelationClass, table.Oid, column.Number,
+            column.Column!.Identity != IdentityKind.None && column.Column.SequenceId == sequence.Id ? 'i' : 'a');
+
+    // A view that groups by a primary key can be created only after it, and pg_dump adds keys last.
+    private static IEnumerable<Edge> OnKeys(RelationEntry relation, ServerView server) =>
+        relation.View is not { } view || !view.Text.Contains("group", StringComparison.OrdinalIgnoreCase) ? []
+        : new StoredTexts(DependencyRelations.ContextOf(server)).FindGroupedByKey(view)
+            .SelectMany(id => server.Catalog.Objects.GetRelation(id).Constraints.Where(static each => each.Kind == 'p'))
+            .Select(key => new Edge(RuleClass, relation.Oid, ConstraintClass, key.Oid, Column: 0, 'n'));
 
     private static IEnumerable<Edge> OfIndex(RelationEntry relation)
     {

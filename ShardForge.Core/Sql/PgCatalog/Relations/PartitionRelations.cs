@@ -17,14 +17,17 @@ internal static class PartitionRelations
     // The value of relpartbound is this word and the partition's oid. Only pg_get_expr makes a text of it, with the session's settings.
     private const string BoundPrefix = "{PARTITIONBOUND ";
 
+    private sealed record Link(uint Child, uint Parent, int Number);
+
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>(StringComparer.Ordinal)
     {
-        ["pg_inherits"] = new SystemRows<RelationEntry>(static server => server.Objects.Relations.Where(static each => SuperOf(each) != 0))
+        ["pg_inherits"] = new SystemRows<Link>(static server =>
+            server.Objects.Relations.SelectMany(static each => SupersOf(each).Select((parent, i) => new Link(each.Oid, parent, i + 1))))
         {
             IsCached = true,
-            ["inhrelid"] = static relation => Number(relation.Oid),
-            ["inhparent"] = static relation => Number(SuperOf(relation)),
-            ["inhseqno"] = static _ => Number(1),
+            ["inhrelid"] = static link => Number(link.Child),
+            ["inhparent"] = static link => Number(link.Parent),
+            ["inhseqno"] = static link => Number(link.Number),
         },
         ["pg_partitioned_table"] = new SystemRows<RelationEntry>(
             static server => server.Objects.Relations.Where(static each => each is { Index: null, Table.IsPartitioned: true }))
@@ -72,22 +75,23 @@ internal static class PartitionRelations
         : constraint.Index is { Index.Parent: not 0 and long parent, Table: { Catalog: { } catalog } table }
             && catalog.GetTable(table.Parent).Indexes.Any(index => index.Oid == parent && index.IsConstraint) ? Oids.Of(parent) : 0;
 
-    public static bool IsInherited(ConstraintEntry constraint) => ParentOf(constraint) != 0
-        || (constraint.Kind == 'c'
-            && FindSuper(constraint.Relation)?.Checks.Any(check => check.Name == constraint.Name && !check.IsNoInherit) == true);
+    public static bool IsInherited(ConstraintEntry constraint) => CountParents(constraint) > 0;
 
-    public static bool IsInherited(ColumnEntry column) => FindSuper(column.Relation)?.FindColumn(column.Name) >= 0;
+    public static int CountParents(ConstraintEntry constraint) => ParentOf(constraint) != 0 ? 1
+        : constraint.Kind == 'c' ? TablesAbove(constraint.Relation).Count(parent => parent.Hands(constraint.Name)) : 0;
 
-    public static bool IsLocal(ColumnEntry column) => !IsInherited(column)
+    public static int CountParents(ColumnEntry column) => TablesAbove(column.Relation).Count(parent => parent.FindColumn(column.Name) >= 0);
+
+    public static bool IsLocal(ColumnEntry column) => CountParents(column) == 0
         || (column.Relation.Table is { Parent: 0 } table && !table.Columns[table.FindColumn(column.Name)].IsInherited);
 
-    /// <summary>Returns the oid of the relation of which another is a partition or a child, or 0.</summary>
-    private static uint SuperOf(RelationEntry relation) =>
-        relation is { Index: null, Table.Inherits: not 0 and long id } ? Oids.Of(id) : ParentOf(relation);
+    /// <summary>Returns the oids of the relations of which another is a partition or a child.</summary>
+    private static IEnumerable<uint> SupersOf(RelationEntry relation) => ParentOf(relation) is not 0 and uint oid ? [oid]
+        : relation is { Index: null, Table: { } table } ? table.Inherits.Select(Oids.Of) : [];
 
-    private static Table? FindSuper(RelationEntry relation) =>
-        relation is { Index: null, Table: { } table } && Math.Max(table.Parent, table.Inherits) is not 0 and long id
-            ? table.Catalog?.FindTable(id) : null;
+    private static IEnumerable<Table> TablesAbove(RelationEntry relation) =>
+        relation is { Index: null, Table: { Catalog: { } catalog } table }
+            ? (table.Parent == 0 ? table.Inherits : [table.Parent]).Select(catalog.FindTable).OfType<Table>() : [];
 
     public static IEnumerable<RelationEntry> PartitionsOf(RelationEntry relation, CatalogImage catalog) =>
         catalog.PartitionsOf(relation.Table!)

@@ -69,6 +69,7 @@ internal static class RoutineRelations
                 entry.List(SqlTypes.InternalChar, static each => each.Mode != ParameterMode.In, static each => Letter((char)each.Mode)),
             ["proargnames"] = static entry =>
                 entry.List(SqlTypes.Text, static each => each.Name.Length > 0, static each => Text(each.Name)),
+            ["probin"] = static entry => Text(entry.Routine.Library),
             ["prosrc"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? entry.Routine.Body : ""),
             ["prosqlbody"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? null : entry.Routine.Body),
             ["proconfig"] = static entry => entry.Routine.AllSettings is [_, ..] settings

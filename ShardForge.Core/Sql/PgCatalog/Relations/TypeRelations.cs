@@ -51,7 +51,7 @@ internal static class TypeRelations
             ["typcategory"] = static type => Letter((char)type.Category),
             ["typispreferred"] = static type => Flag(type.IsPreferred),
             ["typisdefined"] = static _ => Flag(true),
-            ["typdelim"] = static _ => Letter(','),
+            ["typdelim"] = static type => Letter(type.Format.Delimiter),
             ["typsubscript"] = static type => FunctionOf(type, 7),
             ["typelem"] = static type => Number(type.Element?.Oid ?? (type == SqlTypes.Name ? SqlTypes.InternalChar.Oid : 0)),
             ["typarray"] = static type => Number(type.ArrayOid),

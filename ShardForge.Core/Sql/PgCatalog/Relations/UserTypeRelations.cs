@@ -46,7 +46,7 @@ internal static class UserTypeRelations
                     Letter(entry.Type.IsArray ? 'b' : (char)(entry.Type.Definition?.Kind ?? UserTypeKind.Composite)),
                 ["typcategory"] = static entry => Letter((char)entry.Type.Category),
                 ["typisdefined"] = static _ => Flag(true),
-                ["typdelim"] = static _ => Letter(','),
+                ["typdelim"] = static entry => Letter(entry.Type.Format.Delimiter),
                 ["typrelid"] = static entry => Number(entry.Type.Fields is null ? 0 : CatalogTypes.SourceOf(entry.Type.Oid)),
                 ["typsubscript"] = static entry => entry.FunctionAt(7),
                 ["typelem"] = static entry => Number(entry.Type.Element?.Oid ?? 0),

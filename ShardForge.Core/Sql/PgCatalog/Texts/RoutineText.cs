@@ -77,12 +77,12 @@ internal sealed class RoutineText(Routine routine, EvaluationContext context)
                 routine.Parallel switch { 's' => " PARALLEL SAFE", 'r' => " PARALLEL RESTRICTED", _ => "" },
                 routine.IsStrict ? " STRICT" : "", routine.IsSecurityDefiner ? " SECURITY DEFINER" : "",
                 routine.IsLeakproof ? " LEAKPROOF" : "",
-                routine.Cost == 100 ? "" : " COST " + routine.Cost.ToString(CultureInfo.InvariantCulture),
+                routine.Cost == (routine.Library is null ? 100 : 1) ? "" : " COST " + routine.Cost.ToString(CultureInfo.InvariantCulture),
                 routine.Rows == 1_000 ? "" : " ROWS " + routine.Rows.ToString(CultureInfo.InvariantCulture)),
             .. routine.AllSettings.Select(setting => $" SET {Identifiers.Quote(setting.Name)} TO " + string.Join(", ",
                 (setting.Name == "search_path" ? routine.SearchPath! : [setting.Value])
                     .Select(static each => ExpressionText.Write(new StringLiteral(0, each))))),
-            StandardBody() ?? $"AS {quote}${routine.Body}{quote}$",
+            StandardBody() ?? $"AS {(routine.Library is { } file ? $"'{file}', " : "")}{quote}${routine.Body}{quote}$",
         ];
         return string.Concat(lines.Where(static line => line.Length > 0).Select(static line => line + "\n"));
     }

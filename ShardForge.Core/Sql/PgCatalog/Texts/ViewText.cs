@@ -17,7 +17,7 @@ namespace ShardForge.Sql.PgCatalog.Texts;
 /// have changed:
 /// <code>
 /// create view v (x) as select a from t      SELECT * FROM (select a from public.t) v (x)
-/// after a was renamed to b                  select a from (SELECT b AS a FROM public.t) t
+/// after a was renamed to b                  select a from public.t t (a)
 /// </code></remarks>
 internal static class ViewText
 {
@@ -29,7 +29,17 @@ internal static class ViewText
         CatalogImage catalog = context.Server!.Catalog;
         PlanContext plan = CreatePlan(context);
         UsedNames bound = plan.Names = new UsedNames();
-        QueryPlan query = ViewExpander.Plan(plan, view);
+        QueryPlan query;
+        try
+        {
+            query = ViewExpander.Plan(plan, view);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.InvalidObjectDefinition)
+        {
+            // CREATE OR REPLACE can make a view read itself, and that must not stop pg_dump.
+            return $" {view.Text};";
+        }
+
         if (ViewPrinter.TryPrint(view, plan, isPretty, context) is { } printed)
             return $"{printed};";
         TokenEdits edits = new(view.Text);
@@ -41,6 +51,7 @@ internal static class ViewText
             UsedColumn[] references = [.. bound.Columns.Where(each => each.Table.RelationOid == Oids.Of(used.Id))];
             bool hasWholeRow = used.Columns.Any(static each => each.Column is { IsNamed: true, IsNeeded: false });
             if (edits.Find(used.Source.Name.Position) is not { } at || tokens[at + 2].Text != used.Name
+                || (!hasWholeRow && TryAddAliases(edits, at, used, OldNamesOf(view, used, catalog, bound, readsAll), references))
                 || FindOldColumns(view, used, catalog, readsAll, hasWholeRow) is not { } columns)
                 continue;
             string name = Identifiers.Quote(used.Name);
@@ -71,6 +82,32 @@ internal static class ViewText
 
     private static bool IsBeforeStar(Token token) =>
         token.Is("select") || token.Is("distinct") || token.Is("all") || token.Is(",") || token.Is(".") || token.Is(")");
+
+    /// <summary>Returns an alias for each column: the name that the view knew, or one that does not make the query ambiguous.</summary>
+    /// <returns>Null if no alias is needed, or if new columns have to be hidden from a star.</returns>
+    private static string[]? OldNamesOf(View view, UsedRelation used, CatalogImage catalog, UsedNames bound, bool readsAll)
+    {
+        IReadOnlyList<ColumnEntry> columns = catalog.Objects.GetRelation(used.Id).Columns;
+        Dictionary<int, string> known =
+            view.Reads.Where(read => read.Relation == used.Id).ToDictionary(static read => read.Column, static read => read.Name);
+        HashSet<string?> taken =
+            [.. known.Values, .. bound.Columns.Where(static each => each.Qualifiers == 0).Select(static each => each.Column?.Name)];
+        string[] names = [.. columns.Select(each =>
+            known.GetValueOrDefault(each.Id) ?? (taken.Contains(each.Name) ? $"new {each.Name}" : each.Name))];
+        return names.SequenceEqual(columns.Select(static each => each.Name))
+            || (readsAll && !columns.All(each => known.ContainsKey(each.Id))) ? null : names;
+    }
+
+    // Unlike a subquery, aliases keep the table's primary key and system columns, and leave the view updatable.
+    private static bool TryAddAliases(TokenEdits edits, int at, UsedRelation used, string[]? names, UsedColumn[] references)
+    {
+        if (names is null || used.Source.Alias is { Columns: not [] } || Array.Exists(references, static each => each.Qualifiers > 1))
+            return false;
+        int last = at + (used.Source.Alias is null ? 2 : edits.Tokens[at + 3].Is("as") ? 4 : 3);
+        edits.Replace(at, last - at + 1, $"{Identifiers.Quote(used.Schema)}.{Identifiers.Quote(used.Name)} "
+            + $"{Identifiers.Quote(used.Source.Alias?.Name ?? used.Name)} ({string.Join(", ", names.Select(Identifiers.Quote))})");
+        return true;
+    }
 
     /// <returns>A select list that restores the columns as the view knew them, or null if they are unchanged.</returns>
     private static string? FindOldColumns(View view, UsedRelation used, CatalogImage catalog, bool readsAll, bool hasWholeRow)

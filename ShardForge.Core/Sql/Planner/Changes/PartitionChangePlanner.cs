@@ -107,7 +107,8 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
     {
         (RowConstraints rules, AsyncChecks? checks) = BindRules(leaf);
         BoundExpression?[] values = Arrange(update.Values, leaf);
-        if (leaf.Columns.Where((column, i) => column.Identity == IdentityKind.Always && values[i] is not null && leaf.Inherits != 0).Any())
+        if (leaf.Inherits.Count > 0
+            && leaf.Columns.Where((column, i) => column.Identity == IdentityKind.Always && values[i] is not null).Any())
             throw SqlException.NotSupported("Updating an identity column of a child table through its parent");
         return new RowUpdate(leaf, values, rules, checks, update.Condition)
         {

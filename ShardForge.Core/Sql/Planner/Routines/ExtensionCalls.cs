@@ -34,6 +34,15 @@ internal static class ExtensionCalls
         return new FunctionValue(CollationBinder.Apply(new(function, actual, function.Result), inputs, position: 0), inputs);
     }
 
+    /// <summary>Binds the body of a function in C. Applications declare that of unaccent again, as immutable, to index it.</summary>
+    /// <exception cref="SqlException">0A000: the declaration does not fit the code.</exception>
+    public static FunctionValue BindLibraryBody(Routine routine) =>
+        Unaccent.Extension.Functions.AllFunctions.FirstOrDefault(each => each.Result.Oid == routine.Result && !routine.ReturnsSet
+            && each.Arguments.Select(static type => type.Oid).SequenceEqual(routine.InputTypes)) is { } code
+            ? new FunctionValue(new ResolvedFunction(code, code.Arguments, code.Result),
+                [.. code.Arguments.Select(static (type, slot) => new SlotValue(type, TypeModifier.None, slot))])
+            : throw SqlException.NotSupported($"A function \"{routine.Body}\" with these types");
+
     private static FunctionBody Collect(SetFunctionBody body, SqlType result, bool isRow)
     {
         SqlType[] types = [.. result.Fields?.Select(static field => field.Type) ?? []];

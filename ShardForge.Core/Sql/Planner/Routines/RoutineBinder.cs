@@ -132,7 +132,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         Routine routine = instance.Routine;
         if (routine.Extension is not null)
             return ExtensionCalls.Bind(plan.Catalog, instance, inputs);
-        BoundExpression? value = GetExpression(instance);
+        BoundExpression? value = routine.Library is null ? GetExpression(instance) : ExtensionCalls.BindLibraryBody(routine);
         if (value is null && (routine.ReturnsSet || (routine.Volatility != Volatility.Immutable && !plan.RefusesSteps)
             || !SelfContainedRoutines.Include(routine, plan)))
             return null;

@@ -24,7 +24,7 @@ internal static class SelfContainedRoutines
         HashSet<long> seen = [routine.Id];
         for (Stack<Routine> open = new([routine]); open.TryPop(out Routine? next);)
         {
-            if (next.Extension is not null)
+            if ((next.Extension ?? next.Library) is not null)
                 continue;
             if ((next.IsAggregate ? [] : callsOf(next)) is not { } calls)
                 return false;

@@ -51,7 +51,8 @@ internal static class CatalogRows
             SqlValue.From(table.StorageId), Texts(table.Options),
             SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics),
             SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound),
-            SqlValue.From(table.Inherits), SqlValue.From(table.HasHadHeirs));
+            table.Inherits is [] ? SqlValue.Null : Cell.Array(SqlTypes.Int8, table.Inherits.Select(SqlValue.From)),
+            SqlValue.From(table.HasHadHeirs));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];

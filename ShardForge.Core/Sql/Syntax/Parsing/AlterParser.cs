@@ -40,7 +40,11 @@ internal sealed class AlterParser(Grammar grammar)
         }
 
         if (_grammar.Partitions.TryParseAction(kind) is { } ofPartition)
-            return new Alter(position, kind, name, ifExists, [ofPartition]);
+        {
+            return ofPartition is SetParent && _tokens.Is(",") ? throw SqlException.NotSupported("INHERIT beside other actions", position)
+                : new Alter(position, kind, name, ifExists, [ofPartition]);
+        }
+
         if (kind == ObjectKind.Type && _tokens.Accept("rename", "value"))
             return ParseRenameLabel(position, name);
         if (_tokens.Is("rename"))

@@ -314,8 +314,9 @@ internal sealed class CallParser(Grammar grammar)
             "overlay" => ParseOverlay(),
             "trim" => ParseTrim(),
             "normalize" => ParseNormalize(),
-            "treat" or "xmlconcat" or "xmlelement" or "xmlexists" or "xmlforest" or "xmlparse" or "xmlpi" or "xmlroot" or "xmlserialize" =>
-                throw SqlException.NotSupported(token.Text.ToUpperInvariant(), token.Position),
+            "xmlconcat" or "xmlelement" or "xmlexists" or "xmlforest" or "xmlparse" or "xmlserialize" =>
+                new SqlXmlParser(_grammar).ParseCall(),
+            "treat" or "xmlpi" or "xmlroot" => throw SqlException.NotSupported(token.Text.ToUpperInvariant(), token.Position),
             _ => null,
         };
     }

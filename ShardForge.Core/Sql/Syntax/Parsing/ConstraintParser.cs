@@ -31,7 +31,7 @@ internal sealed class ConstraintParser(Grammar grammar)
             else if (ParseColumnConstraint() is { } constraint)
                 constraints.Add(ParseAttributes(constraint, ofTable: false));
             else
-                return constraints;
+                return KeyConstraint.Merge(constraints);
         }
     }
 
@@ -96,7 +96,8 @@ internal sealed class ConstraintParser(Grammar grammar)
 
     // ---- table constraints
 
-    public bool IsTableConstraint() => _tokens.IsAny("constraint", "check", "unique", "primary", "foreign", "exclude");
+    public bool IsTableConstraint() => _tokens.IsAny("constraint", "check", "unique", "primary", "foreign")
+        || _tokens.Is("exclude", "(") || _tokens.Is("exclude", "using");
 
     public Constraint ParseTableConstraint()
     {

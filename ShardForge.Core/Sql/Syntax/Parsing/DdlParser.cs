@@ -157,7 +157,7 @@ internal sealed class DdlParser(Grammar grammar)
             Columns = columns,
             Constraints = constraints,
             Likes = likes,
-            Inherits = _grammar.Partitions.TryParseInherits(),
+            Inherits = _tokens.Accept("inherits") ? _tokens.ListInBrackets(_tokens.ObjectName) : [],
             PartitionBy = _grammar.Partitions.TryParseKey(),
             Options = ParseTableOptions(out OnCommitAction onCommit),
             OnCommit = onCommit,

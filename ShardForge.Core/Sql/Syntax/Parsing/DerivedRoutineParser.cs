@@ -127,7 +127,12 @@ internal sealed class DerivedRoutineParser(Grammar grammar)
         if (_tokens.Current.Kind is not (TokenKind.Identifier or TokenKind.QuotedIdentifier or TokenKind.Keyword)
             || _tokens.IsAny("true", "false", "on", "any"))
             return new DefinitionItem(position, name, grammar.Options.ParseValue());
-        TypeReference type = grammar.Routines.ParseType();
+        bool isFunction = name is [.., 'f', 'u', 'n', 'c'] or "function" or "procedure" && TokenReader.IsFunctionName(_tokens.Current);
+        TypeReference type = isFunction ? new(_tokens.Position, grammar.Routines.ParseName(), [], 0) : grammar.Routines.ParseType();
+
+        // In "sfunc = f(jsonb, jsonb)", PostgreSQL ignores the list.
+        if (isFunction && _tokens.Is("("))
+            _tokens.ListInBrackets(grammar.Expressions.Parse);
         return new DefinitionItem(position, name, type.Name.Name) { Type = type };
     }
 }

@@ -239,7 +239,7 @@ internal sealed class ExpressionParser(Grammar grammar)
             case "" when what is { Kind: TokenKind.Identifier, Text: "json" }:
                 return (Negate(new SqlJsonParser(_grammar).ParseTest(word.Position, left)), Precedence.None);
             case "document":
-                throw SqlException.NotSupported("IS DOCUMENT", word.Position);
+                return (Negate(SqlXmlParser.Create(word.Position, "is document", left) with { ColumnName = "?column?" }), Precedence.None);
             default:
                 throw _tokens.Unexpected(what);
         }

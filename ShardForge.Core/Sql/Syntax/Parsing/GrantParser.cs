@@ -66,7 +66,10 @@ internal sealed class GrantParser(Grammar grammar)
         if (_tokens.IsAny("language", "parameter", "tablespace", "large", "foreign") && TokenReader.IsName(_tokens.Peek()))
             throw SqlException.NotSupported($"A privilege on {_tokens.Current.Text.ToUpperInvariant()}", _tokens.Position);
         bool isAll = _tokens.Accept("all");
-        ObjectKind kind = isAll ? ParsePlural() : grammar.Definitions.ParseKind() ?? ObjectKind.Table;
+
+        // A table can be called "domain" or "role".
+        bool isName = _tokens.Peek() is var next && (next.Is("to") || next.Is("from") || next.Is(",") || next.Is("."));
+        ObjectKind kind = isAll ? ParsePlural() : isName ? ObjectKind.Table : grammar.Definitions.ParseKind() ?? ObjectKind.Table;
         if (isAll)
             _tokens.Expect("in", "schema");
         return (kind, _tokens.List(() => grammar.Routines.ParseNameOf(kind)), isAll);

@@ -58,7 +58,7 @@ internal sealed class OptionParser(TokenReader tokens)
 
     public bool AcceptIfNotExists()
     {
-        if (!_tokens.AcceptPhrase("if", "not"))
+        if (!_tokens.Accept("if", "not"))
             return false;
         _tokens.Expect("exists");
         return true;

@@ -27,13 +27,6 @@ internal sealed class PartitionParser(Grammar grammar)
         return new PartitionOf(parent, ParseBound(), actions);
     }
 
-    public ObjectName? TryParseInherits()
-    {
-        int position = _tokens.Position;
-        return !_tokens.Accept("inherits") ? null : _tokens.ListInBrackets(() => _tokens.ObjectName()) is [var only] ? only
-            : throw SqlException.NotSupported("Inheriting from more than one table", position);
-    }
-
     /// <summary>Parses ATTACH, DETACH or INHERIT. Returns null and consumes nothing for any other action.</summary>
     public AlterAction? TryParseAction(ObjectKind kind)
     {

@@ -110,8 +110,8 @@ internal sealed class RoutineParser(Grammar grammar)
 
     private OptionItem? ParseOption(int position)
     {
-        if (_tokens.Accept("as"))
-            return new OptionItem(position, "as", _tokens.List(_tokens.String)[0]);
+        if (_tokens.Accept("as") && _tokens.List(_tokens.String) is var texts)
+            return new OptionItem(position, "as", texts[^1]) { Values = texts };
         if (_tokens.IsAny("immutable", "stable", "volatile"))
             return new OptionItem(position, "volatility", _tokens.Take().Text);
         if (_tokens.Is("external", "security"))

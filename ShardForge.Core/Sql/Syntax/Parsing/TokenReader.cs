@@ -275,7 +275,7 @@ internal sealed class TokenReader
         int at = outermost;
         while (_tokens[at].Is("("))
             at++;
-        if (at == outermost || !IsBeginOfQuery(_tokens[at]))
+        if (at == outermost || !IsBeginOfQuery(_tokens[at]) || (_tokens[at].Is("values") && !_tokens[at + 1].Is("(")))
             return false;
 
         // Work outwards from the innermost parenthesis. The token after each closing parenthesis tells whether the enclosing level is still

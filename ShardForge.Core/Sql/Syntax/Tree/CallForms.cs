@@ -19,5 +19,11 @@ internal sealed record JsonAggregateForm : CallForm;
 /// <summary><c>x FORMAT JSON</c>, which reads a string as JSON.</summary>
 internal sealed record JsonInputForm : CallForm;
 
+/// <summary>An SQL/XML function, or <c>IS DOCUMENT</c>. Names and options are among the arguments, as literals.</summary>
+internal sealed record XmlForm(string Keyword) : CallForm;
+
+/// <summary><c>tableoid</c>. The arguments are its value and <c>xmin</c>, which is NULL where an outer join finds no row.</summary>
+internal sealed record TableOidForm : CallForm;
+
 /// <summary>Whether a row is in a TABLESAMPLE. The arguments are the percentage and, if it is repeatable, the seed and the ctid.</summary>
 internal sealed record SampleForm(bool IsRepeatable) : CallForm;

@@ -49,7 +49,7 @@ internal sealed record CreateTable(int Position, ObjectName Name, TablePersisten
 
     public PartitionOf? PartitionOf { get; init; }
 
-    public ObjectName? Inherits { get; init; }
+    public IReadOnlyList<ObjectName> Inherits { get; init; } = [];
 
     /// <summary>Whether the statement only builds the table, which its caller then links to the parent.</summary>
     public bool IsStep { get; init; }
@@ -137,6 +137,28 @@ internal sealed record KeyConstraint(int Position, string? Name, bool IsPrimary,
 
     /// <summary>The existing unique index that the constraint takes over (USING INDEX), or null.</summary>
     public string? UsingIndex { get; init; }
+
+    /// <summary>Turns equal keys into one, so that <c>id int unique primary key</c> makes a single index.</summary>
+    public static List<Constraint> Merge(IEnumerable<Constraint> constraints)
+    {
+        List<Constraint> all = [];
+        foreach (Constraint constraint in constraints)
+        {
+            Interrupts.Check();
+            if (constraint is KeyConstraint key && all.FindIndex(each => Repeats(key, each)) is >= 0 and int at)
+                all[at] = key.IsPrimary ? key with { Name = key.Name ?? all[at].Name } : all[at] with { Name = all[at].Name ?? key.Name };
+            else
+                all.Add(constraint);
+        }
+
+        return all;
+
+        // Keys with options stay apart, because placed_by may differ.
+        static bool Repeats(KeyConstraint key, Constraint earlier) => earlier is KeyConstraint { Options: [] } other && key.Options is []
+            && !(key.IsPrimary && other.IsPrimary) && key.Columns.SequenceEqual(other.Columns) && key.Include.SequenceEqual(other.Include)
+            && (key.IsNullsNotDistinct, key.IsDeferrable, key.IsInitiallyDeferred)
+                == (other.IsNullsNotDistinct, other.IsDeferrable, other.IsInitiallyDeferred);
+    }
 }
 
 /// <summary>FOREIGN KEY or REFERENCES. An empty <paramref name="ReferencedColumns"/> means the referenced table's primary key.</summary>

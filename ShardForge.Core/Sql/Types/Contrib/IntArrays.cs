@@ -1,5 +1,8 @@
+using System.Globalization;
+using System.Text;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Indexing;
+using ShardForge.Sql.Types.Ltrees;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Contrib;
@@ -9,6 +12,7 @@ internal static class IntArrays
 {
     public static BuiltInExtension Extension { get; } = new("intarray", "1.5", "functions and operators for arrays of integers", AddTo)
     {
+        Types = [BuiltInExtension.DefineType("query_int", 15_030, new QueryFormat())],
         OperatorClasses = OperatorClasses.Of("intarray"),
     };
 
@@ -26,6 +30,8 @@ internal static class IntArrays
         Add("|", "intset_union_elem", "(int4[], int4) int4[]", static (a, _) => Create(Read(a[0]).Union([a[1].Integer]).Order()));
         Add("|", "_int_union", "(int4[], int4[]) int4[]", static (a, _) => Create(Read(a[0]).Union(Read(a[1])).Order()));
         Add("&", "_int_inter", "(int4[], int4[]) int4[]", static (a, _) => Create(Read(a[0]).Intersect(Read(a[1])).Order()));
+        Add("@@", "boolop", "(int4[], query_int) bool", static (a, _) => Matches(a[0], a[1]));
+        Add("~~", "rboolop", "(query_int, int4[]) bool", static (a, _) => Matches(a[1], a[0]));
         table.Add("intset(int4) int4[]", static (a, _) => Create([a[0].Integer]));
         table.Add("sort(int4[], text?) int4[]", static (a, _) => Sort(a[0], a.Length > 1 ? a[1].Text : "asc"));
         table.Add("sort_asc(int4[]) int4[]", static (a, _) => Sort(a[0], "asc"));
@@ -39,6 +45,9 @@ internal static class IntArrays
             table.Add(name + signature, body);
         }
     }
+
+    private static SqlValue Matches(SqlValue array, SqlValue query) => SqlValue.From(
+        ((LabelQuery)query.Reference!).Matches(Array.ConvertAll(Read(array), static each => each.ToString(CultureInfo.InvariantCulture))));
 
     private static long[] Read(SqlValue array) => Array.ConvertAll(array.Array.Elements, static each => each.IsNull
         ? throw new SqlException(SqlState.NullNotAllowed, "array must not contain nulls") : each.Integer);
@@ -85,5 +94,31 @@ internal static class IntArrays
         start = start < 0 ? numbers.Length + start : Math.Max(start - 1, 0);
         long end = length > 0 ? start + length : numbers.Length + length;
         return Create(numbers.Where((_, i) => i >= start && i < end));
+    }
+
+    /// <summary>A <c>query_int</c>, such as <c>1 &amp; !2</c>, is an <c>ltxtquery</c> whose labels are integers.</summary>
+    private sealed class QueryFormat : LabelFormat
+    {
+        public override bool HasOrder => false;
+
+        public override SqlValue Parse(string text, EvaluationContext context)
+        {
+            StringBuilder labels = new();
+            foreach (Range part in text.AsSpan().SplitAny("&|!() "))
+            {
+                labels.Append(text[part] switch
+                {
+                    "" => "",
+                    ['0', _, ..] or ['-', '0', _, ..] => throw SqlException.NotSupported("An octal number in a query_int"),
+                    [not '+', ..] word when int.TryParse(word, CultureInfo.InvariantCulture, out int number) =>
+                        number.ToString(CultureInfo.InvariantCulture),
+                    _ => throw new SqlException(SqlState.SyntaxError, "syntax error in query_int"),
+                });
+                if (part.End.Value < text.Length)
+                    labels.Append(text[part.End]);
+            }
+
+            return new LabelQuery.QueryFormat(groupsLeft: true).Parse(labels.ToString(), context);
+        }
     }
 }

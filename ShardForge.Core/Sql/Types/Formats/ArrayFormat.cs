@@ -16,6 +16,8 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
 
     public override bool HasOrder => _element.Format.HasOrder;
 
+    public override char Delimiter => _element.Format.Delimiter;
+
     public override SqlValue Parse(string text, EvaluationContext context) => Parse(text, TypeModifier.None, context);
 
     public override SqlValue Parse(string text, int modifier, EvaluationContext context) =>
@@ -46,7 +48,7 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
         {
             Texts.CheckGrowth(text);
             if (i > 0)
-                text.Append(',');
+                text.Append(Delimiter);
             if (dimension + 1 < array.Lengths.Length)
                 Append(text, array, dimension + 1, ref next, context);
             else if (array.Elements[next++] is { IsNull: false } each)
@@ -58,9 +60,9 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
         text.Append('}');
     }
 
-    private static void AppendQuoted(StringBuilder text, string element)
+    private void AppendQuoted(StringBuilder text, string element)
     {
-        bool needsQuotes = element.Length == 0 || element.AsSpan().ContainsAny(Texts.ArraySpecialChars)
+        bool needsQuotes = element.Length == 0 || (Delimiter == ',' && element.AsSpan().ContainsAny(Texts.ArraySpecialChars))
             || element.Equals("null", StringComparison.OrdinalIgnoreCase);
         if (!needsQuotes)
         {

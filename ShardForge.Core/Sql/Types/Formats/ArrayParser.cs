@@ -97,7 +97,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
                 ReadElement(dimension);
             count++;
         }
-        while (Accept(','));
+        while (Accept(_element.Format.Delimiter));
         if (!Accept('}'))
             throw Malformed(_at == _text.Length ? "Unexpected end of input." : $"Unexpected array element.");
         if (_lengths[dimension] >= 0 && _lengths[dimension] != count)
@@ -113,7 +113,7 @@ internal ref struct ArrayParser(string text, SqlType element, int modifier, Eval
         StringBuilder value = new();
         bool isQuoted = false;
         int lengthMin = 0;                                // trailing spaces belong to the value only if they are escaped
-        while (_at < _text.Length && _text[_at] is not (',' or '}'))
+        while (_at < _text.Length && _text[_at] != '}' && _text[_at] != _element.Format.Delimiter)
         {
             char c = _text[_at++];
             if (c == '"' && !isQuoted && value.ToString().AsSpan().Trim().IsEmpty)

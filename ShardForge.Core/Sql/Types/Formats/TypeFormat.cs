@@ -45,6 +45,9 @@ internal abstract class TypeFormat
     /// <summary>Whether the type can be compared, and so sorted and grouped.</summary>
     public virtual bool HasOrder => true;
 
+    /// <summary>The character between values of this type in the text of an array.</summary>
+    public virtual char Delimiter => ',';
+
     public virtual int Compare(SqlValue left, SqlValue right) => left.Integer.CompareTo(right.Integer);
 
     /// <summary>Returns a hash code that is equal for values that <see cref="Compare"/> finds equal.</summary>

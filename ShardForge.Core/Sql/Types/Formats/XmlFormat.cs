@@ -17,16 +17,22 @@ internal sealed class XmlFormat : TextFormat
     public override SqlValue Read(ReadOnlySpan<byte> bytes) => Check(ReadText(bytes), isDocument: false);
 
     /// <summary>Leaves out a declaration that says no more than the defaults, since the text is sent in the client's encoding.</summary>
-    public override string Format(SqlValue value, EvaluationContext context)
+    public override string Format(SqlValue value, EvaluationContext context) => SplitDeclaration(value.Text) switch
     {
-        string text = value.Text;
+        (_, { } standalone, var body) => Declare(standalone) + body,
+        (true, _, ['\n', .. var body]) => body,
+        (_, _, var body) => body,
+    };
+
+    public static string Declare(string standalone) => $"<?xml version=\"1.0\" standalone=\"{standalone}\"?>";
+
+    public static (bool IsDeclared, string? Standalone, string Body) SplitDeclaration(string text)
+    {
         if (text is not ['<', '?', 'x', 'm', 'l', ' ' or '\t' or '\r' or '\n', ..])
-            return text;
+            return (false, null, text);
         int end = text.IndexOf("?>", StringComparison.Ordinal);
-        string[] words = text[..end].Split('"', '\'');
-        string rest = text[(end + 2)..];
-        return words is [_, _, .., var name, var flag, _] && name.Contains("standalone", StringComparison.Ordinal)
-            ? $"<?xml version=\"1.0\" standalone=\"{flag}\"?>{rest}" : rest is ['\n', .. var next] ? next : rest;
+        return (true, text[..end].Split('"', '\'') is [_, _, .., var name, var flag, _]
+            && name.Contains("standalone", StringComparison.Ordinal) ? flag : null, text[(end + 2)..]);
     }
 
     /// <summary>Returns why a text is not well formed, or null if it is. Nothing outside the text is read.</summary>
@@ -74,7 +80,7 @@ internal sealed class XmlFormat : TextFormat
         return XmlReader.Create(source, settings, new XmlParserContext(names, new AnyPrefix(names), xmlLang: null, XmlSpace.None));
     }
 
-    private static SqlValue Check(string text, bool isDocument) => FindFault(text, isDocument) is not { } fault ? SqlValue.From(text)
+    public static SqlValue Check(string text, bool isDocument) => FindFault(text, isDocument) is not { } fault ? SqlValue.From(text)
         : throw new SqlException(isDocument ? SqlState.InvalidXmlDocument : SqlState.InvalidXmlContent,
             $"invalid XML {(isDocument ? "document" : "content")}")
         {

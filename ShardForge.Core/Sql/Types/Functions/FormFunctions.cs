@@ -6,6 +6,7 @@ using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Overloads;
+using ShardForge.Sql.Types.Xml;
 
 namespace ShardForge.Sql.Types.Functions;
 
@@ -27,6 +28,8 @@ internal static class FormFunctions
         JsonInputForm => [.. s_inputs.Select(static type => Signature.Parse($"{Name}({type}) {(type == "jsonb" ? type : "json")}",
             static _ => static (arguments, context) => TextOf(arguments[0]) is { } text
                 ? SqlTypes.Json.Format.Parse(text, context) : arguments[0], Volatility.Immutable))],
+        XmlForm xml => [XmlConstructors.Of(xml.Keyword, Name)],
+        TableOidForm => [Signature.Parse($"{Name}(oid, xid) oid", static _ => static (arguments, _) => arguments[0], Volatility.Stable)],
         SampleForm { IsRepeatable: true } =>
             [Signature.Parse($"{Name}(float4, float8, tid) bool", static _ => IsInSample, Volatility.Stable, isStrict: false)],
         _ => [Signature.Parse($"{Name}(float4) bool", static _ => IsInSample, Volatility.Volatile, isStrict: false)],

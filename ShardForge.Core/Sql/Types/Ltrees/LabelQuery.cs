@@ -33,23 +33,32 @@ internal sealed record LabelQuery(LabelPattern? Pattern, char Operator = ' ', La
 
     private string AsOperand() => Operator == '|' ? $"( {this} )" : ToString();
 
-    // As in PostgreSQL, a | b | c is a | (b | c).
-    private static LabelQuery ParseOr(string text, ref int at)
+    // As in PostgreSQL, a | b | c is a | (b | c) in an ltxtquery, and (a | b) | c in a query_int.
+    private static LabelQuery ParseOr(string text, ref int at, bool groupsLeft)
     {
-        LabelQuery left = ParseOperand(text, ref at);
-        while (Accept(text, ref at, '&'))
-            left = new LabelQuery(null, '&', left, ParseOperand(text, ref at));
-        return Accept(text, ref at, '|') ? new LabelQuery(null, '|', left, ParseOr(text, ref at)) : left;
+        LabelQuery left = ParseAnd(text, ref at, groupsLeft);
+        while (Accept(text, ref at, '|'))
+            left = new LabelQuery(null, '|', left, groupsLeft ? ParseAnd(text, ref at, groupsLeft) : ParseOr(text, ref at, groupsLeft));
+        return left;
     }
 
-    private static LabelQuery ParseOperand(string text, ref int at)
+    private static LabelQuery ParseAnd(string text, ref int at, bool groupsLeft)
+    {
+        LabelQuery left = ParseOperand(text, ref at, groupsLeft);
+        while (Accept(text, ref at, '&'))
+            left = new LabelQuery(null, '&', left, ParseOperand(text, ref at, groupsLeft));
+        return left;
+    }
+
+    private static LabelQuery ParseOperand(string text, ref int at, bool groupsLeft)
     {
         StackGuard.Check();
         if (Accept(text, ref at, '!'))
-            return new LabelQuery(null, '!', ParseOperand(text, ref at));
+            return new LabelQuery(null, '!', ParseOperand(text, ref at, groupsLeft));
         if (!Accept(text, ref at, '('))
             return new LabelQuery(LabelPattern.Read(text, ref at, TypeName));
-        return ParseOr(text, ref at) is var inner && Accept(text, ref at, ')') ? inner : throw LabelPathFormat.SyntaxError(TypeName, at);
+        return ParseOr(text, ref at, groupsLeft) is var inner && Accept(text, ref at, ')') ? inner
+            : throw LabelPathFormat.SyntaxError(TypeName, at);
     }
 
     private static bool Accept(string text, ref int at, char symbol)
@@ -61,14 +70,14 @@ internal sealed record LabelQuery(LabelPattern? Pattern, char Operator = ' ', La
         return isNext;
     }
 
-    internal sealed class QueryFormat : LabelFormat
+    internal sealed class QueryFormat(bool groupsLeft = false) : LabelFormat
     {
         public override bool HasOrder => false;
 
         public override SqlValue Parse(string text, EvaluationContext context)
         {
             int at = 0;
-            return ParseOr(text, ref at) is var query && at == text.Length
+            return ParseOr(text, ref at, groupsLeft) is var query && at == text.Length
                 ? new SqlValue(0, query) : throw LabelPathFormat.SyntaxError(TypeName, at);
         }
     }

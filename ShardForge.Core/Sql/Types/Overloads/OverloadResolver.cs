@@ -37,7 +37,7 @@ internal static class OverloadResolver
     public static ResolvedFunction ResolveFunction(IEnumerable<SqlFunction> functions, string name, IReadOnlyList<SqlType> arguments,
         int position) =>
         Choose(Fit(functions, arguments), arguments, out bool isAmbiguous)
-            ?? throw RefuseNodeTree(functions, arguments, position)
+            ?? throw RefuseNodeTree(functions, arguments, position) ?? RefuseGeometry(name, arguments, position)
                 ?? Missing("function", $"{name}({string.Join(", ", arguments)})", isAmbiguous, position);
 
     /// <summary>Resolves an operator. <paramref name="left"/> is null for a prefix operator.</summary>
@@ -60,7 +60,7 @@ internal static class OverloadResolver
         SqlType[] arguments = left is null ? [right] : [left, right];
         List<Candidate> candidates = Fit(operators.Where(each => each.Arguments.Count == arguments.Length), arguments);
         return ChooseLikeOther(candidates, arguments) ?? Choose(candidates, arguments, out bool isAmbiguous)
-            ?? throw RefuseNodeTree(operators, arguments, position)
+            ?? throw RefuseNodeTree(operators, arguments, position) ?? RefuseGeometry(symbol, arguments, position)
                 ?? Missing("operator", left is null ? $"{symbol} {right}" : $"{left} {symbol} {right}", isAmbiguous, position);
     }
 
@@ -69,6 +69,12 @@ internal static class OverloadResolver
         arguments.Contains(SqlTypes.NodeTree)
         && CanResolve(functions, [.. arguments.Select(static type => type == SqlTypes.NodeTree ? SqlTypes.Text : type)])
             ? SqlException.NotSupported("Reading a pg_node_tree without pg_get_expr", position) : null;
+
+    // Only a few of PostgreSQL's geometric functions and operators are built.
+    private static SqlException? RefuseGeometry(string name, IReadOnlyList<SqlType> arguments, int position) =>
+        arguments.Any(SqlTypes.Shapes.Contains) || (arguments.Contains(SqlTypes.Point)
+            && name is "+" or "-" or "*" or "/" or "<<" or ">>" or "<<|" or "|>>" or "?-" or "?|" or "line")
+            ? SqlException.NotSupported($"\"{name}\" for {string.Join(", ", arguments)}", position) : null;
 
     private static SqlException Missing(string kind, string call, bool isAmbiguous, int position)
     {
