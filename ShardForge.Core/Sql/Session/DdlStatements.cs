@@ -1,4 +1,6 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.Tables;
@@ -37,6 +39,8 @@ internal sealed class DdlStatements(SqlSession session, ScriptRun script)
 
     private async ValueTask<StatementResult> DefineAsync(Statement statement, DdlContext context)
     {
+        if (statement is InvalidateForeignKeys update)
+            return await InvalidateAsync(update, context).ConfigureAwait(false);
         await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
         return TemporaryNames.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
             : await session.Temporary.CreateAsync(statement, context, RunWithAsync).ConfigureAwait(false);
@@ -50,6 +54,28 @@ internal sealed class DdlStatements(SqlSession session, ScriptRun script)
                     .ConfigureAwait(false)
                 : SessionStatements.Done(await new DdlRunner(current).RunAsync(placed).ConfigureAwait(false));
         }
+    }
+
+    private async ValueTask<StatementResult> InvalidateAsync(InvalidateForeignKeys update, DdlContext context)
+    {
+        if (!context.Evaluation.Server!.User.IsSuperuser)
+            throw AccessErrors.Denied("permission denied for table pg_constraint");
+        StatementPlan plan = StatementPlan.Create(update.Oids, context.Catalog, context.Evaluation, script.CreateParameters());
+        StatementRun run = session.CreateRun(plan, script, context.Store, context.Evaluation, context.Cancellation);
+        List<Alter> steps = [];
+        await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
+        {
+            steps.AddRange(rows.Select(row => context.Catalog.Objects.FindConstraint((uint)row[0].Integer) is { Kind: 'f' } key
+                ? new Alter(0, ObjectKind.Table, new ObjectName(0, key.Relation.Schema.Name, key.Relation.Name), IfExists: false,
+                    [new ValidateConstraint(0, key.Name) { IsUndone = true }])
+                : throw SqlException.NotSupported("Changing convalidated of anything but a foreign key")));
+        }
+
+        foreach (Alter step in steps)
+            await context.Locks.TakeBeforeAsync(step).ConfigureAwait(false);
+        foreach (Alter step in steps)
+            await context.RunStepAsync(step).ConfigureAwait(false);
+        return new StatementResult { Tag = "UPDATE", ChangedCount = steps.Count };
     }
 
     private async ValueTask<StatementResult> CreateFromQueryAsync(CreateTableAs create, TransactionStore store,

@@ -249,6 +249,8 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
     /// <summary>Runs VALIDATE CONSTRAINT, which checks the existing rows against a NOT VALID constraint.</summary>
     public async ValueTask<Table> ValidateAsync(Table table, ValidateConstraint validate)
     {
+        if (validate.IsUndone)
+            return change.Replace(table, ReplaceReference(table, validate.Constraint, static key => key with { IsValidated = false })!);
         if (table.Indexes.Any(index => index.IsConstraint && index.Name == validate.Constraint))
         {
             throw new SqlException(SqlState.WrongObjectType,

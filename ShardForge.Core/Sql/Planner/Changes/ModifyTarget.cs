@@ -34,6 +34,12 @@ internal sealed class ModifyTarget
     {
         _plan = plan;
         new TriggerPlanner(plan).RefuseTransition(source.Name);
+        if (SystemRelation.TryGet(source.Name.Schema ?? SystemRelation.PgCatalog, source.Name.Name, out _)
+            && plan.FindTable(source.Name) is null && plan.FindView(source.Name) is null)
+        {
+            throw SqlException.NotSupported($"Changing the system catalog {source.Name.Name}", source.Position);
+        }
+
         _view = plan.FindView(source.Name);
         if (_view is null)
         {

@@ -62,7 +62,8 @@ internal sealed class StatementParser(Grammar grammar)
             return first.Is("(") ? _grammar.Queries.Parse() : throw _tokens.Unexpected();
         return first.Text switch
         {
-            "select" or "values" or "table" or "with" or "insert" or "update" or "delete" or "merge" => ParsePreparable(),
+            "select" or "values" or "table" or "with" or "insert" or "delete" or "merge" => ParsePreparable(),
+            "update" => InvalidateForeignKeys.Recognize(ParsePreparable()),
             "truncate" => _grammar.Changes.ParseTruncate(),
             "cluster" => _grammar.TableSettings.ParseCluster(),
             "create" or "alter" or "drop" when _tokens.Peek().Is("statistics") => _grammar.TableSettings.ParseStatistics(),

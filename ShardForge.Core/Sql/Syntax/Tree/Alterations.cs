@@ -55,7 +55,28 @@ internal sealed record AddConstraint(int Position, Constraint Constraint) : Alte
 
 internal sealed record DropConstraint(int Position, string Constraint, bool IfExists, bool IsCascade) : AlterAction(Position);
 
-internal sealed record ValidateConstraint(int Position, string Constraint) : AlterAction(Position);
+internal sealed record ValidateConstraint(int Position, string Constraint) : AlterAction(Position)
+{
+    /// <summary>Whether a foreign key is marked NOT VALID instead, as a step of <see cref="InvalidateForeignKeys"/>.</summary>
+    public bool IsUndone { get; init; }
+}
+
+/// <summary><c>update pg_constraint set convalidated = false</c>, the one supported change of a system catalog.</summary>
+/// <remarks><paramref name="Oids"/> selects the oids of the rows to update.</remarks>
+internal sealed record InvalidateForeignKeys(int Position, Query Oids) : Statement(Position)
+{
+    public static Statement Recognize(Statement statement) => statement is Update
+    {
+        Table.Name: { Schema: null or "pg_catalog", Name: "pg_constraint" }, With: null, From: [], Returning: [], Position: var at,
+        Assignments: [{ Targets: [{ Column: "convalidated" }], Value: BooleanLiteral { Value: false } }],
+    } update
+        ? new InvalidateForeignKeys(at, new Query(at, new SelectBody(at, [new SelectItem(at, new ColumnReference(at, ["oid"]), null)])
+        {
+            From = [update.Table],
+            Where = update.Where,
+        }))
+        : statement;
+}
 
 internal sealed record AlterConstraint(int Position, string Constraint, bool IsDeferrable, bool IsInitiallyDeferred)
     : AlterAction(Position);
