@@ -9,6 +9,7 @@ using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.PgCatalog;
 
@@ -37,6 +38,8 @@ internal readonly struct ObjectNames(CatalogObjects objects)
             return CreatePlan(context).Types.Find(type)?.Oid;
         }
 
+        if (kind == NamedKind.Symbol)
+            throw SqlException.NotSupported("Finding an operator by its symbol alone");
         if (kind == NamedKind.Operator)
         {
             ObjectName symbol = new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Operator);
@@ -47,9 +50,10 @@ internal readonly struct ObjectNames(CatalogObjects objects)
 
         if (kind == NamedKind.Procedure)
         {
-            uint? defined = context.Server!.Catalog.Defined.Routines.Count == 0 ? null
-                : FindRoutine(new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Routine), context);
-            return defined ?? BuiltInFunction.Find(text.Replace("pg_catalog.", "", StringComparison.Ordinal))?.Oid;
+            ObjectName signature = new Grammar(text, null).Routines.ParseNameOf(ObjectKind.Routine);
+            uint? defined = context.Server!.Catalog.Defined.Routines.Count == 0 ? null : FindRoutine(signature, context);
+            return defined ?? (signature.Schema is not (null or SystemRelation.PgCatalog) ? null : BuiltInFunction.Find(signature.Name,
+                signature.Parameters?.Select(each => CreatePlan(context).Types.Find(each.Type)?.Name ?? each.Type.Name.Name))?.Oid);
         }
 
         ObjectName name = Parse(text, isQualified: kind is not (NamedKind.Schema or NamedKind.Role), context);
@@ -103,8 +107,7 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         NamedKind.Function or NamedKind.Procedure when context.Server!.Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine) =>
             kind == NamedKind.Function
                 ? SearchPaths.Qualify(routine.Schema, routine.Name, context) : routine.Describe(context.Server!.Catalog, context),
-        NamedKind.Operator => context.Server!.Catalog.Defined.Find(oid) is Routine { IsOperator: true } named
-            ? Write(named, context) : null,
+        NamedKind.Operator or NamedKind.Symbol => WriteOperator(oid, hasOperands: kind == NamedKind.Operator, context),
         NamedKind.Schema => objects.Schemas.FirstOrDefault(schema => schema.Oid == oid) is { } schema ? Identifiers.Quote(schema.Name)
             : null,
         NamedKind.Role => context.Server!.Catalog.Security.Find(oid) is { } role ? Identifiers.Quote(role.Name) : null,
@@ -113,10 +116,21 @@ internal readonly struct ObjectNames(CatalogObjects objects)
         _ => BuiltInFunction.Find(oid)?.Describe(),
     };
 
-    private static string Write(Routine named, EvaluationContext context) =>
-        (context.SearchPath.Contains(named.Schema) ? "" : $"{Identifiers.Quote(named.Schema)}.")
-        + $"{named.Name}({(named.Parameters.Count == 1 ? "NONE," : "")}"
-        + $"{string.Join(',', named.InputTypes.Select(type => context.Server!.Catalog.Types.Get(type).NameIn(context)))})";
+    private static string? WriteOperator(uint oid, bool hasOperands, EvaluationContext context)
+    {
+        CatalogImage catalog = context.Server!.Catalog;
+        return catalog.Defined.Find(oid) is Routine { IsOperator: true } own
+            ? Format(own.Schema, own.Name, [.. own.InputTypes.Select(catalog.Types.Get)])
+            : BuiltInOperator.Find(oid) is { } builtIn ? Format(SystemRelation.PgCatalog, builtIn.Name, builtIn.Arguments) : null;
+
+        // Without its operands, a symbol that several operators share is qualified.
+        string Format(string schema, string symbol, IReadOnlyList<SqlType> operands) =>
+            ((schema == SystemRelation.PgCatalog || context.SearchPath.Contains(schema)) && (hasOperands
+                || FunctionCatalog.BuiltIn.GetOperators(symbol).Count + (catalog.Defined.OverloadsOf(symbol)?.Count ?? 0) == 1)
+                ? symbol : $"{Identifiers.Quote(schema)}.{symbol}")
+            + (!hasOperands ? ""
+                : $"({(operands.Count == 1 ? "NONE," : "")}{string.Join(',', operands.Select(type => type.NameIn(context)))})");
+    }
 
     private string Write(RelationEntry relation, EvaluationContext context) => objects.IsVisible(relation, context)
         ? Identifiers.Quote(relation.Name)

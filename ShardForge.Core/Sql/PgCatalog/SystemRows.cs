@@ -24,7 +24,7 @@ internal abstract class SystemRows
             ExtensionRelations.All, CollationRelations.All,
             OperatorClassRelations.All,
             TextSearchRelations.All,
-            AggregateRelations.All, UserOperatorRelations.All,
+            AggregateRelations.All, UserOperatorRelations.All, BuiltInOperator.Rows,
         ]);
 
     private Func<object, EvaluationContext, SqlValue>[] _cells = [];

@@ -11,7 +11,7 @@ internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =
     [
-        "macaddr8", "regoper",
+        "macaddr8",
         "anycompatiblemultirange", "internal",
     ];
 

@@ -166,6 +166,8 @@ internal static class SqlTypes
         "regrole", 4096, 4097, TypeCategory.Numeric, new ObjectNameFormat(NamedKind.Role), length: 4);
     public static readonly SqlType RegProcedure = Of("regprocedure", 2202, 2207, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Procedure), length: 4);
+    public static readonly SqlType RegOper = Of("regoper", 2203, 2208, TypeCategory.Numeric,
+        new ObjectNameFormat(NamedKind.Symbol), length: 4);
     public static readonly SqlType RegOperator = Of("regoperator", 2204, 2209, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Operator), length: 4);
     public static readonly SqlType RegCollation = Of("regcollation", 4191, 4192, TypeCategory.Numeric,
@@ -223,7 +225,7 @@ internal static class SqlTypes
             Time,
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem, Xid8, Snapshot, TxidSnapshot, Tid,
-        TsVector, TsQuery, RegConfig, RegDictionary, RegOperator,
+        TsVector, TsQuery, RegConfig, RegDictionary, RegOper, RegOperator,
         Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
         AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, CString, AnyMultirange, EventTrigger, DdlCommand, .. Multiranges,

@@ -36,7 +36,7 @@ internal static class NewerExpressions
     [
         SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
         SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
-        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary, SqlTypes.RegOperator,
+        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary, SqlTypes.RegOper, SqlTypes.RegOperator,
         SqlTypes.Cid, SqlTypes.Lsn, SqlTypes.Xml, SqlTypes.Point, SqlTypes.CString, SqlTypes.AnyMultirange, .. SqlTypes.Multiranges,
         .. SqlTypes.Shapes,
     ];

@@ -27,6 +27,10 @@ internal sealed record BuiltInFunction(
             : s_byName[name].FirstOrDefault(function => function.Describe() == text.Replace(" ", "", StringComparison.Ordinal));
     }
 
+    /// <summary>Finds a function by the catalog names of its argument types, or by its name alone if they are null.</summary>
+    public static BuiltInFunction? Find(string name, IEnumerable<string>? arguments) =>
+        s_byName[name].FirstOrDefault(function => arguments?.SequenceEqual(function.Arguments, StringComparer.Ordinal) != false);
+
     /// <summary>Returns the signature, such as <c>lower(text)</c>.</summary>
     public string Describe() => $"{Name}({string.Join(',', Arguments.Select(TypeNameOf))})";
 

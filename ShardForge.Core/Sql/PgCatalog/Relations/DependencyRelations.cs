@@ -90,6 +90,10 @@ internal static class DependencyRelations
                 if (item.Relation?.View is not null && edge.To.Relation is { Kind: 'm' })
                     continue;
 
+                // Tools take whatever depends on an extension for one of its members. pg_dump creates extensions first anyway.
+                if (edge.To.Definition is Extension && item.Definition is not Extension)
+                    continue;
+
                 // A table is created before the sequences that it owns, so that dependency is left out.
                 if (edge.To.Relation?.Sequence is not { } sequence || Oids.Of(sequence.OwnerTable) != item.Oid)
                     yield return edge;

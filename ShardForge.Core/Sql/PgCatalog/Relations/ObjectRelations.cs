@@ -163,6 +163,7 @@ internal static class ObjectRelations
             ["conkey"] = static constraint => Cell.Array(SqlTypes.Int2, constraint.Columns.Select(static number => Number(number))),
             ["confdelsetcols"] = static constraint => constraint.ForeignKey is { OnDeleteColumns: [_, ..] ids }
                 ? Cell.Array(SqlTypes.Int2, ids.Select(id => Number(constraint.Relation.FindColumn(id)!.Number))) : SqlValue.Null,
+            ["conexclop"] = BuiltInOperator.OidsOf,
             ["conbin"] = static constraint => Text(constraint.Check?.Condition),
         },
         ["pg_sequence"] = new SystemRows<RelationEntry>(static server => server.Objects.Sequences)

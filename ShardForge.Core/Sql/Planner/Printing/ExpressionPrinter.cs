@@ -77,9 +77,10 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         DomainValue value => value.DeclaredType.Parent is null
             ? Print(value.Operands[0]) : PrintCast(WithoutImplicitCast(value.Operands[0]), value.DeclaredType.NameIn(context)),
         RoutineValue call => SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)
-            + PrintArguments(call.Arguments, call.Routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic)),
+            + PrintArguments(call, call.Arguments, call.Routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic)),
         FunctionValue { Function.Schema: { } schema } call when SymbolOf(call) is null =>
-            SearchPaths.Qualify(schema, call.Function.Name, context) + PrintArguments(call.Operands, call.Function.EndsWithVariadicArray),
+            SearchPaths.Qualify(schema, call.Function.Name, context)
+            + PrintArguments(call, call.Operands, call.Function.EndsWithVariadicArray),
         FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
         RowValue { Written: null, Type.IsUserDefined: true, Operands: [SlotValue, ..] } =>
             throw SqlException.NotSupported("The text of a row"),
@@ -87,6 +88,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value) + (value.Modifier < 0 ? "" : FormattableString.Invariant($"({value.Modifier})")),
         CastValue { Type.IsArray: true } cast when cast.Operand.Type == SqlTypes.Point => Print(cast.Operand),
+        CastValue cast when SyntaxOf(cast) is FunctionCall { Form: null, Arguments: [_] } call && call.Name.Name == cast.Type.Name =>
+            $"{NameOfBuiltIn(call.Name.Name)}({Print(cast.Operand)})",
         CastValue { Operand: ConstantValue { Modifier: < 0 } constant, Modifier: >= 0 } cast when constant.Type == cast.Type =>
             PrintConstant(new ConstantValue(cast.Type, constant.Value, cast.Modifier)),
         CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
@@ -107,10 +110,10 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         DistinctTestValue test when (test.Operands[2] is FunctionValue equality ? equality.Operands : test.Operands) is var sides =>
             PrintDistinct(sides[0], sides[1], test.IsNegated),
         NullIfValue { Operands: [_, FunctionValue equality] } => $"NULLIF({PrintAll(equality.Operands)})",
-        ArrayElementValue { Operands: [var array, ..] } element =>
+        ArrayElementValue or JsonElementValue when expression.Operands is [var array, ..] =>
             (array is SlotValue or CastValue { Operand: SlotValue { Type.Category: TypeCategory.Geometric } }
                 ? Print(array) : $"({Print(array)})")
-            + string.Concat(element.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
+            + string.Concat(expression.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
         ArrayComparisonValue any => Bracket(
             $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} "
             + $"({PrintOperand(any.Operands[1], isClear: any.Operands[1] is not (SlotValue or FunctionValue))})"),
@@ -213,9 +216,18 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
 
     private string PrintAll(IEnumerable<BoundExpression> values) => string.Join(", ", values.Select(Print));
 
-    // The arguments of a variadic parameter are bound as one array.
-    private string PrintArguments(IReadOnlyList<BoundExpression> arguments, bool isVariadic) => isVariadic && arguments is [.., var last]
-        ? $"({string.Join(", ", arguments.SkipLast(1).Select(Print).Append($"VARIADIC {Print(last)}"))})" : $"({PrintAll(arguments)})";
+    // The arguments of a variadic parameter are bound as one array. The defaults of omitted arguments are left out.
+    private string PrintArguments(BoundExpression call, IReadOnlyList<BoundExpression> arguments, bool isVariadic)
+    {
+        if (isVariadic && arguments is [.., var last])
+            return $"({string.Join(", ", arguments.SkipLast(1).Select(Print).Append($"VARIADIC {Print(last)}"))})";
+        int count = SyntaxOf(call) is FunctionCall written && written.Name.Name == NameOfCallee(call)
+            && written.Arguments.All(static each => each.Name is null) ? written.Arguments.Count : arguments.Count;
+        return $"({PrintAll(arguments.Take(count))})";
+
+        static string NameOfCallee(BoundExpression call) =>
+            call is RoutineValue own ? own.Routine.Name : ((FunctionValue)call).Function.Name;
+    }
 
     private string Bracket(string text) => isPretty ? text : $"({text})";
 

@@ -20,6 +20,9 @@ internal enum NamedKind
 
     /// <summary>An operator with its operand types: <c>regoperator</c>.</summary>
     Operator,
+
+    /// <summary>An operator by its symbol alone: <c>regoper</c>.</summary>
+    Symbol,
 }
 
 /// <summary>
@@ -35,6 +38,7 @@ internal sealed class ObjectNameFormat(NamedKind kind) : OidFormat(NameOf(kind))
         NamedKind.Schema => "regnamespace",
         NamedKind.Function => "regproc",
         NamedKind.Procedure => "regprocedure",
+        NamedKind.Symbol => "regoper",
         _ => "reg" + kind.ToString().ToLowerInvariant(),
     };
 

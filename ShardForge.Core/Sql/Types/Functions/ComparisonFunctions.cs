@@ -15,7 +15,7 @@ internal static class ComparisonFunctions
                 SqlTypes.Numeric, SqlTypes.Uuid,
             SqlTypes.Date, SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval, SqlTypes.Jsonb,
             SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Inet, SqlTypes.Xid8, SqlTypes.Tid, SqlTypes.Money, SqlTypes.MacAddress,
-            SqlTypes.Lsn,
+            SqlTypes.Lsn, SqlTypes.OidVector,
         ];
         foreach (SqlType type in ordered)
             AddOrdered(table, type);

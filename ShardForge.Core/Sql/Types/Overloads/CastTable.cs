@@ -86,7 +86,10 @@ internal static class CastTable
     {
         if (source.Element is not { } from || target.Element is not { } to || !TryFind(from, to, context, out SqlCast? cast))
             return null;
-        return new SqlCast(source, target, cast.Context, (arguments, evaluation) =>
+
+        // Otherwise the operators of oidvector would compete with those of arrays.
+        CastContext allowed = target == SqlTypes.OidVector && cast.Context == CastContext.Implicit ? CastContext.Assignment : cast.Context;
+        return new SqlCast(source, target, allowed, (arguments, evaluation) =>
         {
             SqlArray array = arguments[0].Array;
             SqlValue[] elements = new SqlValue[array.Elements.Length];

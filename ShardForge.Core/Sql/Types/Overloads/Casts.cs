@@ -178,7 +178,7 @@ internal static class Casts
         SqlType[] names =
         [
             SqlTypes.RegProc, SqlTypes.RegProcedure, SqlTypes.RegClass, SqlTypes.RegType, SqlTypes.RegNamespace, SqlTypes.RegRole,
-            SqlTypes.RegOperator,
+            SqlTypes.RegOper, SqlTypes.RegOperator,
             SqlTypes.RegCollation, SqlTypes.RegConfig, SqlTypes.RegDictionary,
         ];
         foreach (SqlType type in names)
