@@ -92,14 +92,8 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     /// <exception cref="SqlException">42501: the user may not read the column.</exception>
     public SlotValue Read(string? table, int position = 0, bool isStored = false, bool isOfWholeRow = false)
     {
-        for (ScopeColumn? column = this; column is not null && !isStored; column = column.Original)
-        {
-            if (column.PermissionError is not null)
-                DeferredDenial.Raise(column.Denial, AccessErrors.Denied(column.PermissionError));
-            column.IsNamed = column.IsSlotRead = true;
-            column.IsNeeded |= !isOfWholeRow;
-        }
-
+        if (!isStored)
+            NoteRead(isOfWholeRow, readsSlot: true);
         return new SlotValue(DeclaredType, Modifier, Slot)
         {
             ColumnName = table is null ? null : $"{table}.{Name}",
@@ -113,14 +107,25 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public BoundExpression? Computation { get; set; }
 
     /// <summary>Whether the statement reads the column from its slot, and not only by its <see cref="Computation"/>.</summary>
-    public bool IsSlotRead { get; private set; }
+    public bool IsSlotRead { get; set; }
 
     public BoundExpression ReadOrCompute(string table, int position, bool isStored)
     {
-        bool wasSlotRead = IsSlotRead;
-        SlotValue value = Read(table, position, isStored);
-        IsSlotRead &= wasSlotRead || Computation is null;
-        return Computation ?? value;
+        if (Computation is not null && !isStored)
+            NoteRead(isOfWholeRow: false, readsSlot: false);
+        return Computation ?? Read(table, position, isStored);
+    }
+
+    private void NoteRead(bool isOfWholeRow, bool readsSlot)
+    {
+        for (ScopeColumn? column = this; column is not null; column = column.Original)
+        {
+            if (column.PermissionError is not null)
+                DeferredDenial.Raise(column.Denial, AccessErrors.Denied(column.PermissionError));
+            column.IsNamed = true;
+            column.IsSlotRead |= readsSlot;
+            column.IsNeeded |= !isOfWholeRow;
+        }
     }
 
     public ColumnOrigin Origin { get; init; }

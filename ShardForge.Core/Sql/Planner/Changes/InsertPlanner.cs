@@ -91,7 +91,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         target.Names.Inserted = new InsertedRows(node.OnConflict?.Excluded);
         PlanNode change = new PartitionChangePlanner(plan, target.Item).Insert(node);
         change = IsOfMerge ? change : TriggerPlanner.Around(change, node.Triggers, node.OnConflict?.Update?.Triggers);
-        QueryPlan result = _changes.AddReturning(target.Finish(change, hasNewRows: true), insert.Returning, scope);
+        QueryPlan result = _changes.AddReturning(target, change, hasNewRows: true, insert.Returning, scope);
         plan.InsertOutputMayFail |= node.OutputMayFail = !isSingleRow
             && (result.Node != change || result.Columns.Any(static each => each.Value is not (SlotValue or ConstantValue)));
         return Complete(result, isSingleRow);

@@ -53,7 +53,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             Policies = named.Security?.CheckNew(PolicyCommand.Update),
         };
         PlanNode node = TriggerPlanner.Around(new PartitionChangePlanner(plan, target).Update(found, change), triggers);
-        return AddReturning(named.Finish(node, hasNewRows: true), update.Returning, scope);
+        return AddReturning(named, node, hasNewRows: true, update.Returning, scope);
     }
 
     public QueryPlan PlanDelete(Delete delete, Scope? around = null)
@@ -73,7 +73,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         TriggerSet? triggers = new TriggerPlanner(plan).Bind(target.Table, TriggerType.Delete);
         PlanNode node = new PartitionChangePlanner(plan, target).Delete(
             new TargetRows(source, RecheckPlanner.Describe(target), recheck) { Cursor = (delete.Where as CurrentRowOf)?.Cursor }, triggers);
-        return AddReturning(named.Finish(TriggerPlanner.Around(node, triggers), hasNewRows: false), delete.Returning, scope);
+        return AddReturning(named, TriggerPlanner.Around(node, triggers), hasNewRows: false, delete.Returning, scope);
     }
 
     /// <summary>Plans a change of a view by its INSTEAD OF triggers. <paramref name="source"/> has the old rows, or the new ones.</summary>
@@ -85,7 +85,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         TriggerSet triggers = new TriggerPlanner(plan).Bind(target.Item.Table, operation, ordinal => values[ordinal] is not null)
             ?? new TriggerSet(target.Item.Table.Id, operation, target.Item.Table.Columns.Count, []);
         PlanNode node = TriggerPlanner.Around(new InsteadOfNode(source, triggers, operation, target.Item.Names, values), triggers);
-        return AddReturning(target.Finish(node, hasNewRows: operation != TriggerType.Delete), returning, scope);
+        return AddReturning(target, node, hasNewRows: operation != TriggerType.Delete, returning, scope);
     }
 
     /// <summary>
@@ -141,14 +141,14 @@ internal sealed class ModifyPlanner(PlanContext plan)
     }
 
     /// <summary>Binds RETURNING. Without that clause the plan has no columns, and its rows are only counted.</summary>
-    public QueryPlan AddReturning(PlanNode node, IReadOnlyList<SelectItem> returning, Scope scope)
+    public QueryPlan AddReturning(ModifyTarget target, PlanNode node, bool hasNewRows, IReadOnlyList<SelectItem> returning, Scope scope)
     {
         if (returning.Count == 0)
-            return new QueryPlan(node, [], IsCorrelated: false);
+            return new QueryPlan(target.Finish(node, hasNewRows), [], IsCorrelated: false);
         List<OutputColumn> columns = new SelectPlanner(plan).BindItems(returning, scope);
         SizeLimits.CheckEntries(columns.Count, "target lists");
         plan.HideWritesFrom(scope);
-        return new QueryPlan(SubqueryBinder.Apply(node, scope), columns, IsCorrelated: false);
+        return new QueryPlan(SubqueryBinder.Apply(target.Finish(node, hasNewRows), scope), columns, IsCorrelated: false);
     }
 
     // ---- assignments and defaults
@@ -279,7 +279,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         if (Array.Exists(written, static each => !BoundRowExpression.IsImmutable(each.Value)))
             throw new SqlException(SqlState.InvalidObjectDefinition, "generation expression is not immutable");
         (TableCheckConstraint, BoundExpression)[] checks =
-            [.. table.Checks.Select(check =>
+            [.. table.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal).Select(check =>
             (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
         // DDL passes a changed copy of the table, whose rows are in the right partition already.
         PartitionConstraint? partition = table.Parent != 0 && !plan.OnlyBinds

@@ -28,6 +28,7 @@ internal sealed class ModifyTarget
     private readonly View? _view;
     private readonly ModifyTarget? _inner;
     private readonly DerivedItem? _rows;
+    private readonly List<ShownColumn> _shown = [];
 
     /// <remarks><paramref name="lastView"/> is the id of a view that is not looked into, because its rules are being applied.</remarks>
     public ModifyTarget(PlanContext plan, NamedTable source, Privileges needed, long lastView = 0, bool ignoresTriggers = false)
@@ -66,16 +67,19 @@ internal sealed class ModifyTarget
         SelectBody select = FindSimple(_view) ?? throw NotUpdatable(_view);
         _inner = Inside(() => new ModifyTarget(plan, (NamedTable)select.From[0], needed, lastView, ignoresTriggers));
         (Item, HasTriggersInstead, _rows, Security) = (_inner.Item, _inner.HasTriggersInstead, _inner._rows, _inner.Security);
-        foreach ((ScopeColumn column, OutputColumn shown) in Names.Columns.Zip(Inside(() => BindItems(select))))
+        _shown = Inside(() => BindItems(select));
+        foreach ((ScopeColumn column, (BoundExpression value, _, _)) in Names.Columns.Zip(_shown))
         {
-            column.Original = shown.Value is SlotValue slot
-                ? _inner.Names.Columns.FirstOrDefault(each => each.UsedSlot == slot.Slot) : null;
-
-            // Any other slot holds the result of a subquery or a routine, which needs a step in the plan.
-            if (column.Original is null && !SlotFinder.Any(shown.Value, each => _inner.Names.FindSlot(each) < 0))
-                column.Computation = shown.Value;
+            column.Original = value is SlotValue slot ? _inner.Names.Columns.FirstOrDefault(each => each.UsedSlot == slot.Slot) : null;
+            column.Computation = column.Original is not null ? column.Original.Computation
+                : ReferenceEquals(value.DeclaredType, value.DeclaredType.AsColumn) && !SlotFinder.Any(value, NeedsStep) ? value : null;
         }
+
+        bool NeedsStep(int slot) => Item.Names.FindSlot(slot) < 0;
     }
+
+    /// <summary>A column of the view, with the subqueries and calls that it needs, and the columns below whose slots it reads.</summary>
+    private sealed record ShownColumn(BoundExpression Value, List<Subquery> Steps, ScopeColumn[] Reads);
 
     public TableItem Item { get; }
 
@@ -153,11 +157,44 @@ internal sealed class ModifyTarget
 
     private Scope CreateScope() => new(outer: null) { Tables = { _inner!.Names } };
 
-    private List<OutputColumn> BindItems(SelectBody select)
+    private IEnumerable<ScopeColumn> ColumnsBelow => _inner?.Names.Columns.Concat(_inner.ColumnsBelow) ?? [];
+
+    /// <summary>Ends a trial binding, so that what RETURNING reads does not count as read before the write.</summary>
+    public void ForgetSlotReads()
+    {
+        foreach (ScopeColumn column in Names.Columns.Concat(ColumnsBelow))
+            column.IsSlotRead = false;
+    }
+
+    /// <summary>Binds the view's columns. What they read counts only once the statement reads them, also for privileges.</summary>
+    private List<ShownColumn> BindItems(SelectBody select)
+    {
+        ScopeColumn[] below = [.. ColumnsBelow];
+        string?[] denials = Array.ConvertAll(below, static column => column.PermissionError);
+        Array.ForEach(below, static column => column.PermissionError = null);
+        List<ShownColumn> shown = [];
+        foreach (SelectItem item in select.Items)
+        {
+            Scope scope = CreateScope();
+            List<OutputColumn> columns = BindItem(item, scope);
+            ScopeColumn[] reads = Array.FindAll(below, static column => column.IsSlotRead);
+            Array.ForEach(reads, static column => column.IsSlotRead = false);
+            shown.AddRange(columns.Select(column => new ShownColumn(column.Value, scope.Subqueries, reads)));
+        }
+
+        for (int i = 0; i < below.Length; i++)
+            below[i].PermissionError = denials[i];
+        string? denial = Array.Find(below, static column => column is { IsNamed: true, PermissionError: not null })?.PermissionError;
+        foreach (ScopeColumn column in Names.Columns)
+            column.PermissionError ??= denial;
+        return shown;
+    }
+
+    private List<OutputColumn> BindItem(SelectItem item, Scope scope)
     {
         try
         {
-            return new SelectPlanner(_plan).BindItems(select.Items, CreateScope());
+            return new SelectPlanner(_plan).BindItems([item], scope);
         }
         catch (SqlException error) when (error.SqlState is SqlState.GroupingError or SqlState.WindowingError
             or SqlState.FeatureNotSupported)
@@ -245,22 +282,23 @@ internal sealed class ModifyTarget
 
     /// <summary>
     /// Adds the operators that run after the write: WITH CHECK OPTION if <paramref name="hasNewRows"/> is true, and the view's computed
-    /// columns for RETURNING.
+    /// columns that RETURNING reads, which must be bound already.
     /// </summary>
     public PlanNode Finish(PlanNode node, bool hasNewRows, bool isCascaded = false)
     {
         if (_view is null)
             return node;
+        (Scope check, Scope steps) = (CreateScope(), CreateScope());
+        BoundExpression? condition = hasNewRows && (isCascaded || _view.CheckOption is not null) ? BindCondition(check) : null;
+        int[] computed = [.. Enumerable.Range(0, _view.Columns.Count).Where(i => Names.Columns[i] is { Original: null, IsSlotRead: true })];
+        foreach (ScopeColumn column in computed.SelectMany(i => _shown[i].Reads))
+            column.IsSlotRead = true;
         node = _inner!.Finish(node, hasNewRows, isCascaded || _view.CheckOption == "cascaded");
-        Scope scope = CreateScope();
-        if (hasNewRows && (isCascaded || _view.CheckOption is not null) && BindCondition(scope) is { } condition)
-            node = new ViewCheckNode(AddSteps(node, scope), condition, _view.Name);
-        int[] computed = [.. Enumerable.Range(0, _view.Columns.Count).Where(i => Names.Columns[i].Original is null)];
-        if (computed.Length == 0)
-            return node;
-        List<OutputColumn> values = Inside(() => new SelectPlanner(_plan).BindItems(FindSimple(_view)!.Items, scope));
-        return new ProjectNode(AddSteps(node, scope), Array.ConvertAll(computed, i => values[i].Value),
-            Array.ConvertAll(computed, i => Names.Columns[i].Slot));
+        if (condition is not null)
+            node = new ViewCheckNode(AddSteps(node, check), condition, _view.Name);
+        steps.Subqueries.AddRange(computed.SelectMany(i => _shown[i].Steps).Distinct());
+        return computed.Length == 0 ? node : new ProjectNode(AddSteps(node, steps),
+            Array.ConvertAll(computed, i => _shown[i].Value), Array.ConvertAll(computed, i => Names.Columns[i].Slot));
     }
 
     private PlanNode AddSteps(PlanNode change, Scope scope)

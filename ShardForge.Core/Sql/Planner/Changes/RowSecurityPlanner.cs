@@ -51,12 +51,14 @@ internal sealed class RowSecurityPlanner
     public void NoteReads(
         ModifyTarget target, Scope scope, Expression? where, IReadOnlyList<Assignment> assignments, IReadOnlyList<SelectItem> returning)
     {
+        target.RequireStoredColumns();
         Scope trial = scope.WithoutTables();
         trial.Tables.AddRange(scope.Tables);
         if (where is not (null or CurrentRowOf))
             _plan.Expressions.BindCondition(where, trial, "WHERE");
         new ModifyPlanner(_plan).BindAssignments(target, assignments, trial);
         new SelectPlanner(_plan).BindItems(returning, trial);
+        target.ForgetSlotReads();
         IsRead |= target.Names.Columns.Any(static column => column.IsNamed);
     }
 

@@ -195,6 +195,6 @@ internal sealed class RuleInput
         });
         scope.Tables.AddRange(hasOtherTables && _query.Statement is not Insert ? Scope.Tables.Skip(1) : []);
         ProjectNode row = new(action.Node, [.. action.Columns.Select(static column => column.Value)], slots);
-        return _changes.AddReturning(target.Finish(row, hasNewRows: false), _query.Returning, scope);
+        return _changes.AddReturning(target, row, hasNewRows: false, _query.Returning, scope);
     });
 }
