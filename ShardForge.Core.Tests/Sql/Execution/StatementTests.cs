@@ -1,4 +1,5 @@
 using ShardForge.Sql;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Execution;
 
@@ -29,5 +30,32 @@ public sealed class StatementTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         GoldenCases.Check(file, statement => SqlAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
+    }
+
+    [Test]
+    public async Task Expressions_of_a_snapshot_are_printed_after_another_session_has_changed_them()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create table whole (k int) partition by list (k); create table part partition of whole for values in (1)");
+        await using ShardForgeConnection dump = await node.OpenAsync("begin isolation level repeatable read; select 1");
+        await node.RunAsync("alter table whole detach partition part");
+
+        Assert.That(await dump.RunAsync("select pg_get_expr(relpartbound, oid) from pg_class where relname = 'part'"),
+            Is.EqualTo("FOR VALUES IN (1)"));
+    }
+
+    [TestCase("update pg_database set datallowconn = false")]
+    [TestCase("delete from pg_catalog.pg_enum")]
+    [TestCase("create index on t (lookup(id))")]
+    [TestCase("select hash_array(array[1])")]
+    [TestCase("explain (generic_plan) select 1")]
+    public async Task Statement_that_only_PostgreSQL_accepts_is_refused_as_unsupported(string statement)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, "create table t (id int)");
+        await SqlAnswers.AnswerAsync(connection, "create function lookup(int) returns int immutable language sql as 'select id from t'");
+
+        Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Does.Contain("0A000"));
     }
 }

@@ -17,10 +17,7 @@ internal static class DefinitionFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
-        Add(catalog, "pg_get_expr(pg_node_tree, oid, bool?) text", static (arguments, server, context) =>
-            PartitionRelations.TryPrintBound(arguments[0].Text, server, context) is { } bound ? Text(bound)
-            : server.Objects.TryGetRelation(OidOf(arguments[1]), out RelationEntry? relation)
-                ? Text(DefinitionText.OfExpression(arguments[0].Text, relation, FlagOf(arguments, 2), context)) : SqlValue.Null);
+        Add(catalog, "pg_get_expr(pg_node_tree, oid, bool?) text", GetExpression);
         Add(catalog, "pg_get_constraintdef(oid, bool?) text", static (arguments, server, context) =>
             server.Objects.FindConstraint(OidOf(arguments[0])) is { } constraint
                 ? Text(DefinitionText.OfConstraint(constraint, FlagOf(arguments, 1), context))
@@ -127,6 +124,16 @@ internal static class DefinitionFunctions
             Number(server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation)
                 ? MaskOfChanges(relation, new UpdatableRelations(context, arguments[1].Boolean)) : 0));
         Add(catalog, "pg_relation_is_publishable(regclass) bool", static (arguments, server, _) => Flag(IsOfUser(arguments[0], server)));
+    }
+
+    private static SqlValue GetExpression(SqlValue[] arguments, ServerView server, EvaluationContext context)
+    {
+        // The expression comes from a system relation, so it has the names of the transaction's snapshot, as pg_dump needs them.
+        if ((server.Catalog.Snapshot ?? server.SessionAs<IPgCatalogSession>().Transaction.Store?.SnapshotCatalog.Outdated) is { } snapshot)
+            context = context with { Host = server = server.With(snapshot) };
+        return PartitionRelations.TryPrintBound(arguments[0].Text, server, context) is { } bound ? Text(bound)
+            : server.Objects.TryGetRelation(OidOf(arguments[1]), out RelationEntry? relation)
+                ? Text(DefinitionText.OfExpression(arguments[0].Text, relation, FlagOf(arguments, 2), context)) : SqlValue.Null;
     }
 
     private static int MaskOfChanges(RelationEntry relation, UpdatableRelations updatable) =>
