@@ -203,9 +203,9 @@ public sealed class PlpgsqlTests
         Assert.That(await node.RunAsync("select f(row(1))").StateAsync(), Is.EqualTo("0A000"));
     }
 
-    [TestCase("with t as (select * from t) select sum(n) from t", "42P17")]
-    [TestCase("with u as (select * from t), t as (select 1) select sum(n) from u", "42P17")]
-    [TestCase("select sum(n) from (with t as (select 1) table t) u, t", "42P17")]
+    [TestCase("with t as (select * from t) select sum(n) from t", "0A000")]
+    [TestCase("with u as (select * from t), t as (select 1) select sum(n) from u", "0A000")]
+    [TestCase("select sum(n) from (with t as (select 1) table t) u, t", "0A000")]
     [TestCase("with t (n) as materialized (select 3), u as (select * from (table t) v) select sum(n) from (table u) w", "done")]
     [TestCase("with recursive t (n) as (select 1 union all select n + 1 from t where n < 2) select sum(n) from t", "done")]
     public async Task An_immutable_function_tells_a_table_from_a_CTE_of_the_same_name(string body, string stateOfIndex)

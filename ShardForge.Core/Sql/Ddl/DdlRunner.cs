@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
@@ -146,6 +147,7 @@ internal sealed class DdlRunner(DdlContext context)
             return null;
         }
 
+        Authorization.CheckQualifier(context.CreatePlan(), name.Schema);
         context.Notice($"relation \"{name.Name}\" does not exist, skipping");
         return $"ALTER {NamedObject.WordOf(kind).ToUpperInvariant()}";
     }

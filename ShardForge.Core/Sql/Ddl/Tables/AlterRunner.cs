@@ -37,8 +37,8 @@ internal sealed class AlterRunner(DdlContext context)
                 return;
             }
 
-            context.Skip(BindContext.MissingRelation(alter.Name), alter.IfExists);
-            return;
+            throw context.Finder.Find(ObjectKind.Table, alter.Name) is null
+                ? BindContext.MissingRelation(alter.Name) : ObjectFinder.WrongKind(ObjectKind.Table, alter.Name);
         }
 
         AlterAction[] actions = [.. alter.Actions.SelectMany(action => WithGenerated(table, action))];

@@ -45,7 +45,7 @@ internal sealed class RenameRunner(DdlContext context)
         if (action is not (RenameTo or SetOptions or SetIndexStatistics))
             return false;
         if (FindIndexOwner(alter.Name) is not { } table)
-            return alter.IfExists ? true : throw PlanError(alter);
+            throw PlanError(alter);
         if (action is RenameTo to && context.Catalog.Objects.TryGetRelation(table.Schema, alter.Name.Name, out RelationEntry? renamed))
         {
             new StoredTexts(context).ApplyRenames(new NewName(renamed.Oid, table.Schema, to.NewName));
@@ -79,7 +79,7 @@ internal sealed class RenameRunner(DdlContext context)
     private bool RunView(Alter alter, AlterAction action)
     {
         if (context.CreatePlan().FindView(alter.Name) is not { } view)
-            return alter.IfExists ? true : throw PlanError(alter);
+            throw PlanError(alter);
         View? changed = action switch
         {
             RenameTo rename => view with { Name = rename.NewName },

@@ -38,7 +38,7 @@ internal interface IProceduralLanguage
     ValueTask<SqlValue> RunAsync(RoutineInvocation call, EvaluationContext context, StatementRun caller);
 
     /// <summary>Runs a statement without a plan for a routine in SQL, and returns the context for the statements after it.</summary>
-    ValueTask<EvaluationContext> RunUtilityAsync(string text, EvaluationContext context, StatementRun caller);
+    ValueTask<EvaluationContext> RunUtilityAsync(string text, RoutineInvocation call, EvaluationContext context, StatementRun caller);
 }
 
 /// <summary>Calls a routine in any language. Its statements run in the caller's transaction.</summary>

@@ -59,6 +59,8 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
             routines = [.. routines.Where(each => each.Extension is not null && types.Any(static type => type.Template is not null))];
         List<Candidate> candidates = [.. routines.GroupBy(static routine => routine.Schema)
             .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
+        candidates = candidates.FindAll(each => !candidates.Exists(
+            other => other.Signature.Arguments.SequenceEqual(each.Signature.Arguments) && RankOfDomains(other) > RankOfDomains(each)));
 
         // Among equal signatures, the first on the search path hides the others.
         IReadOnlyList<string> path = plan.SchemasOf(call.Name);
@@ -87,6 +89,15 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
             foreach (Candidate candidate in some.Where(candidate => IsNotHidden(candidate.Signature)))
                 visible.Add(candidate.Signature);
         }
+    }
+
+    /// <summary>Ranks overloads that differ only in domains. An exact match comes first, and then base types before domains.</summary>
+    private int RankOfDomains(Candidate candidate)
+    {
+        RoutineParameter[] parameters = GivenBy(candidate.Routine);
+        SqlType[] wanted = Array.ConvertAll(candidate.Places, place => plan.Catalog.Types.Get(parameters[place].Type));
+        int domains = wanted.Count(static type => type.IsDomain);
+        return domains > 0 && wanted.Zip(arguments).All(static pair => pair.First.Oid == pair.Second.DeclaredType.Oid) ? 1 : -domains;
     }
 
     /// <summary>Returns the parameters that a call supplies. For a procedure these include the output parameters.</summary>

@@ -36,7 +36,7 @@ internal readonly struct SqlRoutineBody(RoutineInvocation call)
         {
             if (body.Statements[index] is (string text, null))
             {
-                context = await RoutineCall.Language.RunUtilityAsync(text, context, caller).ConfigureAwait(false);
+                context = await RoutineCall.Language.RunUtilityAsync(text, call, context, caller).ConfigureAwait(false);
                 continue;
             }
 

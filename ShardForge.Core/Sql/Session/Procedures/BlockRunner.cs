@@ -61,6 +61,9 @@ internal sealed class BlockRunner
     /// <summary>The values that the earlier steps of the current statement have computed.</summary>
     public List<Datum> Operands => field ??= [];
 
+    /// <summary>The names of the parameters, if this runs a statement such as CREATE TABLE AS for a function in SQL.</summary>
+    public VariableNames? OperandNames { get; set; }
+
     /// <summary>The index of the next step.</summary>
     public int Next { get; set; }
 

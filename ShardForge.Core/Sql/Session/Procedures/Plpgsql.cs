@@ -97,12 +97,15 @@ internal sealed class Plpgsql : IProceduralLanguage
         return runner.RunAsync();
     }
 
-    public async ValueTask<EvaluationContext> RunUtilityAsync(string text, EvaluationContext context, StatementRun caller)
+    public async ValueTask<EvaluationContext> RunUtilityAsync(
+        string text, RoutineInvocation call, EvaluationContext context, StatementRun caller)
     {
         BlockProgram empty = BlockCompiler.Compile("begin end", routine: null);
         BlockRunner runner = Create(empty, [], trigger: null, SqlTypes.Void, context.Server!.Catalog, context, caller);
         runner.Context.Frame.Routine = null;
         runner.Operands.Add(Datum.Of(text));
+        runner.Operands.AddRange(call.Instance.Inputs.Zip(call.Arguments, static (type, value) => new Datum(type, value)));
+        runner.OperandNames = RoutinePlan.CreateParameters(call.Instance).Variables;
         await runner.Statements.RunAsync(sql: null, into: null).ConfigureAwait(false);
         return runner.Context.Evaluation;
     }

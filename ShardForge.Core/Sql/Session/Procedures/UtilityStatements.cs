@@ -57,7 +57,7 @@ internal sealed class UtilityStatements(BlockRunner runner)
         using ScriptRun script = PreparedStatements.FindExecute(parsed.Statement) is { } execute
             ? OpenPrepared(execute, parsed.Statement)
             : new ScriptRun(_session,
-                new PreparedText([parsed], sql is null ? null : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
+                new PreparedText([parsed], sql is null ? runner.OperandNames : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
                 Array.ConvertAll(arguments, static each => new StatementParameter(each.Type, each.Value)), _context.Cancellation);
 
         // A statement that restarts discards the notices that are still waiting.

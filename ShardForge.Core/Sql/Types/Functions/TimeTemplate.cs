@@ -318,7 +318,7 @@ internal static class TimeTemplate
         bool hasTime = Array.Exists(names, static name =>
             name[0] is 'H' or 'S' or 'A' or 'P' || name is "MI" or "MS" or "US" or ['F', 'F', _]);
         bool hasDate = Array.Exists(names, static name => name[0] is 'Y' or 'D' or 'J' || name is "MM" or "MON" or "MONTH");
-        TimeTemplateReader read = new(text, template);
+        TimeTemplateReader read = new(text, template, isStrict: true);
         long timestamp = read.Local;
         (long days, long time) = Calendar.Split(timestamp);
         if (!hasTime)

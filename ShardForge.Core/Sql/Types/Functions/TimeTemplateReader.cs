@@ -23,13 +23,16 @@ internal sealed class TimeTemplateReader
     private bool _hasShortYear;
     private bool? _isIso;
 
-    public TimeTemplateReader(string text, string template)
+    /// <remarks>If <paramref name="isStrict"/>, as in a JSON path, the text must have all of the template and nothing else.</remarks>
+    public TimeTemplateReader(string text, string template, bool isStrict = false)
     {
         _text = text;
-        bool isExact = template.StartsWith("FX", StringComparison.Ordinal);
+        bool isExact = isStrict || template.StartsWith("FX", StringComparison.Ordinal);
         IReadOnlyList<Piece> pieces = TimeTemplate.Split(template);
-        for (int i = 0; i < pieces.Count && _at < text.Length; i++)
+        for (int i = 0; i < pieces.Count && (isStrict || _at < text.Length); i++)
         {
+            if (isStrict)
+                Require(pieces[i]);
             if (!isExact && (i == 0 || pieces[i].Name.Length > 0))
                 SkipBlanks();
             if (pieces[i].Name.Length == 0)
@@ -46,6 +49,8 @@ internal sealed class TimeTemplateReader
                 SkipBlanks();
         }
 
+        if (isStrict && _at < text.AsSpan().TrimEnd().Length)
+            throw Invalid("trailing characters remain in input string after datetime format");
         long time = GetTime();
         Local = Calendar.ToTimestamp(GetDays(), time);
     }
@@ -64,6 +69,14 @@ internal sealed class TimeTemplateReader
         ? piece.Name != "TZH" && WordsOf(piece.Name.ToUpperInvariant()) is null : piece.Literal is [>= '0' and <= '9', ..];
 
     private static bool IsSeparator(char c) => c is > '\0' and < '\x7F' && !char.IsAsciiLetterOrDigit(c);
+
+    private void Require(Piece piece)
+    {
+        if (_at >= _text.Length)
+            throw Invalid("input string is too short for datetime format");
+        if (piece.Name.Length == 0 && !_text.AsSpan(_at).StartsWith(piece.Literal, StringComparison.Ordinal))
+            throw Invalid($"unmatched format {(piece.IsQuoted ? "character" : "separator")} \"{piece.Literal}\"");
+    }
 
     private void SkipBlanks()
     {
