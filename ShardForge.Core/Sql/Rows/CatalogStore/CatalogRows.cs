@@ -51,8 +51,8 @@ internal static class CatalogRows
             SqlValue.From(table.StorageId), Texts(table.Options),
             SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics),
             SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound),
-            table.Inherits is [] ? SqlValue.Null : Cell.Array(SqlTypes.Int8, table.Inherits.Select(SqlValue.From)),
-            SqlValue.From(table.HasHadHeirs));
+            SqlValue.From(table.Inherits is [var first, ..] ? first : 0), SqlValue.From(table.HasHadHeirs),
+            table.Inherits is [_, _, ..] ? Cell.Array(SqlTypes.Int8, table.Inherits.Skip(1).Select(SqlValue.From)) : SqlValue.Null);
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
