@@ -37,12 +37,13 @@ public sealed class StoredNameTests
     public async Task A_name_in_a_string_needs_usage_on_its_schema_unless_it_is_stored(string statement, string expected) =>
         Assert.That(await _node.RunAsync($"set role reader; {statement}").StateAsync(), Is.EqualTo(expected));
 
-    [TestCase("to_regclass('Mi x')", "42602")]
+    [TestCase("'Mi x'::regclass", "42602")]
     [TestCase("''::regclass", "42602")]
-    [TestCase("to_regclass('s.')", "42602")]
-    [TestCase("to_regclass('\"t')", "42602")]
-    [TestCase("to_regproc('Mi x')", "42602")]
-    [TestCase("to_regnamespace('a.b')", "42602")]
+    [TestCase("'s.'::regclass", "42602")]
+    [TestCase("'\"t'::regclass", "42602")]
+    [TestCase("'Mi x'::regproc", "42602")]
+    [TestCase("'a.b'::regnamespace", "42602")]
+    [TestCase("to_regclass('Mi x'), to_regproc('s.'), to_regnamespace('a.b')", "done")]
     [TestCase("to_regclass('a.b.c')", "0A000")]
     [TestCase("to_regclass('a.b.c.d')", "42601")]
     [TestCase("'Order'::regclass, 'a-b'::regclass, ' S . \"t\" '::regclass, (current_database() || '.s.t')::regclass", "done")]
