@@ -249,7 +249,7 @@ public sealed class DatabaseTests
     [TestCase("create database x colour 1", "42601")]
     [TestCase("create database x connection limit -5", "22023")]
     [TestCase("create database x encoding 'LATIN1'", "0A000")]
-    [TestCase("create database x locale 'de_DE.ISO-8859-1'", "0A000")]
+    [TestCase("create database x locale 'de_DE.UTF-8'", "0A000")]
     [TestCase("begin; create database x", "25001")]
     [TestCase("drop database template1", "42809")]
     [TestCase("drop database nothing", "3D000")]
@@ -261,17 +261,6 @@ public sealed class DatabaseTests
     [TestCase("alter role all set work_mem = 'much'", "22023")]
     public async Task A_statement_ends_with(string statement, string state) =>
         Assert.That(await StateAsync(_cluster[0].RunAsync(statement)), Is.EqualTo(state));
-
-    [Test]
-    public async Task A_locale_that_is_not_applied_gives_a_warning()
-    {
-        await using ShardForgeConnection connection = await _cluster[0].Sql.OpenConnectionAsync();
-        List<string> notices = [];
-        connection.Notice += (_, each) => notices.Add($"{each.Severity} {each.Message}");
-        await connection.RunAsync("create database localized locale 'en_US.UTF-8'");
-        await connection.RunAsync("drop database localized");
-        Assert.That(notices, Has.One.StartsWith("WARNING locale \"en_US.UTF-8\" is not applied"));
-    }
 
     [Test]
     public async Task Other_nodes_follow_the_creation_and_the_drop_of_a_large_catalog()

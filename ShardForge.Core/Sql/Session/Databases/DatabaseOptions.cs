@@ -29,7 +29,7 @@ internal sealed class DatabaseOptions
     /// <summary>The value of an option, or null if it is left out or DEFAULT.</summary>
     public string? this[string name] => _options.GetValueOrDefault(name)?.Value;
 
-    /// <summary>Checks the options about text and storage. All databases are alike in these.</summary>
+    /// <summary>Checks the options about text and storage. All databases are alike in these, so other values are refused.</summary>
     public void CheckFixed(SessionNotices notices)
     {
         foreach (OptionItem option in _options.Values.Where(static option => option.Value is not null))
@@ -42,8 +42,7 @@ internal sealed class DatabaseOptions
                 case "strategy" when value is not ("WALLOG" or "FILECOPY"):
                     throw new SqlException(SqlState.InvalidParameterValue, $"invalid create database strategy \"{option.Value}\"");
                 case "encoding" when value is not ("UTF8" or "UNICODE" or "6"):
-                case "locale" or "lc_collate" or "lc_ctype" or "builtin_locale"
-                    when value is not ("C" or "POSIX" or "" or [.., 'U', 'T', 'F', '8']):
+                case "locale" or "lc_collate" or "lc_ctype" or "builtin_locale" when value is not ("C" or "POSIX" or "CUTF8" or ""):
                 case "locale_provider" when value is not ("LIBC" or "BUILTIN"):
                 case "icu_locale" or "icu_rules" or "oid":
                     throw new SqlException(
@@ -51,12 +50,6 @@ internal sealed class DatabaseOptions
                     {
                         Hint = "Every database has the encoding UTF8, LC_COLLATE C and LC_CTYPE C.UTF-8.",
                     };
-
-                // Nearly every dump names such a locale, because it is the default of the server that it comes from.
-                case "locale" or "lc_collate" or "lc_ctype" when value is not ("C" or "POSIX" or "CUTF8" or ""):
-                    notices.Add("WARNING", SqlState.Warning, $"{option.Name} \"{option.Value}\" is not applied: "
-                        + "the database has LC_COLLATE C and LC_CTYPE C.UTF-8, so text without a collation sorts by its bytes");
-                    break;
             }
         }
 
