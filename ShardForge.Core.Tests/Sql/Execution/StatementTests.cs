@@ -47,6 +47,7 @@ public sealed class StatementTests
     [TestCase("update pg_database set datallowconn = false")]
     [TestCase("delete from pg_catalog.pg_enum")]
     [TestCase("create index on t (lookup(id))")]
+    [TestCase("grant execute on function pg_sleep(float8) to public")]
     [TestCase("select hash_array(array[1])")]
     [TestCase("explain (generic_plan) select 1")]
     public async Task Statement_that_only_PostgreSQL_accepts_is_refused_as_unsupported(string statement)

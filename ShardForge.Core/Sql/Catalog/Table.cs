@@ -224,6 +224,9 @@ internal sealed record Sequence
     /// <summary>The database in whose catalog the sequence was found. A copy of a template has sequences with the same ids.</summary>
     public DatabaseId Database { get; init; }
 
+    /// <summary>Whether the sequence was declared UNLOGGED. One that a table owns is shown like its table instead.</summary>
+    public bool IsUnlogged { get; init; }
+
     public long Start { get; init; } = 1;
 
     public long Increment { get; init; } = 1;

@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Ddl.Security;
 
@@ -44,6 +45,12 @@ internal sealed class GrantRunner(DdlContext context)
 
     private IEnumerable<NamedObject> FindTargets(Grant grant, ObjectName name)
     {
+        if (grant is { IsAllInSchema: false, Kind: ObjectKind.Function or ObjectKind.Routine } && name.Schema is null or "pg_catalog"
+            && context.Finder.Find(grant.Kind.Value, name) is null && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count > 0)
+        {
+            throw SqlException.NotSupported("A privilege on a built-in function", name.Position);
+        }
+
         NamedObject found = context.Finder.Get(grant.IsAllInSchema ? ObjectKind.Schema : grant.Kind!.Value, name);
         if (!grant.IsAllInSchema)
             return found.Relation?.Kind is 'i' or 'c' || found.Kind is ObjectKind.Role or ObjectKind.Extension

@@ -14,8 +14,13 @@ namespace ShardForge.Sql.Ddl.Tables;
 internal sealed class SequenceRunner(DdlContext context)
 {
     public void Create(string schema, CreateSequence create) => Store(SequenceBuilder.Apply(
-        new Sequence { Id = context.Change.TakeId(), Schema = schema, Name = create.Name.Name }, create.Options, isNew: true),
-            create.Options);
+        new Sequence
+        {
+            Id = context.Change.TakeId(),
+            Schema = schema,
+            Name = create.Name.Name,
+            IsUnlogged = create.Persistence == TablePersistence.Unlogged,
+        }, create.Options, isNew: true), create.Options);
 
     /// <summary>Creates the sequence of an identity or serial column. Only the id and names of <paramref name="table"/> are used.</summary>
     public long CreateFor(Table table, Column column, IReadOnlyList<SequenceOption> options)

@@ -108,6 +108,8 @@ internal static class DefinitionFunctions
             IndexColumn column = index.Index.Columns[(int)arguments[1].Integer - 1];
             return arguments[2].Text switch
             {
+                "asc" or "desc" or "nulls_first" or "nulls_last" or "orderable" or "search_array"
+                    when index.Index.MethodName != "btree" => Flag(false),
                 "asc" => Flag(!column.IsDescending),
                 "desc" => Flag(column.IsDescending),
                 "nulls_first" => Flag(column.IsNullsFirst),

@@ -94,6 +94,9 @@ internal static class SessionFunctions
         AddConstant(catalog, "pg_is_in_recovery() bool", Flag(false));
         AddConstant(catalog, "pg_is_wal_replay_paused() bool", Flag(false));
         AddConstant(catalog, "pg_jit_available() bool", Flag(false));
+
+        // Each statement reads the statistics anew.
+        AddConstant(catalog, "pg_stat_clear_snapshot() void", Text(""));
         Add(catalog, "pg_my_temp_schema() oid",
             static (_, server, context) => Number(server.Objects.FindSchema(context.TemporarySchema ?? "")?.Oid ?? 0));
         Add(catalog, "pg_is_other_temp_schema(oid) bool", static (arguments, server, context) => Flag(server.Objects.Schemas

@@ -44,7 +44,8 @@ internal static class ObjectRelations
             ["relhasindex"] = static relation => Flag(relation.Indexes.Count > 0),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
             ["relpersistence"] = static relation =>
-                Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't' : relation.Table?.IsUnlogged == true ? 'u' : 'p'),
+                Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't'
+                    : ((relation.Owner ?? relation).Table?.IsUnlogged ?? relation.Sequence?.IsUnlogged) == true ? 'u' : 'p'),
             ["relkind"] = static relation =>
                 Letter(relation.Table?.IsPartitioned != true ? relation.Kind : relation.Index is null ? 'p' : 'I'),
             ["relispartition"] = static relation => Flag(PartitionRelations.ParentOf(relation) != 0),

@@ -11,10 +11,13 @@ internal static class UserOperatorRelations
 
     private sealed record Entry(Routine Operator, CatalogImage Catalog)
     {
-        /// <summary>Returns the OID of the operator that an option names, if that is a user-defined one with these operands.</summary>
+        /// <summary>Returns the OID of the operator with these operands that an option names, or that names this one.</summary>
         public SqlValue Find(string role, IEnumerable<uint> operands) => Number(
-            Catalog.Defined.OverloadsOf(Operator.FindPart(role)?.Text.Split('.')[^1] ?? "")
+            (NameIn(Operator, role) is { } name ? Catalog.Defined.OverloadsOf(name)
+                : Catalog.Defined.All.OfType<Routine>().Where(other => other.IsOperator && NameIn(other, role) == Operator.Name))
                 ?.FirstOrDefault(other => other.IsOperator && other.InputTypes.SequenceEqual(operands))?.Oid ?? 0);
+
+        private static string? NameIn(Routine named, string role) => named.FindPart(role)?.Text.Split('.')[^1];
     }
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>

@@ -353,6 +353,7 @@ internal sealed class CatalogBuilder
         OwnerTable = row[8].Integer,
         StateId = row[9].Integer,
         OwnerColumn = (int)row[10].Integer,
+        IsUnlogged = row[13].Boolean,
         Type = SqlTypes.TryGet((uint)row[11].Integer, out SqlType? type) ? type : SqlTypes.Int8,
         Cache = row[12].Integer,
     };

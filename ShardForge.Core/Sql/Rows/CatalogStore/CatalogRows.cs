@@ -125,7 +125,8 @@ internal static class CatalogRows
         SystemTables.Sequences, SqlValue.From(sequence.Id), Text(sequence.Schema), Text(sequence.Name), SqlValue.From(sequence.Start),
         SqlValue.From(sequence.Increment), SqlValue.From(sequence.Min), SqlValue.From(sequence.Max), SqlValue.From(sequence.IsCycle),
         SqlValue.From(sequence.OwnerTable), SqlValue.From(sequence.StateId), SqlValue.From((long)sequence.OwnerColumn),
-        SqlValue.From((long)sequence.Type.Oid), SqlValue.From(sequence.Cache));
+        SqlValue.From((long)sequence.Type.Oid), SqlValue.From(sequence.Cache),
+        sequence.IsUnlogged ? SqlValue.From(true) : SqlValue.Null);
 
     public static StoredEntry Of(View view) => Row(SystemTables.Views, view.ToRow());
 

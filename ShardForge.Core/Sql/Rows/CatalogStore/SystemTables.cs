@@ -75,7 +75,7 @@ internal static class SystemTables
         7, "sequences", 1, ("id", SqlTypes.Int8), ("schema", SqlTypes.Text), ("name", SqlTypes.Text), ("start", SqlTypes.Int8),
         ("increment", SqlTypes.Int8), ("min", SqlTypes.Int8), ("max", SqlTypes.Int8), ("is_cycle", SqlTypes.Boolean),
             ("owner", SqlTypes.Int8), ("state", SqlTypes.Int8),
-        ("owner_column", SqlTypes.Int4), ("type", SqlTypes.Oid), ("cache", SqlTypes.Int8));
+        ("owner_column", SqlTypes.Int4), ("type", SqlTypes.Oid), ("cache", SqlTypes.Int8), ("is_unlogged", SqlTypes.Boolean));
 
     public static readonly Table References = Define(
         8, "references", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text),
