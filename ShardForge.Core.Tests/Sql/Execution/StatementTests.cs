@@ -48,6 +48,8 @@ public sealed class StatementTests
     [TestCase("delete from pg_catalog.pg_enum")]
     [TestCase("create index on t (lookup(id))")]
     [TestCase("grant execute on function pg_sleep(float8) to public")]
+    [TestCase("create domain d int; create function lookup(d) returns int return 1; select lookup(1::d)")]
+    [TestCase("select xmlconcat('<?xml version=\"1.1\"?><a/>', '<b/>')")]
     [TestCase("select hash_array(array[1])")]
     [TestCase("explain (generic_plan) select 1")]
     public async Task Statement_that_only_PostgreSQL_accepts_is_refused_as_unsupported(string statement)

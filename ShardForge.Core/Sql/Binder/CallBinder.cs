@@ -217,7 +217,8 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         {
             // A string literal in ORDER BY is still untyped, so it does not match an argument that looks the same.
             if (call.OrderBy[i].Value is StringLiteral
-                || !Array.Exists(arguments, argument => IsSame(Strip(argument), Strip(order[i].Value))))
+                || !Array.Exists(arguments, argument => IsSame(Strip(argument), Strip(order[i].Value))
+                    || (argument is CastValue { Operand: var padded } && padded.Type == SqlTypes.Char && padded.Matches(order[i].Value))))
             {
                 throw new SqlException(SqlState.InvalidColumnReference,
                     "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list", call.OrderBy[i].Position);

@@ -43,9 +43,6 @@ internal static class ObjectRelations
             ["relfilenode"] = static relation => Number(relation.Kind == 'v' || relation.Table?.IsPartitioned == true ? 0 : relation.Oid),
             ["relhasindex"] = static relation => Flag(relation.Indexes.Count > 0),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
-            ["relpersistence"] = static relation =>
-                Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't'
-                    : ((relation.Owner ?? relation).Table?.IsUnlogged ?? relation.Sequence?.IsUnlogged) == true ? 'u' : 'p'),
             ["relkind"] = static relation =>
                 Letter(relation.Table?.IsPartitioned != true ? relation.Kind : relation.Index is null ? 'p' : 'I'),
             ["relispartition"] = static relation => Flag(PartitionRelations.ParentOf(relation) != 0),
@@ -60,6 +57,9 @@ internal static class ObjectRelations
             ["relreplident"] = static relation => Letter(relation is { Index: null, Table: { } table } ? (char)table.ReplicaIdentity : 'n'),
         }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages)
             .With("relhastriggers", RowRuleRelations.HasTriggers).With("relrowsecurity", RowRuleRelations.HasRowSecurity)
+            .With("relpersistence", static (relation, context) => Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't'
+                : (relation.Sequence is not { } sequence ? relation.Table?.IsUnlogged == true
+                    : context.Server!.Catalog.FindTable(sequence.OwnerTable)?.IsUnlogged ?? sequence.IsUnlogged) ? 'u' : 'p'))
             .With("relhasrules", RewriteRelations.HasRules)
             .With("relforcerowsecurity",
                 static (relation, context) => Flag(RowRuleRelations.Has(relation, context, static rules => rules.ForcesRowSecurity))),

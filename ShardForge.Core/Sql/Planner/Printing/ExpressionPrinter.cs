@@ -166,6 +166,10 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
     {
         if (syntax is not FunctionCall { WithinGroup: [], Form: null } written || call.Function.Schema is not null)
             throw SqlException.NotSupported("The text of this aggregate");
+
+        // Under DISTINCT a sort key must be written like its argument, but only the argument would show its implicit cast.
+        if (call.IsDistinct && written.OrderBy.Count > 0 && call.OrderBy.Any(key => !call.Arguments.Any(key.Value.Matches)))
+            throw SqlException.NotSupported("The text of this sort key");
         string order = written.OrderBy.Count == 0 ? "" : " ORDER BY " + string.Join(", ", call.OrderBy.Select(key =>
             EncloseKey(key.Value, Print(key.Value)) + OrderOf(key.IsDescending, key.IsNullsFirst)));
         return $"{NameOfBuiltIn(call.Function.Name)}({(call.IsDistinct ? "DISTINCT " : "")}"

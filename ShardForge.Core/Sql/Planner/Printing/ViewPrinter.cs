@@ -73,6 +73,7 @@ internal sealed class ViewPrinter : SubqueryPrinter
 
     protected override string Print(Expression expression, bool isCondition)
     {
+        StackGuard.Check();
         string text = base.Print(expression, isCondition);
         Plan.Written!.Folds = true;
         BoundExpression bound = Bind(expression, _written, isCondition);

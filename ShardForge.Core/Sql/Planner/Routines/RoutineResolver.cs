@@ -59,8 +59,6 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
             routines = [.. routines.Where(each => each.Extension is not null && types.Any(static type => type.Template is not null))];
         List<Candidate> candidates = [.. routines.GroupBy(static routine => routine.Schema)
             .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
-        candidates = candidates.FindAll(each => !candidates.Exists(
-            other => other.Signature.Arguments.SequenceEqual(each.Signature.Arguments) && RankOfDomains(other) > RankOfDomains(each)));
 
         // Among equal signatures, the first on the search path hides the others.
         IReadOnlyList<string> path = plan.SchemasOf(call.Name);
@@ -73,10 +71,16 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         ResolvedFunction best = resolved = OverloadResolver.ResolveFunction(visible, call.Name.ToString(), types, call.Position);
         if (candidates.Find(candidate => candidate.Signature == best.Function) is not { } chosen)
             return null;
-        if (candidates.Exists(other => other != chosen && other.Routine.Schema == chosen.Routine.Schema && other.IsSpread == chosen.IsSpread
-            && other.Signature.Arguments.SequenceEqual(chosen.Signature.Arguments)))
-            throw new SqlException(SqlState.AmbiguousFunction, $"function {call.Name}({string.Join<SqlType>(", ", types)}) is not unique",
-                call.Position);
+        if (candidates.Find(other => other != chosen && other.Routine.Schema == chosen.Routine.Schema && other.IsSpread == chosen.IsSpread
+            && other.Signature.Arguments.SequenceEqual(chosen.Signature.Arguments)) is { } rival)
+        {
+            // Many expressions, and the columns in a check or an index, have their base type here, so a domain cannot decide.
+            throw !chosen.IsSpread && !DeclaredTypesOf(rival).SequenceEqual(DeclaredTypesOf(chosen))
+                ? SqlException.NotSupported($"Choosing among overloads of {call.Name} that differ only in domains", call.Position)
+                : new SqlException(
+                    SqlState.AmbiguousFunction, $"function {call.Name}({string.Join<SqlType>(", ", types)}) is not unique", call.Position);
+        }
+
         BoundExpression[] inputs = [.. BindInputs(chosen, best, scope)];
         RoutineInstance instance =
             RoutineInstance.Create(chosen.Routine, plan.Catalog, Array.ConvertAll(inputs, static input => input.Type));
@@ -91,14 +95,8 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         }
     }
 
-    /// <summary>Ranks overloads that differ only in domains. An exact match comes first, and then base types before domains.</summary>
-    private int RankOfDomains(Candidate candidate)
-    {
-        RoutineParameter[] parameters = GivenBy(candidate.Routine);
-        SqlType[] wanted = Array.ConvertAll(candidate.Places, place => plan.Catalog.Types.Get(parameters[place].Type));
-        int domains = wanted.Count(static type => type.IsDomain);
-        return domains > 0 && wanted.Zip(arguments).All(static pair => pair.First.Oid == pair.Second.DeclaredType.Oid) ? 1 : -domains;
-    }
+    private static IEnumerable<uint> DeclaredTypesOf(Candidate candidate) =>
+        candidate.Places.Select(place => GivenBy(candidate.Routine)[place].Type);
 
     /// <summary>Returns the parameters that a call supplies. For a procedure these include the output parameters.</summary>
     private static RoutineParameter[] GivenBy(Routine routine) =>

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.Procedures;
@@ -52,6 +53,8 @@ internal readonly struct BlockStatements(BlockRunner runner)
         runner.RowCount = rows.Shape is null && rows.Binding is null ? rows.ChangedCount : count;
         if (sql is not null && rows.Binding is not null)
             runner.Variables.SetFound(count > 0);
+        else if (sql?.Parsed.Statement is InvalidateForeignKeys)
+            runner.Variables.SetFound(runner.RowCount > 0);
         if (into is null)
         {
             if (sql is not null && rows.Shape is not null)

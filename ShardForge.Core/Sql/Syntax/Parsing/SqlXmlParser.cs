@@ -12,6 +12,7 @@ internal sealed class SqlXmlParser(Grammar grammar)
 
     public Expression ParseCall()
     {
+        StackGuard.Check();
         Token name = _tokens.Take();
         _tokens.Expect("(");
         Expression call = Create(name.Position, name.Text, name.Text switch

@@ -36,9 +36,11 @@ internal sealed class XmlFormat : TextFormat
     }
 
     /// <summary>Returns why a text is not well formed, or null if it is. Nothing outside the text is read.</summary>
-    /// <exception cref="SqlException">0A000: the text uses entities that it declares, which are not expanded.</exception>
+    /// <exception cref="SqlException">0A000: the text is XML 1.1, or uses entities that it declares, which are not expanded.</exception>
     public static string? FindFault(string text, bool isDocument)
     {
+        if (text.StartsWith("<?xml", StringComparison.Ordinal) && text.Split(['"', '\''], 3) is [_, "1.1", _])
+            throw SqlException.NotSupported("XML 1.1");
         bool hasType = text.Contains("<!DOCTYPE", StringComparison.Ordinal);
         string? fault = FindFault(text, isDocument ? ConformanceLevel.Document : ConformanceLevel.Fragment);
 
