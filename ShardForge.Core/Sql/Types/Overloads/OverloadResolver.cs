@@ -73,6 +73,7 @@ internal static class OverloadResolver
     // Only a few of PostgreSQL's geometric functions and operators are built.
     private static SqlException? RefuseGeometry(string name, IReadOnlyList<SqlType> arguments, int position) =>
         arguments.Any(SqlTypes.Shapes.Contains) || (arguments.Contains(SqlTypes.Point)
+            && arguments.All(static type => type == SqlTypes.Point || type == SqlTypes.Unknown)
             && name is "+" or "-" or "*" or "/" or "<<" or ">>" or "<<|" or "|>>" or "?-" or "?|" or "line")
             ? SqlException.NotSupported($"\"{name}\" for {string.Join(", ", arguments)}", position) : null;
 
