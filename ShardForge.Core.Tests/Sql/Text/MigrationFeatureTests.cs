@@ -13,6 +13,18 @@ namespace ShardForge.Tests.Sql.Text;
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class MigrationFeatureTests
 {
+    [TestCase("point", "(1,1)", "(1,2)")]
+    [TestCase("circle", "<(0,0),1>", "<(0,0),2>")]
+    [TestCase("jsonpath", "$.a", "$.b")]
+    [TestCase("pg_snapshot", "1:2:", "1:3:")]
+    public async Task Rows_and_arrays_differ_if_a_value_without_equality_does(string type, string one, string other)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync($"create table t (id int, v {type}); insert into t values (1, '{one}'), (1, '{other}')");
+        Assert.That(await node.RunAsync("select count(*) from t a, t b where a is distinct from b"), Is.EqualTo("2"));
+        Assert.That(await node.RunAsync("select count(*) from t a, t b where array[a.v] = array[b.v]"), Is.EqualTo("2"));
+    }
+
     [Test]
     public async Task Rare_features_match_PostgreSQL(
         [Values("Encryption.txt", "Migrations.txt", "RareTypes.txt", "RowTypes.txt", "SchemaScripts.txt", "Geometry.txt", "Xml.txt")]

@@ -4,7 +4,7 @@ using ShardForge.Sql.Types.JsonPaths;
 namespace ShardForge.Sql.Types.Formats;
 
 /// <summary>The formats of jsonpath. The binary format is a version byte followed by the text.</summary>
-internal sealed class JsonPathFormat : TypeFormat
+internal sealed class JsonPathFormat : UnorderedFormat
 {
     private const byte Version = 1;
 
@@ -21,6 +21,4 @@ internal sealed class JsonPathFormat : TypeFormat
     public override SqlValue Read(ReadOnlySpan<byte> bytes) => bytes.Length > 0 && bytes[0] == Version
         ? SqlValue.From(PathParser.Parse(TextFormat.ReadText(bytes[1..])))
         : throw InvalidBinary("unsupported jsonpath version number");
-
-    public override bool HasOrder => false;
 }

@@ -4,10 +4,8 @@ using ShardForge.Sql.Syntax;
 namespace ShardForge.Sql.Types.Formats;
 
 /// <summary>The formats of point, such as <c>(1.5,2)</c>. A value is a zero-based array of its two coordinates.</summary>
-internal sealed class PointFormat : TypeFormat
+internal sealed class PointFormat : UnorderedFormat
 {
-    public override bool HasOrder => false;
-
     private static TypeFormat Coordinates => SqlTypes.Float8.Format;
 
     public static SqlValue Create(double x, double y) => Cell.Vector(SqlTypes.Float8, [SqlValue.From(x), SqlValue.From(y)]);

@@ -10,10 +10,8 @@ namespace ShardForge.Sql.Types.Formats;
 /// box   right, top, left, bottom     lseg     x1, y1, x2, y2     line    a, b, c of ax + by + c = 0
 /// path  1 if closed, x1, y1, ...     polygon  x1, y1, ...        circle  x, y, radius
 /// </code></remarks>
-internal sealed class ShapeFormat(string name) : TypeFormat
+internal sealed class ShapeFormat(string name) : UnorderedFormat
 {
-    public override bool HasOrder => false;
-
     public override char Delimiter => name == "box" ? ';' : ',';
 
     private static TypeFormat Numbers => SqlTypes.Float8.Format;

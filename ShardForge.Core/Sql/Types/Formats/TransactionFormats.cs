@@ -45,10 +45,8 @@ internal sealed class Xid8Format() : OidFormat("xid8")
 
 /// <summary>The formats of <c>pg_snapshot</c> and <c>txid_snapshot</c>, such as <c>10:20:10,14</c>.</summary>
 /// <remarks>A value holds the binary format: <code>| number of open ids 4 | xmin 8 | xmax 8 | each open id 8, ascending |</code></remarks>
-internal sealed class SnapshotFormat : TypeFormat
+internal sealed class SnapshotFormat : UnorderedFormat
 {
-    public override bool HasOrder => false;
-
     /// <summary>Creates a value from xmin, xmax and the open ids, or returns null if they do not form a snapshot.</summary>
     public static SqlValue? TryCreate(ulong[] ids)
     {
