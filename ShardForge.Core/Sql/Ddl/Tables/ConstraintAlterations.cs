@@ -11,6 +11,8 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// <summary>The ALTER TABLE actions on constraints. Each method takes a table definition and returns the changed one.</summary>
 internal sealed class ConstraintAlterations(DdlContext context, TableChange change)
 {
+    private const string UnusableIndex = "Cannot create a primary key or unique constraint using such an index.";
+
     private readonly ForeignKeyBuilder _references = new(context);
 
     /// <summary>
@@ -119,7 +121,17 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
                 index.Condition is null ? $"index \"{indexName}\" contains expressions" : $"\"{indexName}\" is a partial index",
                 key.Position)
             {
-                Detail = "Cannot create a primary key or unique constraint using such an index.",
+                Detail = UnusableIndex,
+            };
+        }
+
+        // The definition of a constraint cannot say so, and a dump would lose it.
+        if (index.Columns.ToList().FindIndex(static column => column.IsDescending || column.IsNullsFirst) is >= 0 and int at)
+        {
+            throw new SqlException(SqlState.WrongObjectType,
+                $"index \"{indexName}\" column number {at + 1} does not have default sorting behavior", key.Position)
+            {
+                Detail = UnusableIndex,
             };
         }
 
