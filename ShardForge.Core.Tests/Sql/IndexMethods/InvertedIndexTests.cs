@@ -72,7 +72,7 @@ public sealed class InvertedIndexTests
         IStorageEngine engine = node.Node.Replicas.Single().Engine;
         await engine.FlushAsync();
 
-        long once = await CountBlocksAsync("select count(*) from d where v @@ 'ab:*'", $"{Rows}");
+        long once = await CountBlocksAsync("select count(id) from d where v @@ 'ab:*'", $"{Rows}");
         long paged = await CountBlocksAsync("select id from d where v @@ 'ab:*'", string.Join(' ', Enumerable.Range(1, Rows)));
         Assert.That(paged, Is.LessThan(2 * once));
 

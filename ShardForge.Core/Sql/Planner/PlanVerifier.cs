@@ -113,6 +113,8 @@ internal sealed class PlanVerifier
                 Read(node, scan.RangeReads, seed);
                 return Read(node, node.Reads, Fill(node, node.Outputs, seed));
             case InvertedScanNode search:
+                if (search.Alternatives?.Ordered is { } ordered)
+                    Visit(ordered.Node, seed);
                 return Read(node, node.Reads, Visit(search.Fallback, seed));
             case NestedLoopNode:
                 return Visit(inputs[1], Visit(inputs[0], seed));

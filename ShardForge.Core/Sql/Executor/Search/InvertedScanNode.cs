@@ -18,6 +18,7 @@ namespace ShardForge.Sql.Executor.Search;
 /// <summary>Reads the rows of a table that an inverted index finds, in primary key order.</summary>
 /// <remarks><code>
 /// the arguments give no tokens, as in like '%a%'       the table is scanned instead
+/// the tokens are common                                another index may be cheaper (SearchAlternatives)
 /// own writes, or reads that the commit validates       posting lists ─► this node ─► rows (InvertedScan)
 /// otherwise                                            each shard searches, rechecks and reduces its own rows (SearchProgram)
 /// </code></remarks>
@@ -36,7 +37,17 @@ internal sealed class InvertedScanNode(
     private readonly InvertedLayout _layout = table.Storage.LayoutOf(index).Inverted!;
     private readonly UsageKey _scanned = new(table.Id, index.Id);
 
+    public ScopeTable Names => names;
+
     public TableScanNode Fallback => fallback;
+
+    /// <summary>The expected fraction of the table that a search for rare tokens finds.</summary>
+    public double RareFraction { get; init; }
+
+    /// <summary>Samples from different parts of the table. A token counts as common only if it is so in all of them.</summary>
+    public TokenSample[] Samples { get; init; } = [];
+
+    public SearchAlternatives? Alternatives { get; init; }
 
     public IReadOnlyList<SortKey> PromisedOrder { get; init; } = [];
 
@@ -54,13 +65,24 @@ internal sealed class InvertedScanNode(
     public override string Describe() =>
         $"Inverted Index Scan using {index.Name} on {(names.Name == table.Name ? table.Name : $"{table.Name} {names.Name}")}";
 
-    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
-        Prepare(run, seed) is { } search ? ReadAsync(search, run, seed) : fallback.ReadAsync(run, seed);
+    /// <summary>Estimates the fraction of the table's rows that this execution would fetch.</summary>
+    public double EstimateFraction(StatementRun run, SqlValue[] seed) => FractionOf(Evaluate(run, seed));
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    {
+        Tokens? tokens = Evaluate(run, seed);
+        return TryAlternatives(tokens, stage: null, run, seed)
+            ?? (tokens is null ? fallback.ReadAsync(run, seed) : ReadAsync(Prepare(tokens, run, seed), run, seed));
+    }
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        if (Prepare(run, seed) is not { } search)
+        Tokens? tokens = Evaluate(run, seed);
+        if (TryAlternatives(tokens, stage, run, seed) is { } rows)
+            return rows;
+        if (tokens is null)
             return fallback.ReadThroughAsync(stage, run, seed);
+        Prepared search = Prepare(tokens, run, seed);
         if (stage is TopNStage top)
             stage = top with { Keys = [.. top.Keys.Select(key => key with { Value = Fold(key.Value, run, seed) })] };
         if (!stage.Reduces || Order.Count > 0 || fallback.KeySlot >= 0 || !PureExpressions.AreStable(search.Filter)
@@ -72,8 +94,15 @@ internal sealed class InvertedScanNode(
         return FinishAsync(pages, ranked, run, seed);
     }
 
+    private IAsyncEnumerable<List<SqlValue[]>>? TryAlternatives(Tokens? tokens, RowStage? stage, StatementRun run, SqlValue[] seed) =>
+        Alternatives is not null && FractionOf(tokens) is var fraction && fraction > RareFraction
+            ? Alternatives.TryRead(fraction, tokens?.Query.IsExact == true, stage, run, seed) : null;
+
+    private double FractionOf(Tokens? tokens) => tokens is null ? 1
+        : Math.Max(Samples.Select(sample => sample.FractionOf(tokens.Query)).DefaultIfEmpty().Min(), RareFraction);
+
     /// <summary>Evaluates the arguments. Returns null if the index cannot help with them.</summary>
-    private Prepared? Prepare(StatementRun run, SqlValue[] seed)
+    private Tokens? Evaluate(StatementRun run, SqlValue[] seed)
     {
         if (run.Store is StoreView view && view.FindOldRows(table, table.PrimaryKey) is not null)
             return null;
@@ -89,8 +118,12 @@ internal sealed class InvertedScanNode(
         }
 
         TokenQuery query = TokenQuery.And(JoinBounds(parts));
-        if (query.IsAll || query.Size > TokensMax)
-            return null;
+        return query.IsAll || query.Size > TokensMax ? null : new Tokens(query, parts);
+    }
+
+    private Prepared Prepare(Tokens tokens, StatementRun run, SqlValue[] seed)
+    {
+        (TokenQuery query, TokenQuery[] parts) = tokens;
         run.Tally?.Of(_scanned).Scans += 1;
         run.Work += CostModel.ScanOfAllShards * (1 + query.Size);
         BoundExpression[] filter = Array.ConvertAll(conditions, each => Fold(each.Condition, run, seed));
@@ -151,12 +184,16 @@ internal sealed class InvertedScanNode(
             search.Text is { } text ? LexemePreview.TryCreate(text.Column, Fold(text.Value, run, seed), ref recheck, stage, run) : null;
         if (preview is not null && recheck.Length == 0 && stage is TopNStage top)
             ranked = RankedKeys.TryCreate(preview, top, decoder);
+        bool onlyCounts = recheck.Length == 0 && stage is PartialAggregateStage { Keys: [] } totals && decoder.XminSlot < 0
+            && totals.Calls.SelectMany(static call => call.Reads).All(static read => read is null);
+        if (onlyCounts)
+            decoder = decoder with { Stored = [] };
         view.Instruments.Count(FastPaths.Pushdown);
         return view.TryPushDown(rows, new SearchProgram(_layout.Head, _layout.RowHead, RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys,
             search.Query, ranked?.Program ?? new PushdownProgram(decoder, recheck, stage, seed, run))
         {
             Preview = preview,
-            GivesKeys = ranked is not null,
+            GivesKeys = ranked is not null || onlyCounts,
             Scan = new PushdownProgram(Decoder, search.Filter, stage, seed, run),
         }, run.Cancellation);
     }
@@ -225,6 +262,9 @@ internal sealed class InvertedScanNode(
         if (rows.Count > 0)
             yield return rows;
     }
+
+    /// <summary>One execution's query, and the part of it that comes from each condition.</summary>
+    private sealed record Tokens(TokenQuery Query, TokenQuery[] Parts);
 
     /// <summary>One execution's query, all its conditions, and those that the query does not guarantee.</summary>
     private sealed record Prepared(TokenQuery Query, BoundExpression[] Filter, BoundExpression[] Recheck)

@@ -38,7 +38,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
     public LexemePreview? Preview { get; init; }
 
-    /// <summary>Whether <see cref="Recheck"/> is the program of <see cref="RankedKeys"/>, so that no row is read.</summary>
+    /// <summary>Whether <see cref="Recheck"/> only counts or is that of <see cref="RankedKeys"/>, so that no row is read.</summary>
     public bool GivesKeys { get; init; }
 
     public byte[]? Encoded => field ??= Encode();
@@ -149,7 +149,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
             if (_rows >= _rowsMax || (_rows > 0 && Result.IsFull))
                 return Pause();
-            byte[]? value = _givesKeys ? RankedKeys.Encode(vector.GetValueOrDefault(), _merge.RowKey) : null;
+            byte[]? value = !_givesKeys ? null : vector is { } ranked ? RankedKeys.Encode(ranked, _merge.RowKey) : [];
             if (value is null && !shard.TryGet(_merge.RowKey, out value))
                 return SearchProgress.Blocked;
             if (value is not null)

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -35,6 +36,14 @@ internal sealed class Estimates(StatisticsCache? cache, ShardLocality? locality 
             return TableStatistics.Unknown;
         _tables.Add((table, entry, entry.Current));
         return _tables[^1].Used;
+    }
+
+    /// <summary>Returns the samples of an inverted index. If there are none yet, the session takes them and plans again.</summary>
+    public TokenSample[] TokensOf(Table table, TableIndex index)
+    {
+        AffectPlan = true;
+        cache?.Get(table).WantTokens(table);
+        return Of(table).Tokens.GetValueOrDefault(index.Id, []);
     }
 
     public bool AreDue(long now)

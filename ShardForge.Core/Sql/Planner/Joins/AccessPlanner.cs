@@ -78,64 +78,85 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
 
     private AccessPath ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, out List<BoundExpression> used)
     {
-        BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
         IndexMatch[] matches = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
             .Select(index => new IndexMatch(item, index))
             .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false }
                 && (match.Layout.Refusal is null || match.Layout.Index.IsPrimary) && match.HoldsAllRowsOf(conditions))];
-        IndexPath[] paths = [.. matches.Where(static match => match.Layout.Inverted is null)
-            .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
+        IndexPath[] paths = FindPaths(matches, conditions, order);
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
         plan.Estimates.AffectPlan |= paths.Length > 1 && !best.IsOneRow;
         used = best.Used;
+        AccessPath ordinary = Scan(best, conditions, order);
+        return best.IsOneRow || Array.TrueForAll(matches, static match => match.Layout.Inverted is null) ? ordinary
+            : TrySearch(matches, conditions, order, best, ordinary) ?? ordinary;
+    }
 
+    private IndexPath[] FindPaths(IndexMatch[] matches, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
+        BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
+        return [.. matches.Where(static match => match.Layout.Inverted is null)
+            .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
+    }
+
+    private AccessPath Scan(IndexPath path, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    {
         // Conditions that the key range guarantees need no filter.
-        TableScanNode scan = new(item.Table, item.Names, best.Range, [.. conditions.Except(best.Covered)])
+        TableScanNode scan = new(item.Table, item.Names, path.Range, [.. conditions.Except(path.Covered)])
         {
-            IsReverse = best.IsReverse,
-            IsLarge = plan.Estimates.Shards.Remote > 0 && _rows * _selectivity.Of(best.Used) > PushdownScans.FirstRows,
-            PromisedOrder = best.IsOrdered ? order : [],
+            IsReverse = path.IsReverse,
+            IsLarge = plan.Estimates.Shards.Remote > 0 && _rows * _selectivity.Of(path.Used) > PushdownScans.FirstRows,
+            PromisedOrder = path.IsOrdered ? order : [],
             KeySlot = item.KeySlot,
             ValueSlot = item.ValueSlot,
         };
-        AccessPath ordinary = new(scan, best.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(best))
+        return new AccessPath(scan, path.IsOneRow ? 1 : Math.Max(_rows * _selectivity.Of(conditions), 1), CostOf(path))
         {
-            IsOrdered = best.IsOrdered,
-            UsesRange = best.Used.Exists(condition => !item.IsOwn(condition) && condition is not FunctionValue { Function.Name: "=" }),
+            IsOrdered = path.IsOrdered,
+            UsesRange = path.Used.Exists(condition => !item.IsOwn(condition) && condition is not FunctionValue { Function.Name: "=" }),
         };
-        return best.IsOneRow || Array.TrueForAll(matches, static match => match.Layout.Inverted is null) ? ordinary
-            : TrySearch(matches, conditions, order, best, ordinary) ?? ordinary;
     }
 
     /// <summary>Returns the best search of an inverted index, or null if the path through an ordered index is better.</summary>
     private AccessPath? TrySearch(
         IndexMatch[] matches, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, IndexPath path, AccessPath ordinary)
     {
-        if (matches.Where(static match => match.Layout.Inverted is not null)
+        InvertedPath[] searches = [.. matches.Where(static match => match.Layout.Inverted is not null)
             .Select(match => new InvertedPath(plan, item, match, conditions))
-            .Where(static each => each.Used.Count > 0).MinBy(static each => each.Fraction) is not { } best)
-        {
+            .Where(static each => each.Used.Count > 0).OrderBy(static each => each.Fraction)];
+        if (searches is not [InvertedPath best, ..])
             return null;
-        }
-
         plan.Estimates.AffectPlan |= !path.Range.Index.IsPrimary || path.Used.Count > 0;
         double cost = CostModel.ScanOfAllShards + (plan.Estimates.Shards.Remote * CostModel.RemoteRequest)
             + (Math.Max(_rows, ScannedRowsMin) * Math.Min(best.Fraction, DoubtfulFractionMax) * (1 + CostModel.KeyRead));
 
         // A scan that only gives the order reads the whole table if few rows match, so it does not compete.
-        if (cost >= ordinary.Cost && path.Used.Count > 0)
+        if (cost >= ordinary.Cost * best.ScanFactor && path.Used.Count > 0)
             return null;
         bool isOrdered = path.IsOrdered
             && new IndexPath(item, new IndexMatch(item, item.Table.PrimaryKey), [], order) is { IsOrdered: true, IsReverse: false };
-        InvertedScanNode search = new(item.Table, item.Names, best.Match.Layout.Index, best.Conditions, (TableScanNode)ordinary.Node)
-        {
-            PromisedOrder = isOrdered ? order : [],
-        };
-        return new AccessPath(search, Math.Clamp(_rows * best.Fraction, 1, ordinary.Rows), cost)
+        IndexPath? inOrder = order.Count > 0 || item.TopOrder.Count == 0 ? null
+            : FindPaths(matches, conditions, item.TopOrder).Where(static each => each.IsOrdered).MinBy(CostOf);
+        SearchAlternatives? alternatives = searches.Length == 1 && path.Used.Count == 0 && inOrder is null ? null
+            : new(_rows, [.. searches.Skip(1).Select(other => Search(other, isCompared: true, others: null))],
+                path.Used.Count == 0 ? null : Offer(ordinary), inOrder is null ? null : Offer(Scan(inOrder, conditions, item.TopOrder)));
+        InvertedScanNode node = Search(best, isCompared: alternatives is not null, alternatives);
+        return new AccessPath(node, Math.Clamp(_rows * best.Fraction, 1, ordinary.Rows), cost)
         {
             IsOrdered = isOrdered,
             UsesRange = best.Used.Exists(condition => !item.IsOwn(condition)),
         };
+
+        InvertedScanNode Search(InvertedPath search, bool isCompared, SearchAlternatives? others) =>
+            new(item.Table, item.Names, search.Match.Layout.Index, search.Conditions, (TableScanNode)ordinary.Node)
+            {
+                PromisedOrder = isOrdered ? order : [],
+                RareFraction = search.Fraction,
+                Samples = isCompared ? plan.Estimates.TokensOf(item.Table, search.Match.Layout.Index) : [],
+                Alternatives = others,
+            };
+
+        SearchAlternatives.Scan Offer(AccessPath scan) =>
+            new((TableScanNode)scan.Node, scan.Cost * best.ScanFactor, _rows * _selectivity.Of(conditions.Except(best.Used)));
     }
 
     private double CostOf(IndexPath path)

@@ -12,11 +12,14 @@ namespace ShardForge.Sql.Planner.Joins;
 /// <summary>A candidate search of one inverted index: the conditions that its operator classes serve.</summary>
 internal sealed class InvertedPath
 {
-    // There are no statistics of tokens. Whoever creates such an index searches for rare things.
+    // Whoever creates such an index mostly searches for rare things. An execution notices common ones (SearchAlternatives).
     private const double SearchFraction = 0.002;
 
     // A range of tokens is read again for each block of rows, so it has to be narrow.
     private const double RangeFractionMax = 0.05;
+
+    // Such an expression is usually to_tsvector, which takes far longer than reading the row.
+    private const double ExpressionFactor = 10;
 
     private readonly TableItem _item;
     private readonly EvaluationContext _context;
@@ -49,6 +52,9 @@ internal sealed class InvertedPath
 
     /// <summary>The estimated fraction of the table's rows that the search finds.</summary>
     public double Fraction { get; }
+
+    /// <summary>The factor on the cost of a scan that checks the conditions instead, and so computes the index's expressions.</summary>
+    public double ScanFactor => Match.Layout.Index.Columns.Any(static column => column.Expression is not null) ? ExpressionFactor : 1;
 
     private SearchTerm? FindTerm(BoundExpression condition)
     {

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Planner.Joins;
@@ -48,6 +49,8 @@ internal sealed class JoinPlanner
             return Check(conditions, plan.Subqueries.ConditionSubqueries.NeededBy(conditions));
         if (items is [TableItem table] && goal.IsAll && conditions.All(condition => condition is FunctionValue && table.IsOwn(condition)))
             return table.Plan(plan, conditions, goal);
+        foreach (TableItem item in items.OfType<TableItem>())
+            item.TopOrder = double.IsFinite(goal.Rows) && goal.Order.All(key => item.IsOwn(key.Value)) ? goal.Order : [];
         JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: [], goal));
         AccessPath access = lazy.Plan(goal);
 
@@ -92,6 +95,14 @@ internal sealed class JoinPlanner
             AccessPath first = start.Access;
             if (goal.Order.Count > 0 && !first.IsOrdered)
                 continue;
+
+            // In "from t, to_tsquery($1) q where words @@ q order by id limit 10", reading t in order takes long if few rows match.
+            if (!isAlone && goal.Order.Count > 0 && first.Node is not InvertedScanNode && relation.Item is TableItem table
+                && whole.Node.AndAllBelow().Any(node => node is InvertedScanNode search && search.Names == table.Names))
+            {
+                continue;
+            }
+
             _plan.Estimates.AffectPlan |= first.Cost > whole.Cost;
 
             // Matching rows are seldom spread evenly, so assume that twice the proportional share must be read.

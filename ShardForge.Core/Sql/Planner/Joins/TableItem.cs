@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
@@ -29,6 +30,9 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
     /// from the conditions of the statement.
     /// </summary>
     public List<List<BoundExpression>> Barriers { get; private init; } = [];
+
+    /// <summary>The order of a top-N sort above whose keys are all from this table, or an empty list. It is only a hint.</summary>
+    public IReadOnlyList<SortKey> TopOrder { get; set; } = [];
 
     public override bool HasSideEffects => Barriers.Exists(static barrier => barrier.Exists(VolatilityCheck.IsVolatile));
 

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
 
 namespace ShardForge.Sql.Planner.Statistics;
 
@@ -33,12 +34,21 @@ internal sealed class StatisticsCache
         private const double ToleratedGrowth = 1.3;
 
         private long _readAt;
+        private volatile bool _wantsTokens;
 
         public TableStatistics Current { get; private set; } = TableStatistics.Unknown;
 
         public bool IsDue(long now) =>
             Math.Abs(now - Volatile.Read(ref _readAt)) > Math.Clamp(Current.Rows * AgeMicrosecondsPerRow, AgeMicrosecondsMin,
                 AgeMicrosecondsMax);
+
+        /// <summary>Makes refreshes sample the table's tokens too. If they are missing, the next refresh is due at once.</summary>
+        public void WantTokens(Table table)
+        {
+            _wantsTokens = true;
+            if (LacksTokens(table, Current))
+                Volatile.Write(ref _readAt, 0);
+        }
 
         public void Set(TableStatistics statistics, long now)
         {
@@ -50,7 +60,8 @@ internal sealed class StatisticsCache
         {
             // Mark the entry as fresh first, so that other sessions keep using the old statistics in the meantime.
             Volatile.Write(ref _readAt, now);
-            TableStatistics found = await new TableSampler(table, scan, cancellationToken).SampleAsync().ConfigureAwait(false);
+            TableSampler sampler = new(table, scan, cancellationToken);
+            TableStatistics found = await sampler.SampleAsync().ConfigureAwait(false);
             if (found.Rows >= TableSampler.QuickRowsMax
                 && await StoredStatistics.ReadAsync(table, scan, cancellationToken).ConfigureAwait(false) is { } stored
                 && stored.Rows >= TableSampler.QuickRowsMax)
@@ -59,8 +70,16 @@ internal sealed class StatisticsCache
             // Replacing the statistics invalidates every plan that used them, so small changes are ignored.
             double growth = (found.Rows + 1) / (Current.Rows + 1);
             if (growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found.AnalyzedAt > Current.AnalyzedAt
-                || ReferenceEquals(Current, TableStatistics.Unknown))
+                || ReferenceEquals(Current, TableStatistics.Unknown) || LacksTokens(table, Current))
+            {
+                if (LacksTokens(table, found))
+                    found = found with { Tokens = await sampler.SampleTokensAsync().ConfigureAwait(false) };
                 Current = found;
+            }
         }
+
+        // In a small table, every way of searching is fast.
+        private bool LacksTokens(Table table, TableStatistics statistics) => _wantsTokens && statistics.Rows >= TableSampler.QuickRowsMax
+            && table.Indexes.Any(index => table.Storage.LayoutOf(index).Inverted is not null && !statistics.Tokens.ContainsKey(index.Id));
     }
 }

@@ -1,6 +1,8 @@
 using System.Numerics;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 
@@ -13,6 +15,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     public const int QuickRowsMax = 2_048;
 
     private const int QuickBytesMax = 2 * 1024 * 1024;
+    private const int TokenBytesMax = 512 * 1024;
     private const int SampleRowsMax = 30_000;
     private const int SampleBytesMax = 16 * 1024 * 1024;
     private const double GrowthMax = 100_000;
@@ -67,7 +70,33 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         return Describe(first, Math.Round(first.Count * growth), isUniform: false);
     }
 
-    private async Task<List<KeyValuePair<byte[], byte[]>>> ReadAsync(ScanOptions options)
+    /// <summary>Samples the tokens of each inverted index, in the first rows and in the last.</summary>
+    public async Task<Dictionary<int, TokenSample[]>> SampleTokensAsync()
+    {
+        List<SqlValue[]>[] ends =
+            [await ReadEndAsync(isLast: false).ConfigureAwait(false), await ReadEndAsync(isLast: true).ConfigureAwait(false)];
+        using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
+        return table.Indexes.Select(table.Storage.LayoutOf).Where(static layout => layout.Inverted is not null)
+            .ToDictionary(static layout => layout.Index.Id, Sample);
+
+        async Task<List<SqlValue[]>> ReadEndAsync(bool isLast) =>
+            (await ReadAsync(new ScanOptions { Limit = TokenSample.RowsMax, Reverse = isLast }, TokenBytesMax).ConfigureAwait(false))
+                .ConvertAll(Decode);
+
+        TokenSample[] Sample(IndexLayout layout)
+        {
+            try
+            {
+                return layout.DependsOnSession ? [] : Array.ConvertAll(ends, rows => new TokenSample(layout.Inverted!, rows));
+            }
+            catch (SqlException)
+            {
+                return [];      // this node cannot compute the index's expression, for example because it lacks a language
+            }
+        }
+    }
+
+    private async Task<List<KeyValuePair<byte[], byte[]>>> ReadAsync(ScanOptions options, int bytesMax = QuickBytesMax)
     {
         List<KeyValuePair<byte[], byte[]>> entries = [];
         long bytes = 0;
@@ -75,7 +104,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         {
             entries.Add(entry);
             bytes += SizeOf(entry);
-            if (entries.Count == options.Limit || bytes >= QuickBytesMax)
+            if (entries.Count == options.Limit || bytes >= bytesMax)
                 break;
         }
 

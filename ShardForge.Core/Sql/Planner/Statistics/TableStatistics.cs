@@ -1,4 +1,6 @@
+using System.Collections.ObjectModel;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Inverted;
 
 namespace ShardForge.Sql.Planner.Statistics;
 
@@ -16,6 +18,9 @@ internal sealed record TableStatistics(double Rows, IReadOnlyDictionary<int, Col
 
     /// <summary>The total uncompressed size of the rows' keys and values.</summary>
     public long Bytes { get; init; }
+
+    /// <summary>The samples of the inverted indexes by their ids. They are taken only once a plan has asked for them.</summary>
+    public IReadOnlyDictionary<int, TokenSample[]> Tokens { get; init; } = ReadOnlyDictionary<int, TokenSample[]>.Empty;
 
     public ColumnStatistics? Find(Column column) =>
         Columns.TryGetValue(column.Id, out ColumnStatistics? found) && found.Type == column.Type ? found : null;
