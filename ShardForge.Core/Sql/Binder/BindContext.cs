@@ -126,8 +126,12 @@ internal abstract class BindContext
         TableLocks[at] = TableLocks[at].Mode < mode ? new TableLock(table, mode) : TableLocks[at];
     }
 
-    /// <summary>Whether each row must be done before the next is begun. A write that reads the numbers which it draws counts too.</summary>
-    public bool CallsVolatileRoutine { get => field || (Targets.Count > 0 && Sequences.ReadsWhatItDraws); set; }
+    /// <summary>Whether each row must be done before the next is begun.</summary>
+    /// <remarks>A write that reads the numbers which it draws, or that changes settings, counts too.</remarks>
+    public bool CallsVolatileRoutine { get => field || (Targets.Count > 0 && (Sequences.ReadsWhatItDraws || ChangesSettings)); set; }
+
+    /// <summary>Whether a step that has been bound so far calls <c>set_config</c>.</summary>
+    public bool ChangesSettings { get; set; }
 
     public SequenceUse Sequences { get; } = new();
 

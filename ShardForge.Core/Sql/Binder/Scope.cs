@@ -299,6 +299,8 @@ internal sealed class Scope(Scope? outer)
     /// <summary>Whether GROUPING() was bound before GROUP BY was known, so that the select list must be bound again.</summary>
     public bool AsksForGrouping { get; set; }
 
+    public CallOrder Calls { get; set; }
+
     /// <summary>The columns of this query that subqueries reference.</summary>
     public List<SlotValue> InnerReferences { get; } = [];
 

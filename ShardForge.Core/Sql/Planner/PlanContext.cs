@@ -152,5 +152,6 @@ internal sealed class PlanContext : BindContext
         : call.Name.Name == TextSearchQueryNode.Rewrite && arguments.Length == 2
             ? TextSearchQueryNode.Bind(
                 this, call.Name.Name, new CallBinder(this, Expressions).BindArguments(call, arguments).Arguments, scope)
-        : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
+        : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope)
+        : OrderedCallNode.TryBind(this, call, arguments, scope);
 }

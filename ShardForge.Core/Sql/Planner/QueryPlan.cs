@@ -38,7 +38,8 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
     public bool HasSideEffects { get; init; }
 
     public bool RunsStatementsOrWaits =>
-        Node is not SequenceNode && Node.AndAllBelow().Any(static each => each is RoutineCallNode or SequenceNode or SessionCallNode);
+        Node is not SequenceNode
+        && Node.AndAllBelow().Any(static each => each is RoutineCallNode or SequenceNode or SessionCallNode or OrderedCallNode);
 
     public AccessPath Access =>
         Source?.Whole ?? new AccessPath(Node, Node.Estimate?.Rows ?? RowsDefault, Node.Estimate?.Cost ?? RowsDefault);

@@ -79,7 +79,16 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
             throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
         Begin();
+        scope.Calls = CallOrder.Plain;
         List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
+        if (OrderedCallNode.AreNeeded(scope))
+        {
+            scope.Calls = plan.TryReplan() ? CallOrder.Steps : throw StackGuard.TooDeep();
+            scope.Subqueries.Clear();
+            Begin();
+            columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
+        }
+
         scope.SetFunctions!.IsComplete = true;
         GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
         if (scope.AsksForGrouping || groups is { Sets: not null } or { Pinned.Values.Count: > 0 })

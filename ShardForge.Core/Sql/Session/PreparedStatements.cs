@@ -92,7 +92,7 @@ internal sealed class PreparedStatements
         for (int i = 0; i < parameters.Length; i++)
         {
             SqlType type = catalog.Types.Get(prepared.ParameterTypes[i].Oid);
-            Scope scope = new(outer: null);
+            Scope scope = new(outer: null) { Calls = CallOrder.Plain };
             BoundExpression given = plan.Expressions.Bind(execute.Arguments[i], scope);
             if (scope.Subqueries.Count > 0)
                 throw new SqlException(SqlState.FeatureNotSupported, "cannot use subquery in EXECUTE parameter", execute.Position);

@@ -201,7 +201,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         SqlType type = instance.Routine.ReturnsSet ? instance.Result.Base.Array : instance.Result;
         int slot = plan.Layout.Allocate();
         RoutineCallNode node = new(instance, plan.Catalog, inputs, slot);
-        bool isCorrelated = instance.Routine.Volatility == Volatility.Volatile
+        bool isCorrelated = instance.Routine.Volatility == Volatility.Volatile || plan.ChangesSettings
             || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
         QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);
         int result = plan.Layout.Allocate();

@@ -28,9 +28,12 @@ internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Group
     public List<(BoundExpression Value, int Slot)> PinVolatileColumns(RowLayout layout)
     {
         List<(BoundExpression, int)> pinned = [];
+
+        // In "select current_user, set_config('role', …)", the first column has to be computed before the second.
+        int lastChange = Columns.FindLastIndex(static column => VolatilityCheck.MayChangeSettings(column.Value));
         for (int i = 0; i < Columns.Count; i++)
         {
-            if (VolatilityCheck.IsVolatile(Columns[i].Value))
+            if (VolatilityCheck.IsVolatile(Columns[i].Value) || (i < lastChange && Columns[i].Value is not (ConstantValue or SlotValue)))
                 Columns[i] = Columns[i] with { Value = Pin(Columns[i].Value) };
         }
 

@@ -55,7 +55,7 @@ internal sealed class CopyLoader
         ScopeColumn[] others = [.. table.Columns
             .Where(column => !column.IsHidden && !Array.Exists(copied, each => each.Name == column.Name))
             .Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))];
-        Scope scope = new(outer: null);
+        Scope scope = new(outer: null) { Calls = CallOrder.Plain };
         scope.Tables.Add(new ScopeTable(table.Name, [.. copied, .. others]));
         BoundExpression filter = plan.Expressions.BindCondition(where, scope, "WHERE");
         if (scope.Subqueries.Count > 0)
