@@ -112,7 +112,8 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         return Complete() with
         {
             Value = value,
-            Shape = RowShapes.Create([new TypeField(ColumnNames.Of(item), value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.Type)]),
+            Shape = RowShapes.Create(
+                [new TypeField(ColumnNames.Of(item), value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.DeclaredType)]),
             Width = plan.Layout.Count,
             Calls = [.. scope.Subqueries],
             IsPlain = plan.Layout.Count == _types.Length && !needsSnapshot && isSilent && !VolatilityCheck.IsVolatile(value),

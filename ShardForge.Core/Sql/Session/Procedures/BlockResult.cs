@@ -32,7 +32,7 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
             "structure of query does not match function result type");
 
     public void AddRow(SqlType shape, SqlValue[] row) =>
-        Keep(!type.IsRow ? Converter.Convert(new Datum(shape.Fields![0].Type.Base, row[0]), type)
+        Keep(!type.IsRow ? Converter.Convert(shape.Fields![0].Type, row[0], type)
         : Converter.Convert(new Datum(shape, RowShapes.CreateRow(shape, row)), type));
 
     private void Keep(SqlValue row)
@@ -69,7 +69,7 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
             return Fit(runner.Variables.Get(only), "returned record type does not match expected record type");
         SqlValue[] values = new SqlValue[slots.Length];
         for (int i = 0; i < values.Length; i++)
-            values[i] = Converter.Convert(runner.Variables.Get(slots[i]), type.Fields![i].Type);
+            values[i] = Converter.Convert(runner.Variables.Types[slots[i]], runner.Variables.Get(slots[i]).Value, type.Fields![i].Type);
         return RowShapes.CreateRow(type, values);
     }
 

@@ -107,11 +107,16 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     /// <summary>Assigns a result row, or NULLs if there is none. A single target of a row type takes all columns.</summary>
     public void AssignRow(BlockTarget[] targets, SqlType shape, SqlValue[]? row)
     {
-        IReadOnlyList<TypeField> fields = shape.Fields!;
-        if (targets is [{ Path: [] } only] && Types[only.Slot].IsRow)
-            Store(only.Slot, new Datum(shape, RowShapes.CreateRow(shape, row ?? new SqlValue[fields.Count])));
-        else
-            AssignEach(targets, fields, row);
+        if (targets is not [{ Path: [] } only] || !Types[only.Slot].IsRow)
+        {
+            AssignEach(targets, shape.Fields!, row);
+            return;
+        }
+
+        // Without a row there is nothing to convert, so the domains of the variable's fields are not checked.
+        if (row is null && !IsOpen(only.Slot))
+            shape = Types[only.Slot].Base;
+        Store(only.Slot, new Datum(shape, RowShapes.CreateRow(shape, row ?? new SqlValue[shape.Fields!.Count])));
     }
 
     public void AssignEach(BlockTarget[] targets, IReadOnlyList<TypeField> fields, SqlValue[]? row)

@@ -25,6 +25,11 @@ internal readonly struct ValueConverter(BlockContext context)
     public SqlValue Convert(Datum value, SqlType type, int modifier = TypeModifier.None) =>
         ReferenceEquals(value.Type, type) && modifier < 0 && type.Parent is null ? value.Value : ConvertOther(value, type, modifier);
 
+    /// <summary>Converts a value with a declared type. If that is the wanted domain already, it is not checked again.</summary>
+    /// <remarks>Even a NOT NULL domain can be NULL: after an outer join, or in a row variable that a query has found no row for.</remarks>
+    public SqlValue Convert(SqlType from, SqlValue value, SqlType type, int modifier = TypeModifier.None) =>
+        type is { IsDomain: true, IsRow: false } && from == type ? value : Convert(new Datum(from.Base, value), type, modifier);
+
     private SqlValue ConvertOther(Datum value, SqlType type, int modifier)
     {
         if (value.Value.IsNull && type.Parent is null)
@@ -61,9 +66,8 @@ internal readonly struct ValueConverter(BlockContext context)
         SqlValue[] values = new SqlValue[fields.Count];
         for (int i = 0; i < values.Length; i++)
         {
-            values[i] = Convert(
-                i < given.Count ? new Datum(given[i].Type.Base, row.Value.Record.Values[i]) : Datum.Null,
-                    fields[i].Type, fields[i].Modifier);
+            values[i] = i < given.Count ? Convert(given[i].Type, row.Value.Record.Values[i], fields[i].Type, fields[i].Modifier)
+                : Convert(Datum.Null, fields[i].Type, fields[i].Modifier);
         }
 
         return RowShapes.CreateRow(type, values);
