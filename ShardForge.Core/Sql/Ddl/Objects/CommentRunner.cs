@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -14,6 +15,14 @@ internal sealed class CommentRunner(DdlContext context)
 {
     public void Run(Comment comment)
     {
+        // A dump comments on its database under the old name, which must not stop a restore into another one.
+        if (comment.Kind == ObjectKind.Database && context.Evaluation.Server!.FindDatabase(comment.Name.Name) is null)
+        {
+            context.Evaluation.Server!.Session.Notices.Add(
+                "WARNING", SqlState.UndefinedDatabase, $"database \"{comment.Name.Name}\" does not exist");
+            return;
+        }
+
         bool isPart = comment.Kind is ObjectKind.Column or ObjectKind.Constraint or ObjectKind.Trigger or ObjectKind.Policy
             or ObjectKind.Rule;
         NamedObject target = context.Finder.GetOwn(isPart ? ObjectKind.Table : comment.Kind, comment.Name);

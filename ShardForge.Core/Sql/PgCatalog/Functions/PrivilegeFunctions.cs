@@ -28,7 +28,7 @@ internal static class PrivilegeFunctions
                 AddCheck(catalog, "column", role, thing, "text, ");
                 AddCheck(catalog, "column", role, thing, "int2, ");
                 foreach (string kind in (string[])["language", "tablespace", "server", "foreign_data_wrapper"])
-                    AddConstant(catalog, $"has_{kind}_privilege({role}{thing}, text) bool", Flag(true));
+                    AddFixedCheck(catalog, kind, role, thing);
             }
 
             foreach (string other in (string[])["name", "oid"])
@@ -38,7 +38,6 @@ internal static class PrivilegeFunctions
                         server.Catalog.Security)));
             }
         }
-
     }
 
     private static bool HasRole(Role role, Role group, string modes, SecurityImage security) =>
@@ -67,6 +66,31 @@ internal static class PrivilegeFunctions
             return columns.Length == 0 ? SqlValue.Null
                 : Flag(columns.Any(id =>
                     arguments[^1].Text.Split(',').Any(name => Has(server.Catalog.Security.HeldBy(asked, item, id), name.Trim(), valid))));
+        });
+
+    /// <summary>Adds the check for objects that take no grants. Languages are public, and the rest is for superusers.</summary>
+    private static void AddFixedCheck(FunctionCatalog catalog, string kind, string role, string thing) =>
+        Add(catalog, $"has_{kind}_privilege({role}{thing}, text) bool", (arguments, server, _) =>
+        {
+            Role asked = RoleOf(arguments, role, server);
+            SqlValue item = arguments[^2];
+            (uint Oid, string Name)[] known = kind switch
+            {
+                "language" => [.. TypeRelations.Languages],
+                "tablespace" => [(ServerRelations.DefaultTablespace, "pg_default"), (ServerRelations.GlobalTablespace, "pg_global")],
+                _ => [],
+            };
+            bool exists = System.Array.Exists(known, each => thing == "oid" ? each.Oid == OidOf(item) : each.Name == item.Text);
+            if (!exists && thing != "oid")
+            {
+                throw new SqlException(SqlState.UndefinedObject,
+                    $"{(kind == "foreign_data_wrapper" ? "foreign-data wrapper" : kind)} \"{item.Text}\" does not exist");
+            }
+
+            Privileges valid = kind == "tablespace" ? Privileges.Create : Privileges.Usage;
+            Privileges all = asked.IsSuperuser ? valid : Privileges.None;
+            bool has = arguments[^1].Text.Split(',').Any(name => Has((kind == "language" ? valid : all, all), name.Trim(), valid));
+            return exists ? Flag(has) : SqlValue.Null;
         });
 
     private static bool Has((Privileges Privileges, Privileges Grantable) held, string name, Privileges valid)

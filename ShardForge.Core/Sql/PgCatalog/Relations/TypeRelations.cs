@@ -127,6 +127,8 @@ internal static class TypeRelations
         },
     };
 
+    public static IEnumerable<(uint Oid, string Name)> Languages => s_languages.Select(static each => (each.Oid, each.Name));
+
     public static uint OidOfMethod(string name) => s_methods.First(each => each.Name == name).Oid;
 
     /// <summary>
