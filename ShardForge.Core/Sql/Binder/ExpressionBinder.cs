@@ -153,7 +153,7 @@ internal sealed class ExpressionBinder
         RowConstructor row => new RowBinder(_plan).Bind(row, scope),
         CollateExpression collate => BindCollate(collate, scope),
         SqlValueFunction value => CallBinder.BindSessionValue(value),
-        FunctionCall call => _calls.Bind(call, scope),
+        FunctionCall call => _calls.Bind(_plan.Parameters.ResolveVoid(call), scope),
         GroupingCall grouping => BindGrouping(grouping, scope),
         DefaultValue => throw new SqlException(SqlState.SyntaxError, "DEFAULT is not allowed in this context", expression.Position),
         _ => _plan.TryBindSubquery(expression, scope)

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Binder;
@@ -27,6 +28,25 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
             _types.Add(SqlTypes.Unknown);
         return _types[number - 1];
     }
+
+    /// <summary>
+    /// Resolves the parameters of type <c>void</c> that JDBC sends for OUT parameters. A function's call leaves them out. A procedure's
+    /// has its OUT arguments, so their types are inferred.
+    /// </summary>
+    public FunctionCall ResolveVoid(FunctionCall call)
+    {
+        if (Variables is not null || !_types.Contains(SqlTypes.Void))
+            return call;
+        if (!call.IsProcedure)
+            return call with { Arguments = [.. call.Arguments.Where(each => IndexOfVoid(each) < 0)] };
+        foreach (int index in call.Arguments.Select(IndexOfVoid).Where(static index => index >= 0))
+            _types[index] = SqlTypes.Unknown;
+        return call;
+    }
+
+    private int IndexOfVoid(FunctionArgument argument) =>
+        argument.Value is ParameterReference { Number: var number } && _types.ElementAtOrDefault(number - 1) == SqlTypes.Void
+            ? number - 1 : -1;
 
     public int NumberOf(string name, int position) => names is not null && names.TryGetValue(name, out int number)
         ? number

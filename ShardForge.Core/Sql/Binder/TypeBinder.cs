@@ -46,6 +46,8 @@ internal sealed class TypeBinder(BindContext plan)
             return null;
         if (type.IsUserDefined)
             plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, name.Position));
+        if (reference.ArrayDimensions > 0 && type is { IsUserDefined: false, Name: "oidvector" or "int2vector" })
+            throw SqlException.NotSupported($"An array of {type.Name}", name.Position);
         type = reference.ArrayDimensions > 0 && !type.IsArray ? type.Array : type;
         return type.Base.Element is { IsArray: true }
             ? throw SqlException.NotSupported("An array of a domain over an array", name.Position) : type.Oid == 0 ? null : type;

@@ -48,6 +48,8 @@ internal interface IOpenCursor
 
     bool IsHeld { get; }
 
+    bool IsBinary { get; }
+
     bool CanScroll { get; }
 
     bool LocksRows { get; }

@@ -99,6 +99,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     private Bound Bind(TableFunction function, Scope scope)
     {
         SizeLimits.CheckColumns(function.Columns.Count);
+        if (function.Call is FunctionCall written)
+            function = function with { Call = plan.Parameters.ResolveVoid(written) };
         SqlType? shape = function.Columns.Count == 0 ? null : SqlTypes.RecordOf([.. function.Columns.Select(BindColumn)]);
         if (function.Call is FunctionCall call && new RoutineBinder(plan).TryBind(call, scope, shape) is { } routine)
         {

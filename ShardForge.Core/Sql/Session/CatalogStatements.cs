@@ -80,6 +80,7 @@ internal sealed class CatalogStatements(SqlSession session, ScriptRun script, Tr
             Relations = Array.ConvertAll(plan.TableLocks, static each => each.Id),
             Name = declare.Name,
             IsHeld = declare.IsHeld,
+            IsBinary = declare.IsBinary,
             Source = text,
             DeclaredAt = evaluation.StatementStart,
             Transaction = session.Transaction.Store,

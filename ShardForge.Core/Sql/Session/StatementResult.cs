@@ -15,6 +15,9 @@ internal sealed class StatementResult
     /// <summary>Whether the statement returns a result set, even an empty one.</summary>
     public bool HasRows { get; init; }
 
+    /// <summary>Whether the rows come from a binary cursor, and so are sent in binary unless the client chooses their format.</summary>
+    public bool IsBinary { get; init; }
+
     /// <summary>The number of changed rows, or -1 for a query, whose rows are not counted in advance.</summary>
     public long ChangedCount { get; init; } = -1;
 

@@ -61,7 +61,7 @@ internal static class SessionRelations
             ["name"] = static cursor => Text(cursor.Name),
             ["statement"] = static cursor => Text(cursor.Source),
             ["is_holdable"] = static cursor => Flag(cursor.IsHeld),
-            ["is_binary"] = static _ => Flag(false),
+            ["is_binary"] = static cursor => Flag(cursor.IsBinary),
             ["is_scrollable"] = static cursor => Flag(cursor.CanScroll),
             ["creation_time"] = static cursor => Number(cursor.DeclaredAt),
         },

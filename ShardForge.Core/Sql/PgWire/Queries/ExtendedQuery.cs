@@ -180,6 +180,43 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     // ---- Execute
 
+    /// <summary>
+    /// Starts a simple query that is MOVE FORWARD in a named portal, as asyncpg's cursors send it. Returns null for any other text.
+    /// </summary>
+    public Task? TryMove(string text, CancellationToken stopping) =>
+        _portals.Count > 0 && text.AsSpan().TrimStart().StartsWith("move", StringComparison.OrdinalIgnoreCase)
+        && session.Engine.Statements.Get(text, parameterNames: null, stopping).Statements
+            is [{ Statement: Fetch { IsMove: true, Direction: FetchDirection.Forward, Count: null or > 0 } move }]
+        && _portals.GetValueOrDefault(move.Cursor) is { Query.Text.Statements: [{ Statement: Query }] } portal
+            ? MoveAsync(portal, move.Count ?? 0, stopping) : null;
+
+    private async Task MoveAsync(Portal portal, long rowsMax, CancellationToken stopping)
+    {
+        CheckTransaction(portal.Query);
+        session.Client!.BeginQuery(portal.Query.Source);
+        CancellationToken cancellationToken = running.Begin(session.Settings.View.StatementTimeout);
+        bool hasExecuted = _hasExecuted;
+        try
+        {
+            if (portal.Script is null)
+            {
+                ScriptRun script = Begin(portal, maySuspend: true, cancellationToken);
+                Open(portal, (await script.NextAsync().ConfigureAwait(false))!, isDescribed: false);
+            }
+
+            long count = portal.IsDone ? 0 : await SendAsync(portal, writer: null, rowsMax, stopping).ConfigureAwait(false);
+            if (portal is { IsDone: false, Cursor.IsAtEnd: true })
+                await portal.Script!.NextAsync().ConfigureAwait(false);
+            portal.IsDone = portal.Cursor!.IsAtEnd;
+            Writer.WriteCompletion(new StatementResult { Tag = "MOVE", ChangedCount = count }, count);
+        }
+        finally
+        {
+            _hasExecuted = hasExecuted;
+            running.End();
+        }
+    }
+
     public async ValueTask ExecuteAsync(ReadOnlyMemory<byte> message, CancellationToken stopping)
     {
         (string name, int rowsMax) = ReadExecution(message);
@@ -209,7 +246,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             }
 
             long count = portal is { Cursor: not null, IsDone: false }
-                ? await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false) : 0;
+                ? await SendAsync(portal, Writer, rowsMax, stopping).ConfigureAwait(false) : 0;
             if (portal.Cursor is { IsAtEnd: false })
             {
                 Writer.Write('s');
@@ -294,11 +331,11 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         portal.Open(result);
     }
 
-    private async ValueTask<long> SendAsync(Portal portal, int rowsMax, CancellationToken stopping)
+    private async ValueTask<long> SendAsync(Portal portal, MessageWriter? writer, long rowsMax, CancellationToken stopping)
     {
         try
         {
-            return await portal.Cursor!.WriteAsync(Writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
+            return await portal.Cursor!.WriteAsync(writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
         }
         catch
         {

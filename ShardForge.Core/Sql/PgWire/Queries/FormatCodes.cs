@@ -11,6 +11,8 @@ internal readonly struct FormatCodes
 
     private FormatCodes(bool[] areBinary) => _areBinary = areBinary;
 
+    public static FormatCodes Binary { get; } = new([true]);
+
     public int Count => _areBinary?.Length ?? 0;
 
     public static FormatCodes Read(ref MessageBody body)

@@ -34,12 +34,13 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
     }
 
     /// <summary>Sends up to <paramref name="rowsMax"/> rows, or all if it is 0, and waits if the client reads slowly.</summary>
+    /// <remarks>Without a <paramref name="writer"/>, the rows are skipped.</remarks>
     /// <returns>The number of rows that were sent.</returns>
     public async ValueTask<long> WriteAsync(
-        MessageWriter writer, int rowsMax, EvaluationContext context, CancellationToken cancellationToken)
+        MessageWriter? writer, long rowsMax, EvaluationContext context, CancellationToken cancellationToken)
     {
         long count = 0;
-        ClientEncoding? encoding = writer.Settings?.View.ClientEncoding;
+        ClientEncoding? encoding = writer?.Settings?.View.ClientEncoding;
         while (rowsMax == 0 || count < rowsMax)
         {
             if (_next == _batch.Count)
@@ -54,8 +55,11 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
                 continue;
             }
 
-            WriteRow(writer, _batch[_next++], encoding, context);
+            SqlValue[] row = _batch[_next++];
             count++;
+            if (writer is null)
+                continue;
+            WriteRow(writer, row, encoding, context);
             if (writer.IsFull)
                 await writer.FlushAsync(cancellationToken).ConfigureAwait(false);
         }

@@ -34,8 +34,9 @@ internal sealed class SimpleQuery(SqlSession session, MessageWriter writer, Runn
         long count = 0;
         if (result.HasRows)
         {
-            ResultCursor.WriteColumns(writer, result.Columns, default);
-            ResultCursor cursor = new(result, default);
+            FormatCodes formats = result.IsBinary ? FormatCodes.Binary : default;
+            ResultCursor.WriteColumns(writer, result.Columns, formats);
+            ResultCursor cursor = new(result, formats);
             await using (cursor.ConfigureAwait(false))
             {
                 try

@@ -33,6 +33,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>Whether the cursor was declared WITH HOLD, and so outlives the commit of its transaction.</summary>
     public bool IsHeld { get; init; }
 
+    public bool IsBinary { get; init; }
+
     /// <summary>Whether the transaction was rolled back to a savepoint that is older than the cursor.</summary>
     public bool IsRolledBack { get; set; }
 

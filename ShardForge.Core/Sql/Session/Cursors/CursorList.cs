@@ -16,8 +16,6 @@ internal sealed class CursorList(SessionTransaction transaction)
     {
         if (transaction.Status == TransactionStatus.Idle && !declare.IsHeld)
             throw new SqlException(SqlState.NoActiveTransaction, "DECLARE CURSOR can only be used in transaction blocks");
-        if (declare.IsBinary)
-            throw SqlException.NotSupported("A binary cursor", declare.Position);
         if (Find(declare.Name) is not null)
             throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{declare.Name}\" already exists");
     }
@@ -80,6 +78,7 @@ internal sealed class CursorList(SessionTransaction transaction)
                 Tag = "FETCH",
                 Columns = cursor.Columns,
                 HasRows = true,
+                IsBinary = cursor.IsBinary,
                 Rows = rows.ConvertAll(cursor.Show).ToBatches(),
             };
     }

@@ -77,7 +77,14 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         if (result is { HasRows: true, ChangedCount: < 0 })
         {
             _source = result.Rows;
-            return new StatementResult { Tag = result.Tag, Columns = result.Columns, HasRows = true, Rows = this };
+            return new StatementResult
+            {
+                Tag = result.Tag,
+                Columns = result.Columns,
+                HasRows = true,
+                IsBinary = result.IsBinary,
+                Rows = this,
+            };
         }
 
         _rows = Math.Max(result.ChangedCount, 0);

@@ -74,7 +74,7 @@ internal static class OverloadResolver
     private static SqlException? RefuseGeometry(string name, IReadOnlyList<SqlType> arguments, int position) =>
         arguments.Any(SqlTypes.Shapes.Contains) || (arguments.Contains(SqlTypes.Point)
             && arguments.All(static type => type == SqlTypes.Point || type == SqlTypes.Unknown)
-            && name is "+" or "-" or "*" or "/" or "<<" or ">>" or "<<|" or "|>>" or "?-" or "?|" or "line")
+            && name is "+" or "-" or "*" or "/" or "<<" or ">>" or "<<|" or "|>>" or ">^" or "<^" or "?-" or "?|" or "line")
             ? SqlException.NotSupported($"\"{name}\" for {string.Join(", ", arguments)}", position) : null;
 
     private static SqlException Missing(string kind, string call, bool isAmbiguous, int position)

@@ -1,0 +1,80 @@
+using static ShardForge.Tests.Sql.Wire.RawClient;
+
+namespace ShardForge.Tests.Sql.Wire;
+
+/// <summary>The uses of the protocol that some drivers rely on, and that Npgsql does not make.</summary>
+public sealed class DriverConventionTests
+{
+    private const int Int4 = 23, Void = 2_278;
+
+    [TestCase("select * from twice($1, $2) as result")]
+    [TestCase("select twice($1, $2)")]
+    [TestCase("select * from abs($1, $2 * 2)")]
+    public async Task A_void_parameter_is_left_out_of_a_call_as_JDBC_expects(string text)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create function twice(a int, out b int) language plpgsql as 'begin b := a * 2; end'");
+        using RawClient client = await LogInAsync(node.Cluster);
+        await client.SendAsync(Message("P", $"\0{text}\0\0\u0002{Number(Void)}{Number(Int4)}")
+            + Message("B", $"\0\0\0\0\0\u0002{Number(4)}null{Number(2)}21\0\0") + Message("E", "\0" + Number(0)) + Message("S", ""));
+
+        Assert.That(await client.ReadAsync(), Is.EqualTo($"12D\0\u0001{Number(2)}42CSELECT 1\0ZI"));
+    }
+
+    [Test]
+    public async Task A_void_parameter_stands_for_the_OUT_argument_of_a_procedure()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create procedure twice(out b int, a int) language plpgsql as 'begin b := a * 2; end'");
+        using RawClient client = await LogInAsync(node.Cluster);
+        await client.SendAsync(Message("P", $"\0call twice($1, $2)\0\0\u0002{Number(Void)}{Number(Int4)}")
+            + Message("B", $"\0\0\0\0\0\u0002{Number(-1)}{Number(2)}21\0\0") + Message("E", "\0" + Number(0)) + Message("S", ""));
+
+        Assert.That(await client.ReadAsync(), Is.EqualTo($"12D\0\u0001{Number(2)}42CCALL\0ZI"));
+    }
+
+    [Test]
+    public async Task Move_skips_the_rows_of_a_named_portal()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+        string next = Message("E", "p\0" + Number(1)) + Message("S", "");
+        await AskAsync(client, Query("begin"));
+        await AskAsync(client, Message("P", "\0select generate_series(1, 9)\0\0\0") + Message("B", "p\0\0\0\0\0\0\0\0") + Message("S", ""));
+
+        Assert.That(await AskAsync(client, Query("MOVE FORWARD 2 p")), Is.EqualTo("CMOVE 2\0ZT"));
+        Assert.That(await AskAsync(client, next), Is.EqualTo($"D\0\u0001{Number(1)}3sZT"));
+        Assert.That(await AskAsync(client, Query("move forward 20 p")), Is.EqualTo("CMOVE 6\0ZT"));
+        Assert.That(await AskAsync(client, Query("move all p")), Is.EqualTo("CMOVE 0\0ZT"));
+        Assert.That(await AskAsync(client, next), Is.EqualTo("CSELECT 0\0ZT"));
+        Assert.That(await AskAsync(client, Query("commit")), Is.EqualTo("CCOMMIT\0ZI"));
+        Assert.That(await AskAsync(client, Query("move 1 p")), Does.Contain("34000"));
+    }
+
+    [Test]
+    public async Task A_binary_cursor_gives_binary_rows_unless_Bind_chooses_the_format()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+        await AskAsync(client, Query("begin; declare c binary cursor for select generate_series(7, 9)"));
+
+        Assert.That(await AskAsync(client, Query("fetch c")), Does.EndWith($"\0\u0001D\0\u0001{Number(4)}{Number(7)}CFETCH 1\0ZT"));
+        Assert.That(await AskAsync(client, Message("P", "\0fetch c\0\0\0") + Message("B", "\0\0\0\0\0\0\0\0")
+            + Message("E", "\0" + Number(0)) + Message("S", "")), Is.EqualTo($"12D\0\u0001{Number(1)}8CFETCH 1\0ZT"));
+    }
+
+    [Test]
+    public async Task An_array_of_vectors_is_refused()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+
+        Assert.That(await AskAsync(client, Query("create table t (a oidvector[])")), Does.Contain("0A000"));
+    }
+
+    private static async Task<string> AskAsync(RawClient client, string messages)
+    {
+        await client.SendAsync(messages);
+        return await client.ReadAsync();
+    }
+}
