@@ -69,6 +69,19 @@ public sealed class FastPathTests
     }
 
     [Test]
+    public async Task Explain_in_JSON_names_the_relation_and_index_of_a_scan()
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, "create table t (id int primary key, a int unique, b int)");
+        await using ShardForgeCommand explain = new("explain (format json, costs off) select * from t x where a = 1", connection);
+        JsonNode plan = JsonNode.Parse((string)(await explain.ExecuteScalarAsync())!)![0]!["Plan"]!;
+
+        Assert.That(plan.ToJsonString(), Is.EqualTo(
+            """{"Node Type":"Index Scan","Scan Direction":"Forward","Index Name":"t_a_key","Relation Name":"t","Alias":"x"}"""));
+    }
+
+    [Test]
     public async Task Explain_in_JSON_lists_the_fast_paths_beside_the_plan()
     {
         await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);

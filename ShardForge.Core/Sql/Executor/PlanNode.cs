@@ -50,6 +50,9 @@ internal abstract class PlanNode
     /// <summary>Returns the operator's line in EXPLAIN, without its inputs.</summary>
     public abstract string Describe();
 
+    /// <summary>Returns the same facts as <see cref="Describe"/>, under the keys of EXPLAIN (FORMAT JSON).</summary>
+    public virtual IEnumerable<(string Key, string? Value)> DescribeParts() => [("Node Type", Describe())];
+
     /// <summary>
     /// Whether the operator has to run for one outer row at a time, because a call may depend on the side effects of earlier calls, as with
     /// <c>pg_advisory_lock</c>.

@@ -201,7 +201,9 @@ internal sealed class ExplainRunner
     private JsonObject ToJson(PlanNode node, int depth)
     {
         StackGuard.Check();
-        JsonObject json = new() { ["Node Type"] = node.Describe() };
+        JsonObject json = [];
+        foreach ((string key, string? value) in node.DescribeParts().Where(static part => part.Value is not null))
+            json[key] = value;
         if (_hasCosts && node.Estimate is var (rows, cost))
             (json["Total Cost"], json["Plan Rows"]) = (Math.Round(cost, 2), Math.Round(rows));
         if (_profile is not null)

@@ -26,6 +26,8 @@ namespace ShardForge.Sql.Executor.Operators;
 /// </code></remarks>
 internal sealed class TableScanNode : PlanNode
 {
+    private const string KeyLookup = "Key Lookup";
+
     // The size of the first batch of keys to look up, before the size of the rows is known.
     private const int FirstKeysMax = 128;
 
@@ -141,18 +143,19 @@ internal sealed class TableScanNode : PlanNode
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(_names);
 
-    public override string Describe()
-    {
-        string name = _names.Name == _table.Name ? _table.Name : $"{_table.Name} {_names.Name}";
-        string direction = IsReverse ? " Backward" : "";
-        if (!_range.Index.IsPrimary)
-            return $"Index {(IsIndexOnly ? "Only " : "")}Scan{direction} using {_range.Index.Name} on {name}";
-        if (_range.IsExact)
-            return $"Key Lookup on {name}";
-        return _range.Conditions.Count == 0 && _range.Low is null && _range.High is null
-            ? $"Seq Scan{direction} on {name}"
-            : $"Key Range Scan{direction} on {name}";
-    }
+    public override string Describe() => Method + (IsReverse && Method != KeyLookup ? " Backward" : "")
+        + (_range.Index.IsPrimary ? "" : $" using {_range.Index.Name}")
+        + $" on {_table.Name}{(_names.Name == _table.Name ? "" : $" {_names.Name}")}";
+
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() =>
+    [
+        ("Node Type", Method), ("Scan Direction", IsReverse ? "Backward" : _range.Index.IsPrimary ? null : "Forward"),
+        ("Index Name", _range.Index.IsPrimary ? null : _range.Index.Name), ("Relation Name", _table.Name), ("Alias", _names.Name),
+    ];
+
+    private string Method => !_range.Index.IsPrimary ? IsIndexOnly ? "Index Only Scan" : "Index Scan"
+        : _range.IsExact ? KeyLookup
+        : _range.Conditions.Count == 0 && _range.Low is null && _range.High is null ? "Seq Scan" : "Key Range Scan";
 
     // Computed lazily, because the used columns are known only after the whole statement is planned.
     private int[] Slots => _places ??= [.. _names.Columns.Take(_table.Columns.Count).Select(static column => column.FilledSlot)];

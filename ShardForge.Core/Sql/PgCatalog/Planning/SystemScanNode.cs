@@ -20,7 +20,11 @@ internal sealed class SystemScanNode(
 {
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
 
-    public override string Describe() => $"{(key is null ? "Seq" : "Index")} Scan on {relation.Name}";
+    private string Method => key is null ? "Seq Scan" : "Index Scan";
+
+    public override string Describe() => $"{Method} on {relation.Name}";
+
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => [("Node Type", Method), ("Relation Name", relation.Name)];
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
