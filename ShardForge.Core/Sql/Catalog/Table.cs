@@ -156,6 +156,9 @@ internal sealed record Column
     /// <summary>See <see cref="TypeModifier"/>.</summary>
     public int Modifier { get => DeclaredType.ModifierOr(field); init; } = TypeModifier.None;
 
+    /// <summary>The declared pairs of brackets, such as 2 for <c>int[][]</c>. Only tools read it, as <c>attndims</c>.</summary>
+    public int Dimensions { get; init; }
+
     public bool IsNotNull { get; init; }
 
     /// <summary>The text of the DEFAULT expression, or null if there is none.</summary>

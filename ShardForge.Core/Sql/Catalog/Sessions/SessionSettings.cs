@@ -156,6 +156,12 @@ internal sealed class SessionSettings(DatabaseId database = default)
 
     public static bool IsIdentity(string setting) => setting is "role" or "session_authorization";
 
+    public static bool IsFixed(string setting) => s_fixed.Contains(setting);
+
+    /// <summary>Whether <c>pg_settings</c> has a parameter. It lacks the session's identity and the application's own parameters.</summary>
+    public static bool IsListed(string setting) =>
+        s_defaults.ContainsKey(setting) && !IsIdentity(setting) && setting is not ("is_superuser" or "default_with_oids");
+
     /// <summary>Whether only a superuser may set a parameter, as in PostgreSQL. The name is in lower case.</summary>
     public static bool IsForSuperusers(string setting) => setting is "deadlock_timeout" or "lc_messages" or "log_duration"
         or "log_min_duration_statement" or "log_min_error_statement" or "log_min_messages" or "log_parameter_max_length" or "log_statement"
@@ -209,7 +215,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
             throw new SqlException(SqlState.LimitExceeded, $"a session can have {SettingsMax} settings at most");
         if (s_fixed.Contains(key))
             throw new SqlException(SqlState.CannotChangeParameter, $"parameter \"{name}\" cannot be changed");
-        string value = values.Count == 0 ? _defaults.GetValueOrDefault(key, "") : string.Join(", ", values);
+        string value = values.Count == 0 ? ResetValueOf(key) : string.Join(", ", values);
         ImmutableSortedDictionary<string, string> before = Values;
         Values = before.SetItem(key, key == "datestyle" ? DateStyles.Normalize(value, before[key]) : SettingParser.Normalize(key, value));
         try
@@ -224,6 +230,8 @@ internal sealed class SessionSettings(DatabaseId database = default)
     }
 
     public static string DefaultOf(string name) => s_defaults.GetValueOrDefault(name, "");
+
+    public string ResetValueOf(string name) => _defaults.GetValueOrDefault(name, "");
 
     /// <summary>The role that logged in. A session without a login, such as an in-process one, has the administrator role.</summary>
     public Role Login { get; private set; } = Role.Administrator;

@@ -23,6 +23,8 @@ internal static partial class SettingParser
 
     private static readonly (string Name, double Size)[] s_bytes = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)];
 
+    private static readonly (string Name, double Size)[] s_blocks = [.. s_sizes.Select(static unit => (unit.Name, unit.Size / 8))];
+
     public static string NameOf(SqlIsolationLevel level) => s_levels[(int)level];
 
     public static string NameOf(bool flag) => flag ? "on" : "off";
@@ -35,6 +37,25 @@ internal static partial class SettingParser
     public static long ToBytes(string key, string value) => Parse(key, value, s_bytes, min: -1);
 
     public static long ToKilobytes(string key, string value) => Parse(key, value, s_sizes, min: key == "work_mem" ? 64 : -1);
+
+    /// <summary>Returns the unit of a value that is written without one, or null if the setting is not a time or a size.</summary>
+    public static string? UnitOf(string key) => key switch
+    {
+        "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout" or "transaction_timeout"
+            or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" or "client_connection_check_interval" => "ms",
+        "log_parameter_max_length" => "B",
+        "work_mem" or "temp_file_limit" or "maintenance_work_mem" or "max_stack_depth" or "gin_pending_list_limit" or "log_temp_files"
+            or "vacuum_buffer_usage_limit" => "kB",
+        "effective_cache_size" or "min_parallel_table_scan_size" or "min_parallel_index_scan_size" or "temp_buffers" => "8kB",
+        _ => null,
+    };
+
+    /// <summary>Converts a time or a size to a number in its setting's unit. Other values stay as they are.</summary>
+    public static string WithoutUnit(string key, string value) => UnitOf(key) is { } unit
+        ? Parse(key, value, UnitsOf(unit), min: -1).ToString(CultureInfo.InvariantCulture) : value;
+
+    private static (string Name, double Size)[] UnitsOf(string unit) =>
+        unit switch { "ms" => s_times, "B" => s_bytes, "kB" => s_sizes, _ => s_blocks };
 
     /// <exception cref="SqlException">22023: the value is invalid in PostgreSQL too. 0A000: it is valid there, but not supported
     /// here.</exception>
@@ -70,11 +91,12 @@ internal static partial class SettingParser
         "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,
         "lc_messages" or "lc_monetary" or "lc_numeric" or "lc_time" => value is "C.UTF-8" or "POSIX" ? value : RequireDefault(key, value),
         "extra_float_digits" => ParseFloatDigits(value).ToString(CultureInfo.InvariantCulture),
-        "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout"
-            or "transaction_timeout" or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" =>
-            Show(ToMilliseconds(key, value), s_times),
-        "log_parameter_max_length" => Show(ToBytes(key, value), s_bytes),
-        "work_mem" or "temp_file_limit" => Show(ToKilobytes(key, value), s_sizes),
+        _ when UnitOf(key) is { } unit => Show(unit switch
+        {
+            "ms" => ToMilliseconds(key, value),
+            "kB" => ToKilobytes(key, value),
+            _ => Parse(key, value, UnitsOf(unit), min: unit == "B" ? -1 : 0),
+        }, UnitsOf(unit)),
         _ => SessionSettings.DefaultOf(key) is "on" or "off" ? ToFlag(key, value) : value,
     };
 

@@ -37,7 +37,12 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             if (values.ContainsKey(ordinal))
                 throw new SqlException(SqlState.FeatureNotSupported, $"cannot alter type of column \"{column.Name}\" twice");
             SqlType type = context.Collate(plan.Types.Resolve(set.Type), set.Collation);
-            Column changed = column with { Type = type, Modifier = TypeModifier.Encode(type, set.Type) };
+            Column changed = column with
+            {
+                Type = type,
+                Modifier = TypeModifier.Encode(type, set.Type),
+                Dimensions = set.Type.ArrayDimensions,
+            };
             BoundExpression value = plan.Expressions.Bind(set.Using ?? new ColumnReference(set.Position, [column.Name]), scope);
             DdlContext.RequireNoParameters(plan);
             if (scope.Subqueries.Exists(static step => step.Arguments is null))

@@ -314,6 +314,7 @@ internal sealed class TableBuilder
             Name = definition.Name,
             Type = type,
             Modifier = serial is null ? TypeModifier.Encode(type, definition.Type) : TypeModifier.None,
+            Dimensions = definition.Type.ArrayDimensions,
             IsNotNull = serial is not null,
             SequenceId = serial is null ? null : AddSequence(id, definition.Name, type, []),
         };

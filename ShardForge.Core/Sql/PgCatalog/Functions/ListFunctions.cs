@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -25,6 +26,9 @@ internal static class ListFunctions
             }
         }
 
+        AddView(catalog, "pg_show_all_settings", "pg_settings");
+        AddView(catalog, "pg_timezone_names", "pg_timezone_names");
+        AddView(catalog, "pg_timezone_abbrevs", "pg_timezone_abbrevs");
         catalog.AddRows("aclexplode(aclitem[]) record", static _ => static (arguments, context) => arguments[0].Array.Elements.SelectMany(
             item => Explode(item, ServerFunctions.ServerOf(context).Catalog.Security)),
             ("grantor", SqlTypes.Oid), ("grantee", SqlTypes.Oid), ("privilege_type", SqlTypes.Text), ("is_grantable", SqlTypes.Boolean));
@@ -35,6 +39,15 @@ internal static class ListFunctions
                 : throw new SqlException(SqlState.NullNotAllowed, "null array element not allowed in this context");
             return new[] { Text(parts[0]), parts.Length > 1 ? Text(parts[1]) : SqlValue.Null };
         }), ("option_name", SqlTypes.Text), ("option_value", SqlTypes.Text));
+    }
+
+    /// <summary>Adds the function on which PostgreSQL builds a system view, and which gives the same rows.</summary>
+    private static void AddView(FunctionCatalog catalog, string function, string name)
+    {
+        SystemRelation view = SystemRelation.All.First(each => each.Name == name);
+        catalog.AddRows($"{function}() record", _ => (_, context) => view.Rows.Read(ServerFunctions.ServerOf(context))
+            .Select(row => view.Columns.Select((_, i) => view.Rows.Get(row, i, context)).ToArray()),
+            [.. view.Columns.Select(static column => (column.Name, column.Type))]);
     }
 
     private static IEnumerable<SqlValue[]> Explode(SqlValue item, SecurityImage security)

@@ -74,7 +74,7 @@ internal static class ObjectRelations
             ["attnum"] = static column => Number(column.Number),
             ["attcacheoff"] = static _ => Number(-1),
             ["atttypmod"] = static column => Number(column.Modifier),
-            ["attndims"] = static column => Number(column.Type.IsArray ? 1 : 0),
+            ["attndims"] = static column => Number(column.Type.IsArray ? Math.Max(column.Column?.Dimensions ?? 1, 1) : 0),
             ["attbyval"] = static column => Flag(BaseType.Of(column.Type).IsByValue),
             ["attalign"] = static column => Letter(BaseType.Of(column.Type).Alignment),
             ["attstorage"] = static column => Letter(column.Column?.Settings.Storage?[0] ?? BaseType.Of(column.Type).Storage),

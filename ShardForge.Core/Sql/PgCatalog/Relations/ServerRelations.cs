@@ -16,8 +16,6 @@ internal static class ServerRelations
 
     private sealed record Tablespace(uint Oid, string Name);
 
-    private sealed record Setting(string Name, string Value, string Default);
-
     private static readonly Tablespace[] s_tablespaces = [new(DefaultTablespace, "pg_default"), new(GlobalTablespace, "pg_global")];
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
@@ -50,20 +48,7 @@ internal static class ServerRelations
         ["pg_roles"] = Roles(static _ => "********").With("rolconfig", DatabaseRelations.SettingsOf),
         ["pg_user"] = Users().With("useconfig", DatabaseRelations.SettingsOf),
         ["pg_shadow"] = Users().With("useconfig", DatabaseRelations.SettingsOf),
-        ["pg_settings"] = new SystemRows<Setting>(static server => server.Session.Settings.Values.Select(
-            static pair => new Setting(SessionSettings.ProperName(pair.Key), pair.Value, SessionSettings.DefaultOf(pair.Key))))
-        {
-            ["name"] = static setting => Text(setting.Name),
-            ["setting"] = static setting => Text(setting.Value),
-            ["category"] = static _ => Text("Client Connection Defaults"),
-            ["short_desc"] = static _ => Text(""),
-            ["context"] = static setting => Text(SessionSettings.IsForSuperusers(setting.Name) ? "superuser" : "user"),
-            ["vartype"] = static _ => Text("string"),
-            ["source"] = static setting => Text(setting.Value == setting.Default ? "default" : "session"),
-            ["boot_val"] = static setting => Text(setting.Default),
-            ["reset_val"] = static setting => Text(setting.Default),
-            ["pending_restart"] = static _ => Flag(false),
-        },
+        ["pg_settings"] = SettingRows.Create(),
     };
 
     private static SystemRows<Role> Roles(Func<Role, string?> showPassword) => new(static server => server.Catalog.Security.Roles)

@@ -12,6 +12,8 @@ internal static class UsageRelations
 {
     private sealed record Use(RelationEntry View, RelationEntry Source, string? Column);
 
+    private sealed record GeneratedUse(ColumnEntry Generated, string Column);
+
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>(StringComparer.Ordinal)
     {
         ["information_schema.view_table_usage"] = Uses(static (server, view) => view.View!.Sources
@@ -29,6 +31,16 @@ internal static class UsageRelations
             ["table_name"] = static column => Text(column.Relation.Name),
             ["column_name"] = static column => Text(column.Name),
         }.InDatabase("udt_catalog", "table_catalog"),
+        ["information_schema.column_column_usage"] = new SystemRows<GeneratedUse>(static server => server.Objects.ColumnsWithExpression
+            .Where(each => each.Column?.Generated is not null && server.Catalog.Security.Owns(server.User, each.Relation.Oid))
+            .SelectMany(static each => each.Relation.Columns.Where(read => ExpressionColumns.Mentions(each.Column!.Generated!, read.Name)),
+                static (each, read) => new GeneratedUse(each, read.Name)))
+        {
+            ["table_schema"] = static use => Text(use.Generated.Relation.Schema.Name),
+            ["table_name"] = static use => Text(use.Generated.Relation.Name),
+            ["column_name"] = static use => Text(use.Column),
+            ["dependent_column"] = static use => Text(use.Generated.Name),
+        }.InDatabase("table_catalog"),
         ["information_schema.applicable_roles"] = new SystemRows<Membership>(static server => server.Catalog.Security.Members
             .Where(each => server.Catalog.Security.HasPrivilegesOf(server.User, each.Member)))
         {

@@ -282,6 +282,7 @@ internal sealed class CatalogBuilder
         Generated = row[12].IsNull ? null : row[12].Text,
         Settings = SettingCells.ToSettings(row[13]),
         IsInherited = row[15].Boolean,
+        Dimensions = (int)row[16].Integer,
     };
 
     private static TableIndex ToIndex(SqlValue[] row)

@@ -64,7 +64,8 @@ internal static class CatalogRows
                 Text(column.Default), Text(column.Missing), column.SequenceId is { } sequence ? SqlValue.From(sequence) : SqlValue.Null,
                 Text(column.Generated),
                 SettingCells.Of(column.Settings),
-                Collation.Store(column.DeclaredType.OwnCollation), SqlValue.From(column.IsInherited));
+                Collation.Store(column.DeclaredType.OwnCollation), SqlValue.From(column.IsInherited),
+                SqlValue.From((long)column.Dimensions));
         }
 
         foreach (TableIndex index in table.Indexes)
