@@ -27,6 +27,12 @@ internal enum IndexMarks
     /// The index is that of a deferrable primary key. Rows may share such a key for a while, so they are stored under a hidden one.
     /// </summary>
     DeferrablePrimary = 8,
+
+    /// <summary>
+    /// <c>pg_index.indisready</c> has been cleared, after which PostgreSQL stops writing to the index. Here it is still kept up to date,
+    /// so a row that it cannot hold is refused with 0A000.
+    /// </summary>
+    NotReady = 16,
 }
 
 /// <summary>

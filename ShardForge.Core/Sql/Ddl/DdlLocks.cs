@@ -225,8 +225,8 @@ internal sealed class DdlLocks(DdlContext context)
 
     private static TableLockMode ModeOf(AlterAction action) => action switch
     {
-        ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetColumnSetting { Setting.Name: "statistics" } =>
-            TableLockMode.ShareUpdateExclusive,
+        ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetIndexReady
+            or SetColumnSetting { Setting.Name: "statistics" } => TableLockMode.ShareUpdateExclusive,
         AttachPartition or DetachPartition { IsConcurrent: true } => TableLockMode.ShareUpdateExclusive,
         AddConstraint { Constraint: ForeignKeyConstraint } or SetTriggerMode => TableLockMode.ShareRowExclusive,
         _ => TableLockMode.AccessExclusive,

@@ -18,7 +18,7 @@ internal sealed class DdlRunner(DdlContext context)
     public static bool CanRun(Statement statement) =>
         statement is CreateTable or CreateTableAs or CreateSchema or CreateSequence or CreateIndex or CreateView
         or AlterSequence or Alter or Drop or Truncate or Reindex or ClusterTable or DropAbsent or StatisticsStatement
-        or InvalidateForeignKeys || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
+        or UpdateCatalog || SecurityRunner.CanRun(statement) || ObjectRunner.CanRun(statement);
 
     /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)

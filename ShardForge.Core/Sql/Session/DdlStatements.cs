@@ -39,8 +39,8 @@ internal sealed class DdlStatements(SqlSession session, ScriptRun script)
 
     private async ValueTask<StatementResult> DefineAsync(Statement statement, DdlContext context)
     {
-        if (statement is InvalidateForeignKeys update)
-            return await InvalidateAsync(update, context).ConfigureAwait(false);
+        if (statement is UpdateCatalog update)
+            return await UpdateCatalogAsync(update, context).ConfigureAwait(false);
         await context.Locks.TakeBeforeAsync(statement).ConfigureAwait(false);
         return TemporaryNames.FindName(statement) is null ? await RunWithAsync(statement, context.Catalog).ConfigureAwait(false)
             : await session.Temporary.CreateAsync(statement, context, RunWithAsync).ConfigureAwait(false);
@@ -56,26 +56,36 @@ internal sealed class DdlStatements(SqlSession session, ScriptRun script)
         }
     }
 
-    private async ValueTask<StatementResult> InvalidateAsync(InvalidateForeignKeys update, DdlContext context)
+    private async ValueTask<StatementResult> UpdateCatalogAsync(UpdateCatalog update, DdlContext context)
     {
         if (!context.Evaluation.Server!.User.IsSuperuser)
-            throw AccessErrors.Denied("permission denied for table pg_constraint");
+            throw AccessErrors.Denied($"permission denied for table {update.Table}");
         StatementPlan plan = StatementPlan.Create(update.Oids, context.Catalog, context.Evaluation, script.CreateParameters());
         StatementRun run = session.CreateRun(plan, script, context.Store, context.Evaluation, context.Cancellation);
         List<Alter> steps = [];
         await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
-        {
-            steps.AddRange(rows.Select(row => context.Catalog.Objects.FindConstraint((uint)row[0].Integer) is { Kind: 'f' } key
-                ? new Alter(0, ObjectKind.Table, new ObjectName(0, key.Relation.Schema.Name, key.Relation.Name), IfExists: false,
-                    [new ValidateConstraint(0, key.Name) { IsUndone = true }])
-                : throw SqlException.NotSupported("Changing convalidated of anything but a foreign key")));
-        }
-
+            steps.AddRange(rows.Select(row => ToStep(update, context.Catalog.Objects, (uint)row[0].Integer)));
         foreach (Alter step in steps)
             await context.Locks.TakeBeforeAsync(step).ConfigureAwait(false);
         foreach (Alter step in steps)
             await context.RunStepAsync(step).ConfigureAwait(false);
         return new StatementResult { Tag = "UPDATE", ChangedCount = steps.Count };
+    }
+
+    private static Alter ToStep(UpdateCatalog update, CatalogObjects objects, uint oid)
+    {
+        if (update.Table == "pg_index")
+        {
+            return objects.TryGetRelation(oid, out RelationEntry? index) && index is { Table: not null, Owner: { } table }
+                ? On(table, new SetIndexReady(0, index.Name, update.Value))
+                : throw SqlException.NotSupported("Changing indisready of an index of a system catalog");
+        }
+
+        return objects.FindConstraint(oid) is { Kind: 'f' } key ? On(key.Relation, new ValidateConstraint(0, key.Name) { IsUndone = true })
+            : throw SqlException.NotSupported("Changing convalidated of anything but a foreign key");
+
+        static Alter On(RelationEntry table, AlterAction action) =>
+            new(0, ObjectKind.Table, new ObjectName(0, table.Schema.Name, table.Name), IfExists: false, [action]);
     }
 
     private async ValueTask<StatementResult> CreateFromQueryAsync(CreateTableAs create, TransactionStore store,

@@ -117,8 +117,8 @@ internal sealed class MaterializedViews(DdlContext context)
         {
             Truncate truncate when !context.Evaluation.SkipsPrivilegeChecks => truncate.Tables.Select(static table => table.Name),
             Alter { Kind: ObjectKind.Table, Actions: not [RenameTo or RenameColumn or SetSchema] } alter when !alter.Actions.All(
-                static action => action is SetOptions or SetColumnOption or SetColumnSetting or SetClusterIndex or SetReplicaIdentity) =>
-                [alter.Name],
+                static action => action is SetOptions or SetColumnOption or SetColumnSetting or SetClusterIndex or SetReplicaIdentity
+                    or SetIndexReady) => [alter.Name],
             _ => [],
         };
         return tables.FirstOrDefault(name =>

@@ -23,7 +23,7 @@ internal static class DdlReach
     {
         AttachPartition or DetachPartition or SetParent or RenameTo or SetSchema or SetOwner or SetOptions or SetColumnOption
             or SetClusterIndex or SetReplicaIdentity or SetRowSecurity or SetRuleMode or SetPersistence or AddIdentity or SetIdentity
-            or DropIdentity => false,
+            or DropIdentity or SetIndexReady => false,
 
         // With ONLY, what the children have inherited becomes their own, and the partitions are checked for NOT NULL.
         DropColumn => true,

@@ -119,7 +119,7 @@ internal sealed class AlterRunner(DdlContext context)
             case SetTriggerMode or SetRuleMode or SetRowSecurity:
                 await new RowRuleRunner(context).AlterAsync(table, action).ConfigureAwait(false);
                 return table;
-            case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex:
+            case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex or SetIndexReady:
                 return Replace(table, new SettingAlterations(context).Apply(table, action));
             case SetOptions set:
                 return Replace(table, table with { Options = StorageOptions.Change(table.Options, set) });

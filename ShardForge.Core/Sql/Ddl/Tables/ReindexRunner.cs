@@ -26,6 +26,8 @@ internal sealed class ReindexRunner(DdlContext context)
             .DistinctBy(static table => table.Id))
         {
             Table table = context.Change.GetCurrent(found.Id);
+            if (table.Indexes.Any(index => IsWanted(index) && index.Marks.HasFlag(IndexMarks.NotReady)))
+                table = new TableChange(context).Replace(table, SettingAlterations.WithReadiness(table, IsWanted, isReady: true));
             if (table.Storage.LayoutOf(table.PrimaryKey).Refusal is not null)
             {
                 // Every index holds the primary key, so all of them are rebuilt with the rows.
@@ -34,8 +36,7 @@ internal sealed class ReindexRunner(DdlContext context)
                 continue;
             }
 
-            TableIndex[] old =
-                [.. table.Indexes.Skip(1).Where(index => reindex.Kind != ObjectKind.Index || wanted.Contains(index.Oid))];
+            TableIndex[] old = [.. table.Indexes.Skip(1).Where(IsWanted)];
             if (old.Length == 0)
                 continue;
             TableIndex[] indexes = [.. table.Indexes.Select(index => old.Contains(index) ? index with { StorageId = NoRangeYet } : index)];
@@ -44,6 +45,8 @@ internal sealed class ReindexRunner(DdlContext context)
         }
 
         context.Change.Finish();
+
+        bool IsWanted(TableIndex index) => reindex.Kind != ObjectKind.Index || wanted.Contains(index.Oid);
     }
 
     private IEnumerable<Table> FindTables(Reindex reindex) => reindex.Kind switch

@@ -20,6 +20,7 @@ internal sealed class SettingAlterations(DdlContext context)
             ReplicaIdentity = (ReplicaIdentityKind)set.Kind,
         },
         SetClusterIndex set => Mark(table, set.Index is null ? null : FindClusterable(table, set.Index), IndexMarks.Clustered),
+        SetIndexReady set => WithReadiness(table, FindIndex(table, set.Index).Equals, set.IsReady),
         SetPersistence set => WithPersistence(table, set.Persistence == TablePersistence.Unlogged),
         SetColumnSetting set => Change(table, set.Column, column => With(column, set.Setting)),
         _ => Change(table, ((SetColumnOption)action).Column, column => WithOptions(column, ((SetColumnOption)action).Options)),
@@ -41,6 +42,12 @@ internal sealed class SettingAlterations(DdlContext context)
     }
 
     // ---- indexes
+
+    public static Table WithReadiness(Table table, Func<TableIndex, bool> isChosen, bool isReady) => table with
+    {
+        Indexes = [.. table.Indexes.Select(index => !isChosen(index) ? index
+            : index with { Marks = isReady ? index.Marks & ~IndexMarks.NotReady : index.Marks | IndexMarks.NotReady })],
+    };
 
     private static Table Mark(Table table, TableIndex? chosen, IndexMarks mark) => table with
     {

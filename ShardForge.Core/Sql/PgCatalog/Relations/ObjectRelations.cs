@@ -127,7 +127,7 @@ internal static class ObjectRelations
                 ? !index.Index!.Marks.HasFlag(IndexMarks.Incomplete) : !index.Table.Storage.IsOutdated(index.Index!)),
             ["indisclustered"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.Clustered)),
             ["indisreplident"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.ReplicaIdentity)),
-            ["indisready"] = static _ => Flag(true),
+            ["indisready"] = static index => Flag(!index.Index!.Marks.HasFlag(IndexMarks.NotReady)),
             ["indislive"] = static _ => Flag(true),
             ["indkey"] = static index => Vector(SqlTypes.Int2,
                 index.Index!.Columns.Select(static part => part.ColumnId).Concat(index.Index.Included)

@@ -117,7 +117,8 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
     public bool IsUntouched(SqlValue[] old, SqlValue[] row) => _layout.Inverted!.IsUntouched(old, row);
 
     public SqlException Violation(SqlValue[] row, SqlValue[] other, EvaluationContext context) =>
-        Violation("conflicting key value violates exclusion constraint", row, "existing key", other, context);
+        DuplicateKey.IfNotReady(index)
+        ?? Violation("conflicting key value violates exclusion constraint", row, "existing key", other, context);
 
     /// <summary>Checks all rows, for a new constraint.</summary>
     public async ValueTask CheckAllAsync(IRowStore store, EvaluationContext context, CancellationToken cancellationToken)

@@ -8,7 +8,12 @@ namespace ShardForge.Sql.Rows.Tables;
 internal static class DuplicateKey
 {
     public static SqlException OfNewRow(Table table, TableIndex index, SqlValue[] row, EvaluationContext context) =>
-        Create(table, index, "duplicate key value violates unique constraint", $"{Describe(table, index, row, context)} already exists.");
+        IfNotReady(index) ?? Create(
+            table, index, "duplicate key value violates unique constraint", $"{Describe(table, index, row, context)} already exists.");
+
+    /// <summary>Returns the error for a conflict that PostgreSQL would not notice, or null if the index is ready.</summary>
+    public static SqlException? IfNotReady(TableIndex index) => index.Marks.HasFlag(IndexMarks.NotReady)
+        ? SqlException.NotSupported($"A conflict in the index \"{index.Name}\" while its indisready is false") : null;
 
     public static SqlException OfNewIndex(Table table, TableIndex index, SqlValue[] row, EvaluationContext context) =>
         Create(table, index, "could not create unique index", $"{Describe(table, index, row, context)} is duplicated.");

@@ -53,7 +53,7 @@ internal readonly struct BlockStatements(BlockRunner runner)
         runner.RowCount = rows.Shape is null && rows.Binding is null ? rows.ChangedCount : count;
         if (sql is not null && rows.Binding is not null)
             runner.Variables.SetFound(count > 0);
-        else if (sql?.Parsed.Statement is InvalidateForeignKeys)
+        else if (sql?.Parsed.Statement is UpdateCatalog)
             runner.Variables.SetFound(runner.RowCount > 0);
         if (into is null)
         {

@@ -63,7 +63,7 @@ internal sealed class StatementParser(Grammar grammar)
         return first.Text switch
         {
             "select" or "values" or "table" or "with" or "insert" or "delete" or "merge" => ParsePreparable(),
-            "update" => InvalidateForeignKeys.Recognize(ParsePreparable()),
+            "update" => UpdateCatalog.Recognize(ParsePreparable()),
             "truncate" => _grammar.Changes.ParseTruncate(),
             "cluster" => _grammar.TableSettings.ParseCluster(),
             "create" or "alter" or "drop" when _tokens.Peek().Is("statistics") => _grammar.TableSettings.ParseStatistics(),

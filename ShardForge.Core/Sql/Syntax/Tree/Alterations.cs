@@ -57,25 +57,33 @@ internal sealed record DropConstraint(int Position, string Constraint, bool IfEx
 
 internal sealed record ValidateConstraint(int Position, string Constraint) : AlterAction(Position)
 {
-    /// <summary>Whether a foreign key is marked NOT VALID instead, as a step of <see cref="InvalidateForeignKeys"/>.</summary>
+    /// <summary>Whether a foreign key is marked NOT VALID instead, as a step of <see cref="UpdateCatalog"/>.</summary>
     public bool IsUndone { get; init; }
 }
 
-/// <summary><c>update pg_constraint set convalidated = false</c>, the one supported change of a system catalog.</summary>
+/// <summary>
+/// One of the supported changes of a system catalog: <c>update pg_constraint set convalidated = false</c>, or
+/// <c>update pg_index set indisready = …</c>.
+/// </summary>
 /// <remarks><paramref name="Oids"/> selects the oids of the rows to update.</remarks>
-internal sealed record InvalidateForeignKeys(int Position, Query Oids) : Statement(Position)
+internal sealed record UpdateCatalog(int Position, string Table, bool Value, Query Oids) : Statement(Position)
 {
-    public static Statement Recognize(Statement statement) => statement is Update
+    public static Statement Recognize(Statement statement)
     {
-        Table.Name: { Schema: null or "pg_catalog", Name: "pg_constraint" }, With: null, From: [], Returning: [], Position: var at,
-        Assignments: [{ Targets: [{ Column: "convalidated" }], Value: BooleanLiteral { Value: false } }],
-    } update
-        ? new InvalidateForeignKeys(at, new Query(at, new SelectBody(at, [new SelectItem(at, new ColumnReference(at, ["oid"]), null)])
+        if (statement is not Update
+            {
+                Table.Name: { Schema: null or "pg_catalog", Name: var table }, With: null, From: [], Returning: [], Position: var at,
+                Assignments: [{ Targets: [{ Column: var column }], Value: BooleanLiteral { Value: var value } }],
+            } update
+            || (table, column, value) is not (("pg_constraint", "convalidated", false) or ("pg_index", "indisready", _)))
         {
-            From = [update.Table],
-            Where = update.Where,
-        }))
-        : statement;
+            return statement;
+        }
+
+        SelectItem oid = new(at, new ColumnReference(at, [table == "pg_index" ? "indexrelid" : "oid"]), null);
+        return new UpdateCatalog(
+            at, table, value, new Query(at, new SelectBody(at, [oid]) { From = [update.Table], Where = update.Where }));
+    }
 }
 
 internal sealed record AlterConstraint(int Position, string Constraint, bool IsDeferrable, bool IsInitiallyDeferred)

@@ -9,6 +9,9 @@ internal sealed record SetReplicaIdentity(int Position, char Kind, string? Index
 /// <summary>CLUSTER ON, or SET WITHOUT CLUSTER if <paramref name="Index"/> is null.</summary>
 internal sealed record SetClusterIndex(int Position, string? Index) : AlterAction(Position);
 
+/// <summary>Sets <c>pg_index.indisready</c>, as a step of <see cref="UpdateCatalog"/>.</summary>
+internal sealed record SetIndexReady(int Position, string Index, bool IsReady) : AlterAction(Position);
+
 /// <summary>CLUSTER. Without <paramref name="Index"/> it uses the one that was named before.</summary>
 internal sealed record ClusterTable(int Position, ObjectName? Table, string? Index) : Statement(Position);
 
