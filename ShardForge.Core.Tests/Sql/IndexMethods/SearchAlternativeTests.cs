@@ -41,6 +41,17 @@ public sealed class SearchAlternativeTests
     }
 
     [Test]
+    public async Task A_search_in_another_database_counts_as_a_use_of_its_index()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create database other");
+        await using ShardForgeConnection session = await node.Sql.ForDatabase("other").OpenConnectionAsync();
+        await session.RunAsync("create table t (tags int[]); create index on t using gin (tags); select from t where tags @> '{1}'");
+
+        await SqlCalls.UntilAsync(async () => await session.RunAsync("select sum(idx_scan) from pg_stat_user_indexes") == "1", "the count");
+    }
+
+    [Test]
     public async Task Matches_are_counted_without_reading_their_rows([Values(1, 3)] int nodes)
     {
         await using ShardForgeTestCluster cluster =

@@ -128,7 +128,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             ? new SetReturningCall(name, static (arguments, _) =>
                 arguments[0].Array.Elements.Select(static row => new[] { row }), [routine.Value],
                 1)
-            : new SetReturningCall(name, static (arguments, _) => [arguments], [routine.Value], 1) { IsStrict = false };
+            : SetReturningCall.OfOneRow(name, routine.Value);
         return new Bound(call, [(column, routine.Instance?.Result ?? routine.Value.Type)]);
     }
 
@@ -241,7 +241,6 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         // A function that does not return a set gives one row.
         BoundExpression value = plan.Expressions.BindValue(call, scope);
         string called = ColumnNames.Of(call);
-        return new Bound(new SetReturningCall(called, static (arguments, _) => [arguments], [value], ColumnCount: 1) { IsStrict = false },
-            [(called, value.Type)]);
+        return new Bound(SetReturningCall.OfOneRow(called, value), [(called, value.Type)]);
     }
 }

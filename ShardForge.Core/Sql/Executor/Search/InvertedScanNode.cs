@@ -35,7 +35,7 @@ internal sealed class InvertedScanNode(
     private const int TokensMax = 4_096;
 
     private readonly InvertedLayout _layout = table.Storage.LayoutOf(index).Inverted!;
-    private readonly UsageKey _scanned = new(table.Id, index.Id);
+    private readonly UsageKey _scanned = UsageKey.Of(table, index.Id);
 
     public ScopeTable Names => names;
 

@@ -19,6 +19,7 @@ internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyLis
     {
         { Name: "generate_series", Arguments: [ConstantValue { Type.Format: IntegerFormat } first, ConstantValue last] } =>
             Math.Max((double)last.Value.Integer - first.Value.Integer + 1, 1),
+        { GivesOneRow: true } => 1,
         _ => RowsDefault,
     });
 
