@@ -3,7 +3,7 @@ namespace ShardForge.Sql.Binder;
 /// <summary>How a query level binds the built-in calls whose order matters; see <c>OrderedCallNode</c>.</summary>
 internal enum CallOrder
 {
-    /// <summary>Only <c>set_config</c> is a step.</summary>
+    /// <summary>Only <c>set_config</c> is a step. After a call that reads, it is plain too, so that it does not overtake that.</summary>
     OutsideSelectList,
 
     /// <summary>Calls are plain, because that is cheaper or because there can be no steps. None has been bound so far.</summary>

@@ -37,16 +37,17 @@ internal sealed class OrderedCallNode(string function, BoundExpression call, int
 
         if (scope.Calls == CallOrder.Steps || (name == SetConfig && scope.Calls == CallOrder.OutsideSelectList))
             return Bind(plan, call, arguments, scope);
-        if (scope.Calls != CallOrder.OutsideSelectList)
-            scope.Calls = name == SetConfig || scope.Calls == CallOrder.PlainChange ? CallOrder.PlainChange : CallOrder.PlainRead;
+        scope.Calls = name == SetConfig || scope.Calls == CallOrder.PlainChange ? CallOrder.PlainChange : CallOrder.PlainRead;
         return null;
     }
 
     /// <summary>Returns whether a select list that was bound with plain calls has to be bound again with steps.</summary>
-    public static bool AreNeeded(Scope scope) => scope.Calls switch
+    /// <remarks>Two steps are never the same expression, which GROUP BY and DISTINCT need. So there a mere read stays plain.</remarks>
+    public static bool AreNeeded(SelectBody select, Scope scope) => scope.Calls switch
     {
         CallOrder.PlainChange => scope.Subqueries.Count > 0 || scope.Tables.Count > 0,
-        CallOrder.PlainRead => scope.Subqueries.Exists(static step => step is { IsVolatileCall: true, Query.RunsStatementsOrWaits: true }),
+        CallOrder.PlainRead => select is { GroupBy: [], IsDistinct: false, DistinctOn: [] } && scope.Aggregates!.Calls.Count == 0
+            && scope.Subqueries.Exists(static step => step is { IsVolatileCall: true, Query.RunsStatementsOrWaits: true }),
         _ => false,
     };
 

@@ -49,6 +49,9 @@ internal sealed class PlanContext : BindContext
     /// <summary>Whether a built-in function runs as a plan step, because it may have to wait.</summary>
     public bool HasWaitingCall { get; set; }
 
+    /// <summary>The select lists that are known to need <see cref="CallOrder.Steps"/>, so that nested ones are not tried again.</summary>
+    public HashSet<SelectBody> OrderedSelects => field ??= new(ReferenceEqualityComparer.Instance);
+
     /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>
     public bool HasLiteralRows { get; set; }
 

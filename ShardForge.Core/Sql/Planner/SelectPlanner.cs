@@ -79,11 +79,12 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
             throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
         Begin();
-        scope.Calls = CallOrder.Plain;
+        scope.Calls = plan.OrderedSelects.Contains(select) ? CallOrder.Steps : CallOrder.Plain;
         List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
-        if (OrderedCallNode.AreNeeded(scope))
+        if (OrderedCallNode.AreNeeded(select, scope))
         {
-            scope.Calls = plan.TryReplan() ? CallOrder.Steps : throw StackGuard.TooDeep();
+            plan.OrderedSelects.Add(select);
+            scope.Calls = CallOrder.Steps;
             scope.Subqueries.Clear();
             Begin();
             columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);

@@ -87,12 +87,12 @@ internal sealed class PreparedStatements
     private static StatementParameter[] Compute(
         Execute execute, PreparedStatement prepared, CatalogImage catalog, EvaluationContext evaluation)
     {
-        PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null));
+        PlanContext plan = new(catalog, evaluation, new ParameterTable([], names: null)) { RefusesSteps = true };
         StatementParameter[] parameters = new StatementParameter[execute.Arguments.Count];
         for (int i = 0; i < parameters.Length; i++)
         {
             SqlType type = catalog.Types.Get(prepared.ParameterTypes[i].Oid);
-            Scope scope = new(outer: null) { Calls = CallOrder.Plain };
+            Scope scope = new(outer: null);
             BoundExpression given = plan.Expressions.Bind(execute.Arguments[i], scope);
             if (scope.Subqueries.Count > 0)
                 throw new SqlException(SqlState.FeatureNotSupported, "cannot use subquery in EXECUTE parameter", execute.Position);

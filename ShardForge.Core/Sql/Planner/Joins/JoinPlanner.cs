@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
@@ -67,8 +68,18 @@ internal sealed class JoinPlanner
     }
 
     /// <summary>Returns a plan that produces one row if the conditions, which read no table, are true.</summary>
-    private static AccessPath Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries) =>
-        new AccessPath(new SingleRowNode(), Rows: 1, CostModel.OutputRow).Compute(queries).Filter(conditions, fraction: 1);
+    /// <remarks>A condition with side effects comes after the others, and is evaluated only if all before it are true.</remarks>
+    private static AccessPath Check(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<Subquery> queries)
+    {
+        AccessPath access = new(new SingleRowNode(), Rows: 1, CostModel.OutputRow);
+        if (conditions.Count < 2 || !queries.Any(static query => query.HasSideEffects))
+            return access.Compute(queries).Filter(conditions, fraction: 1);
+        SubquerySet pending = new(queries);
+        ILookup<bool, BoundExpression> hasEffects = conditions.ToLookup(
+            condition => VolatilityCheck.IsVolatile(condition) || pending.NeededBy([condition]).Exists(static each => each.HasSideEffects));
+        return hasEffects[true].Select(static condition => new[] { condition }).Prepend([.. hasEffects[false]])
+            .Aggregate(access, (before, some) => before.Compute(pending.Take(some)).Filter(some, fraction: 1));
+    }
 
     private AccessPath Plan(RowGoal goal, PlanNode? start = null)
     {

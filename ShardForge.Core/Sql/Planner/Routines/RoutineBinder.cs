@@ -183,7 +183,7 @@ internal sealed class RoutineBinder(PlanContext plan)
                 return null;
             PlanContext inner = plan.CreateInner(RoutinePlan.Enter(instance.Routine, plan.Evaluation),
                 RoutinePlan.CreateParameters(instance, areInRow: true));
-            Scope scope = new(outer: null);
+            Scope scope = new(outer: null) { Calls = plan.RefusesSteps ? CallOrder.Plain : CallOrder.OutsideSelectList };
             BoundExpression value =
                 inner.Types.Assign(inner.Expressions.BindValue(item.Value, scope), instance.Result, TypeModifier.None, 0);
             return scope.Subqueries.Count == 0 && !inner.Types.HasReadClock ? value : null;
