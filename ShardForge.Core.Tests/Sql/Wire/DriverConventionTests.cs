@@ -34,6 +34,18 @@ public sealed class DriverConventionTests
     }
 
     [Test]
+    public async Task A_named_statement_gives_a_void_parameter_the_type_of_the_OUT_argument()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create procedure twice(out b int, a int) language plpgsql as 'begin b := a * 2; end'");
+        using RawClient client = await LogInAsync(node.Cluster);
+        await AskAsync(client, Message("P", $"s\0call twice($1, $2)\0\0\u0002{Number(Void)}{Number(Int4)}") + Message("S", ""));
+        string call = Message("B", $"\0s\0\0\0\0\u0002{Number(-1)}{Number(2)}21\0\0") + Message("E", "\0" + Number(0)) + Message("S", "");
+
+        Assert.That(await AskAsync(client, call), Is.EqualTo($"2D\0\u0001{Number(2)}42CCALL\0ZI"));
+    }
+
+    [Test]
     public async Task Move_skips_the_rows_of_a_named_portal()
     {
         await using WireNode node = await WireNode.OpenAsync();

@@ -142,6 +142,13 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
                 : SqlException.NotSupported("Passing a value of type anyarray to a function", call.Position);
         }
 
+        // The argument for an OUT parameter is not evaluated, but a prepared statement still has to learn its type.
+        foreach ((int i, BoundExpression argument) in arguments.Index().Where(static each => each.Item is ParameterValue))
+        {
+            if (!GivenBy(chosen.Routine)[chosen.Places[i]].IsInput)
+                plan.Types.CastImplicitly(argument, resolved.Arguments[i], call.Arguments[i].Position);
+        }
+
         foreach ((int place, RoutineParameter parameter) in GivenBy(chosen.Routine).Index().Where(static each => each.Item.IsInput))
         {
             BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place)
