@@ -28,7 +28,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
             };
         }
 
-        if ((indexes ?? table.Indexes).Any(static index => index.Marks.HasFlag(IndexMarks.NotReady)))
+        if ((indexes ?? table.Indexes).Any(static each => (each.IsUnique || each.IsExclusion) && each.Marks.HasFlag(IndexMarks.NotReady)))
             throw SqlException.NotSupported("ON CONFLICT with an index whose indisready is false", clause.Position);
         if (clause.Assignments is not null && indexes?.Exists(static index => index.IsExclusion) == true)
             throw new SqlException(SqlState.WrongObjectType, "ON CONFLICT DO UPDATE not supported with exclusion constraints");
