@@ -25,6 +25,7 @@ public sealed class ObjectTests
     [TestCase("create table u (a int[]) partition by hash (a)")]
     [TestCase("alter table t inherit t2, add c int")]
     [TestCase("update pg_index set indisvalid = false")]
+    [TestCase("select lo_put(1, 0, 'x')")]
     [TestCase("select polygon '(1,2)' @> point(1, 2)")]
     [TestCase("create table u (x xml default xmlelement(name a))")]
     [TestCase("create function f(int) returns text language c as '$libdir/unaccent', 'unaccent_dict'")]

@@ -13,6 +13,14 @@ namespace ShardForge.Tests.Sql.Text;
 /// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class MigrationFeatureTests
 {
+    [Test]
+    public async Task The_whole_row_in_a_type_change_has_only_the_visible_columns()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await node.RunAsync("create table t (a int, b int); insert into t values (1, 2); alter table t alter b type text using t::text");
+        Assert.That(await node.RunAsync("select b from t"), Is.EqualTo("(1,2)"));
+    }
+
     [TestCase("point", "(1,1)", "(1,2)")]
     [TestCase("circle", "<(0,0),1>", "<(0,0),2>")]
     [TestCase("jsonpath", "$.a", "$.b")]

@@ -16,11 +16,25 @@ internal static class ExpressionColumns
     public static IEnumerable<string> NamesIn(string expression) =>
         Find(expression).Select(static token => token.Text).Distinct(StringComparer.Ordinal);
 
-    public static string Rename(string expression, string column, string newName)
+    public static string Rename(string expression, string column, string newName) =>
+        Replace(expression, Find(expression).Where(token => token.Text == column), newName);
+
+    /// <summary>Renames the table in whole-row references such as <c>t.*</c>.</summary>
+    public static string RenameTable(string expression, string newName) => Replace(expression, FindStars(expression), newName);
+
+    public static bool HasStar(string expression) => FindStars(expression).Any();
+
+    private static IEnumerable<Token> FindStars(string expression)
+    {
+        List<Token> tokens = Lexer.Read(expression, null, out _);
+        return tokens.SkipLast(2).Where((_, i) => tokens[i + 1].Is(".") && tokens[i + 2].Is("*"));
+    }
+
+    private static string Replace(string expression, IEnumerable<Token> names, string newName)
     {
         StringBuilder text = new();
         int copied = 0;
-        foreach (Token token in Find(expression).Where(token => token.Text == column))
+        foreach (Token token in names)
         {
             text.Append(expression, copied, token.Start - copied).Append(Identifiers.Quote(newName));
             copied = token.End;

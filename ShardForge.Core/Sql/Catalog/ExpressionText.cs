@@ -41,6 +41,9 @@ internal static class ExpressionText
                 // Omit the table's name, because the table may be renamed.
                 text.Append(Identifiers.Quote(column.Name));
                 break;
+            case AllColumns { Qualifier: [.., string table] }:
+                text.Append(Identifiers.Quote(table)).Append(".*");
+                break;
             case SqlValueFunction value:
                 text.Append(NameOf(value.Kind));
                 if (value.Precision is { } precision)

@@ -105,7 +105,7 @@ internal sealed class UserTypes
             return CreateComposite(definition.Schema, definition.Name, oid, parts, StoredRowTypes.IsRowType(oid) ? null : definition);
         SqlType? parent = definition.Kind == UserTypeKind.Domain ? parts[0].Type : null;
         SqlType? template = definition.Kind == UserTypeKind.Base ? BuiltInExtensions.FindType(definition.Name) : null;
-        SqlType? subtype = definition.Kind == UserTypeKind.Range ? parts[0].Type : null;
+        SqlType? subtype = definition.Kind == UserTypeKind.Range ? parts[0].Type.Plain : null;
         string shown = DisplayNameOf(definition.Schema, definition.Name);
         return new SqlType
         {

@@ -60,6 +60,7 @@ internal sealed class SessionContexts(SqlSession session)
             DateStyle = view.DateStyle,
             IntervalStyle = view.IntervalStyle,
             ExtraFloatDigits = view.ExtraFloatDigits,
+            EscapesBytes = view.EscapesBytes,
             TextSearchConfiguration = view.TextSearchConfiguration,
             DisabledFastPaths = view.DisabledFastPaths,
             SearchPath = view.GetPath(catalog),

@@ -38,6 +38,9 @@ internal sealed record EvaluationContext
     /// <summary>The value of <c>extra_float_digits</c>. Above 0, floats are printed in their shortest exact form.</summary>
     public int ExtraFloatDigits { get; init; } = 1;
 
+    /// <summary>Whether <c>bytea_output</c> is <c>escape</c>.</summary>
+    public bool EscapesBytes { get; init; }
+
     /// <summary>The fast paths that the session has switched off, and which the planner therefore does not choose.</summary>
     public FastPaths DisabledFastPaths { get; init; }
 

@@ -344,6 +344,8 @@ internal sealed record SettingsView(
 
     public int ExtraFloatDigits { get; private init; }
 
+    public bool EscapesBytes { get; private init; }
+
     /// <summary>The encoding of the client, or null for UTF-8.</summary>
     public ClientEncoding? ClientEncoding { get; private init; }
 
@@ -392,12 +394,13 @@ internal sealed record SettingsView(
         int digits = (int)Math.Min(SettingParser.ParseFloatDigits(values["extra_float_digits"]), 1);
         return new SettingsView(
             $"{values["timezone"]}|{order}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["session_replication_role"]}"
-                + $"|{values["search_path"]}",
+                + $"|{values["bytea_output"]}|{values["search_path"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {
             DateStyle = Enum.Parse<DateStyle>(dateStyle.Split(',')[0], ignoreCase: true),
             ExtraFloatDigits = digits,
+            EscapesBytes = values["bytea_output"] == "escape",
             VariableConflict = values.GetValueOrDefault("plpgsql.variable_conflict"),
             DisabledFastPaths = disabled,
             TextSearchConfiguration = values["default_text_search_config"],

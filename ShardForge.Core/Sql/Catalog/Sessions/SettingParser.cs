@@ -85,7 +85,7 @@ internal static partial class SettingParser
         "session_replication_role" => OneOf(key, value, "origin", "replica", "local"),
         "standard_conforming_strings" or "array_nulls" or "default_with_oids" or "transform_null_equals" or "quote_all_identifiers" =>
             RequireDefault(key, ToFlag(key, value)),
-        "bytea_output" => RequireDefault(key, OneOf(key, value, "hex", "escape")),
+        "bytea_output" => OneOf(key, value, "hex", "escape"),
         "default_tablespace" when value == "pg_default" => value,
         "default_table_access_method" or "default_tablespace" or "temp_tablespaces" or "password_encryption" => RequireDefault(key, value),
         "lc_messages" when value.StartsWith("en_", StringComparison.Ordinal) => value,

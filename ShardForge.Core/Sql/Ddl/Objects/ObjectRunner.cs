@@ -89,7 +89,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 return "CREATE EVENT TRIGGER";
             case CreateRange create:
                 await context.RequireNewestLevelAsync("Range types").ConfigureAwait(false);
-                RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create.Subtype);
+                RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create);
                 context.Change.Finish();
                 return "CREATE TYPE";
             case CreateExtension create:

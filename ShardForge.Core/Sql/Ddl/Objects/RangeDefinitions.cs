@@ -15,11 +15,16 @@ internal static class RangeDefinitions
         SqlTypes.Int2.Array, SqlTypes.Int4.Array, SqlTypes.Int8.Array, SqlTypes.Text.Array,
     ];
 
-    public static void Create(DdlContext context, UserType type, TypeReference reference)
+    public static void Create(DdlContext context, UserType type, CreateRange create)
     {
-        SqlType subtype = context.CreatePlan().Types.Resolve(reference);
+        SqlType subtype = context.CreatePlan().Types.Resolve(create.Subtype);
         if (!s_subtypes.Contains(subtype))
-            throw SqlException.NotSupported($"A range type over {subtype}", reference.Position);
-        context.Change.Put(type with { Parts = [new TypePart("", subtype.Oid, TypeModifier.None)] });
+            throw SqlException.NotSupported($"A range type over {subtype}", create.Subtype.Position);
+
+        // Bounds are always compared by their bytes, which is also the order of "C".
+        SqlType collated = context.Collate(subtype, create.Collation);
+        if (collated.Collation is not (null or { IsAscii: true, IsUserDefined: false }))
+            throw SqlException.NotSupported($"A range type with the collation \"{create.Collation!.Name}\"", create.Collation.Position);
+        context.Change.Put(type with { Parts = [new TypePart("", subtype.Oid, TypeModifier.None, collated.OwnCollation)] });
     }
 }

@@ -69,7 +69,8 @@ internal static class NewerExpressions
             .Any(text => IsNewer(text, table.Columns, Calls.Any, context))
         || table.Columns.Select(static column => column.Generated).OfType<string>()
             .Concat(table.Indexes.SelectMany(static index => index.Expressions))
-            .Any(text => IsNewer(text, table.Columns, Calls.InlinedAndImmutable, context))
+            .Any(text => IsNewer(text, table.Columns, Calls.InlinedAndImmutable, context)
+                || (Bind(text, table.Columns, context.Catalog, context).Value is { } value && TruncatesInZone(value)))
         || table.Columns.Any(column => column.Generated is { } text && NeedsSession(text, column, table, context));
 
     /// <summary>Whether the cast of a generated value to its column's type depends on the session, which such a node refuses.</summary>
@@ -77,6 +78,10 @@ internal static class NewerExpressions
         Bind(text, table.Columns, context.Catalog, context) is { Value: { } value, Plan: var plan }
         && plan.Types.Convert(value, column.Type, column.Modifier, CastContext.Assignment, position: 0) is { } stored
         && !BoundRowExpression.IsImmutable(stored);
+
+    /// <summary>Whether <c>date_trunc</c> is called with a time zone, which such a node does not take to be immutable.</summary>
+    private static bool TruncatesInZone(BoundExpression value) =>
+        value is FunctionValue { Function: { Name: "date_trunc", Arguments.Count: 3 } } || value.Operands.Any(TruncatesInZone);
 
     private static bool AreIn(UserType type, DdlContext context)
     {
@@ -135,7 +140,7 @@ internal static class NewerExpressions
     private static bool HasNewName(string text)
     {
         List<Token> tokens = Lexer.Read(text, null, out _);
-        if (tokens.Exists(static token => token.Kind != TokenKind.String && token.Text is "*=" or "*<>"))
+        if (tokens.Exists(static token => token.Kind != TokenKind.String && token.Text is "*=" or "*<>") || ExpressionColumns.HasStar(text))
             return true;
         return Enumerable.Range(0, tokens.Count - 1).Any(at => TokenReader.IsName(tokens[at]) && tokens[at].Text is var name
             && (SqlJsonParser.IsFunction(tokens[at]) ? tokens[at + 1].Is("(")

@@ -109,6 +109,7 @@ internal sealed class AlterRunner(DdlContext context)
 
                 // In expressions, the table's name is a whole-row reference, unless a column has the same name.
                 Table renamed = table.FindColumn(table.Name) < 0 ? RenameInExpressions(table, table.Name, rename.NewName) : table;
+                renamed = WithExpressions(renamed, text => ExpressionColumns.RenameTable(text, rename.NewName));
                 return Replace(table, renamed with { Name = rename.NewName });
             case SetSchema set:
                 return Move(table, set);
@@ -350,13 +351,15 @@ internal sealed class AlterRunner(DdlContext context)
         });
     }
 
-    private static Table RenameInExpressions(Table table, string old, string name) => table with
+    private static Table RenameInExpressions(Table table, string old, string name) =>
+        WithExpressions(table, text => ExpressionColumns.Rename(text, old, name));
+
+    private static Table WithExpressions(Table table, Func<string, string> change) => table with
     {
-        Indexes = [.. table.Indexes.Select(index => index.WithExpressions(text => ExpressionColumns.Rename(text, old, name)))],
-        Columns = [.. table.Columns.Select(column =>
-            column.Generated is null ? column : column with { Generated = ExpressionColumns.Rename(column.Generated, old, name) })],
-        Checks = [.. table.Checks.Select(check => check with { Condition = ExpressionColumns.Rename(check.Condition, old, name) })],
-        Statistics = [.. table.Statistics.Select(each => each.WithExpressions(text => ExpressionColumns.Rename(text, old, name)))],
+        Indexes = [.. table.Indexes.Select(index => index.WithExpressions(change))],
+        Columns = [.. table.Columns.Select(column => column.Generated is { } text ? column with { Generated = change(text) } : column)],
+        Checks = [.. table.Checks.Select(check => check with { Condition = change(check.Condition) })],
+        Statistics = [.. table.Statistics.Select(each => each.WithExpressions(change))],
     };
 
     private Table SetDefault(Table table, SetColumnDefault set)

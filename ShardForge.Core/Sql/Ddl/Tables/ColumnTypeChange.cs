@@ -24,8 +24,8 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
     public async ValueTask<Table> RunAsync(Table table, IReadOnlyList<SetColumnType> sets)
     {
         PlanContext plan = context.CreatePlan();
-        ScopeTable names = new(table.Name,
-            [.. table.Columns.Select(each => new ScopeColumn(plan.Layout, each.Name, each.Type, each.Modifier))]);
+        ScopeTable names = new(table.Name, [.. table.Columns.Select(
+            each => new ScopeColumn(plan.Layout, each.Name, each.Type, each.Modifier) { IsHidden = each.IsHidden })]);
         Scope scope = new(outer: null) { Tables = { names } };
         Column[] columns = [.. table.Columns];
         Dictionary<int, BoundExpression> values = [];

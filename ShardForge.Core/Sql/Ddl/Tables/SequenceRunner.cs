@@ -63,9 +63,14 @@ internal sealed class SequenceRunner(DdlContext context)
             && SqlParser.ParseExpression(text.Value) is ColumnReference parsed)
         {
             ObjectName name = new(text.Position, parsed.Parts.Count > 1 ? parsed.Parts[^2] : null, parsed.Name);
-            long sequence = new RenameRunner(context).FindSequence(name, ifExists: false)!.Id;
-            context.Change.UsedRelations.Add(sequence);
-            return column with { Default = null, SequenceId = sequence };
+
+            // In nextval('s'::text), which old schemas have, the name is looked up at each call, so the sequence may be created later.
+            bool isLate = argument.Value is CastExpression { Type.Name.Name: not "regclass" };
+            if (new RenameRunner(context).FindSequence(name, ifExists: isLate) is { } sequence)
+            {
+                context.Change.UsedRelations.Add(sequence.Id);
+                return column with { Default = null, SequenceId = sequence.Id };
+            }
         }
 
         if (column is { Modifier: < 0, DeclaredType.IsDomain: false } && (value is NullLiteral

@@ -120,6 +120,14 @@ internal sealed class TableBuilder
     public static void RequirePlainSources(Table table)
     {
         Column[] generated = [.. table.Columns.Where(static column => column.Generated is not null)];
+        if (Array.Exists(generated, static column => ExpressionColumns.HasStar(column.Generated!)))
+        {
+            throw new SqlException(SqlState.InvalidObjectDefinition, "cannot use whole-row variable in column generation expression")
+            {
+                Detail = "This would cause the generated column to depend on its own value.",
+            };
+        }
+
         Column? used = Array.Find(generated, column => Array.Exists(generated,
             other => ExpressionColumns.Mentions(other.Generated!, column.Name)));
         if (used is null)
@@ -135,7 +143,8 @@ internal sealed class TableBuilder
 
     private void AddColumn(ColumnDefinition definition)
     {
-        Put(BuildColumn(definition, TakeColumnId(definition.Name, definition.Position)));
+        Put(BuildColumn(definition, TakeColumnId(definition.Name, definition.Position)),
+            definition.Constraints.Any(static each => each is DefaultConstraint));
     }
 
     private void AddParent(ObjectName name, CreateTable create)
@@ -163,8 +172,8 @@ internal sealed class TableBuilder
         _ => throw new SqlException(SqlState.DuplicateColumn, $"column \"{name}\" specified more than once", position),
     };
 
-    /// <summary>Adds a column, or merges it with the inherited one.</summary>
-    private void Put(Column column)
+    /// <summary>Adds a column, or merges it with the inherited one. A written DEFAULT NULL is not stored, but still overrides.</summary>
+    private void Put(Column column, bool hasDefault = false)
     {
         int ordinal = _columns.FindIndex(each => each.Id == column.Id);
         if (ordinal < 0)
@@ -178,7 +187,7 @@ internal sealed class TableBuilder
         InheritanceRunner.RequireSameType(inherited, column);
         if (inherited.Generated is null ? column.Generated is not null : column.Default is not null || column.SequenceId is not null)
             throw new SqlException(SqlState.InvalidColumnDefinition, $"column \"{column.Name}\" must be generated as its parent's is");
-        bool hasDefault = column.Default is not null || column.SequenceId is not null;
+        hasDefault |= column.Default is not null || column.SequenceId is not null;
         _columns[ordinal] = column with
         {
             IsNotNull = column.IsNotNull || inherited.IsNotNull,

@@ -71,11 +71,11 @@ internal static class UserTypeRelations
             ["rngtypid"] = static range => Number(range.Oid),
             ["rngsubtype"] = static range => Number(range.RangeElement!.Oid),
             ["rngmultitypid"] = static range => SqlTypes.MultirangeOf(range) is { } type ? Number(type.Oid) : SqlValue.Null,
-            ["rngcollation"] = static range => Number(BaseType.Of(range.RangeElement!).Collation),
             ["rngsubopc"] = static range => Number(BaseType.Of(range.RangeElement!).OperatorClass),
             ["rngcanonical"] = static _ => Number(0),
             ["rngsubdiff"] = static _ => Number(0),
-        },
+        }.With("rngcollation", static (range, context) => Number(
+            CollationRelations.CollationOf(range.RangeElement!.WithOwn(range.Definition?.Parts[0].Collation), context.Server!.Catalog))),
         ["pg_enum"] =
             new SystemRows<Label>(static server => server.Objects.Types.SelectMany(static type => type.Labels,
             static (type, label) => new Label(type, label)))

@@ -22,20 +22,25 @@ internal sealed class ObjectParser(Grammar grammar)
     public CreateComposite ParseComposite(int position, ObjectName name) =>
         new(position, name, _tokens.Accept("(", ")") ? [] : _tokens.ListInBrackets(ParseField));
 
-    public CreateRange ParseRange(int position, ObjectName name) =>
-        _tokens.ListInBrackets(ParseRangeOption).OfType<TypeReference>().ToArray() is [var subtype] ? new(position, name, subtype)
+    public CreateRange ParseRange(int position, ObjectName name)
+    {
+        ILookup<string, SyntaxNode> options =
+            _tokens.ListInBrackets(ParseRangeOption).ToLookup(static each => each.Name, static each => each.Value, StringComparer.Ordinal);
+        return options["subtype"].ToArray() is [TypeReference subtype]
+            ? new(position, name, subtype, (ObjectName?)options["collation"].LastOrDefault())
             : throw new SqlException(SqlState.SyntaxError, "type attribute \"subtype\" is required once", position);
+    }
 
     /// <summary>Parses an option. A difference function only tunes PostgreSQL's indexes, and no multirange type is created.</summary>
-    private SyntaxNode ParseRangeOption()
+    private (string Name, SyntaxNode Value) ParseRangeOption()
     {
         (int position, string option) = (_tokens.Position, _tokens.Label());
         _tokens.Expect("=");
         return option switch
         {
-            "subtype" => grammar.Types.Parse(),
-            "subtype_diff" or "multirange_type_name" => _tokens.ObjectName(),
-            "canonical" or "collation" or "subtype_opclass" => throw SqlException.NotSupported($"A range type with {option}", position),
+            "subtype" => (option, grammar.Types.Parse()),
+            "collation" or "subtype_diff" or "multirange_type_name" => (option, _tokens.ObjectName()),
+            "canonical" or "subtype_opclass" => throw SqlException.NotSupported($"A range type with {option}", position),
             _ => throw new SqlException(SqlState.SyntaxError, $"type attribute \"{option}\" not recognized", position),
         };
     }

@@ -3,7 +3,7 @@ namespace ShardForge.Sql.Syntax.Tree;
 /// <summary>The base class of statements that define or change types, routines or privileges.</summary>
 internal abstract record ObjectStatement(int Position) : Statement(Position);
 
-internal sealed record CreateRange(int Position, ObjectName Name, TypeReference Subtype) : ObjectStatement(Position);
+internal sealed record CreateRange(int Position, ObjectName Name, TypeReference Subtype, ObjectName? Collation) : ObjectStatement(Position);
 
 internal sealed record CreateComposite(int Position, ObjectName Name, IReadOnlyList<ColumnDefinition> Fields) : ObjectStatement(Position);
 

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Globalization;
+using System.Text;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Formats;
@@ -153,7 +154,26 @@ internal sealed class ByteaFormat : TypeFormat
 
     private static bool IsOctal(byte c) => c is >= (byte)'0' and <= (byte)'7';
 
-    public override string Format(SqlValue value, EvaluationContext context) => "\\x" + Convert.ToHexStringLower(value.Bytes);
+    public override string Format(SqlValue value, EvaluationContext context) => context.EscapesBytes
+        ? Escape(value.Bytes, static each => each is < (byte)' ' or > (byte)'~') : "\\x" + Convert.ToHexStringLower(value.Bytes);
+
+    /// <summary>Writes the escape format, in which <paramref name="isOctal"/> chooses the bytes that are written as numbers.</summary>
+    public static string Escape(byte[] bytes, Func<byte, bool> isOctal)
+    {
+        StringBuilder text = new(bytes.Length);
+        foreach (byte each in bytes)
+        {
+            Texts.CheckGrowth(text);
+            if (each == '\\')
+                text.Append("\\\\");
+            else if (isOctal(each))
+                text.Append('\\').Append(Convert.ToString(each, 8).PadLeft(3, '0'));
+            else
+                text.Append((char)each);
+        }
+
+        return text.ToString();
+    }
 
     public override void Write(SqlValue value, IBufferWriter<byte> output) => output.Write(value.Bytes);
 

@@ -147,7 +147,7 @@ internal static class ByteFunctions
         {
             "hex" => Convert.ToHexStringLower(arguments[0].Bytes),
             "base64" => Texts.Join("\n", Convert.ToBase64String(arguments[0].Bytes).Chunk(76).Select(static line => new string(line))),
-            "escape" => EscapeBytes(arguments[0].Bytes),
+            "escape" => ByteaFormat.Escape(arguments[0].Bytes, static each => each is 0 or >= 0x80),
             _ => throw UnknownEncoding(arguments[1].Text),
         }));
         catalog.Add("decode(text, text) bytea", static (arguments, context) => arguments[1].Text.ToLowerInvariant() switch
@@ -168,23 +168,6 @@ internal static class ByteFunctions
     }
 
     private static SqlException UnknownEncoding(string name) => new(SqlState.InvalidParameterValue, $"unrecognized encoding: \"{name}\"");
-
-    private static string EscapeBytes(byte[] bytes)
-    {
-        StringBuilder text = new(bytes.Length);
-        foreach (byte each in bytes)
-        {
-            Texts.CheckGrowth(text);
-            if (each == '\\')
-                text.Append("\\\\");
-            else if (each is 0 or >= 0x80)
-                text.Append('\\').Append(Convert.ToString(each, 8).PadLeft(3, '0'));
-            else
-                text.Append((char)each);
-        }
-
-        return text.ToString();
-    }
 
     private static byte[] DecodeBase64(string text)
     {

@@ -220,7 +220,7 @@ internal static class TimeFields
         catalog.Add("date_trunc(text, timestamptz) timestamptz", static (arguments, context) =>
             SqlValue.From(TruncateIn(context.TimeZone, arguments)), Volatility.Stable);
         catalog.Add("date_trunc(text, timestamptz, text) timestamptz", static (arguments, _) =>
-            SqlValue.From(TruncateIn(SqlTimeZone.Find(arguments[2].Text).Region, arguments)), Volatility.Stable);
+            SqlValue.From(TruncateIn(SqlTimeZone.Find(arguments[2].Text).Region, arguments)));
         catalog.Add("date_trunc(text, interval) interval",
             static (arguments, _) => SqlValue.From(Truncate(arguments[0].Text, arguments[1].Interval)));
         catalog.Add("date_bin(interval, timestamp, timestamp) timestamp", static (arguments, _) => SqlValue.From(Bin(arguments)));
