@@ -110,7 +110,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
     {
-        'Q' => QueryAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), aborted),
+        'Q' => _extended.QueryAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), _simple, aborted),
         'P' or 'B' or 'D' => PrepareAsync(type, body),
         'E' => _extended.ExecuteAsync(body, aborted),
         'C' => _extended.CloseAsync(body),
@@ -118,9 +118,6 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         'S' => _extended.SyncAsync(aborted),
         _ => throw SqlException.NotSupported("The function call protocol"),
     };
-
-    private ValueTask QueryAsync(string text, CancellationToken aborted) =>
-        _extended.TryMove(text, aborted) is { } move ? new ValueTask(move) : _simple.RunAsync(text, aborted);
 
     /// <summary>
     /// Handles Parse, Bind and Describe. They may parse and plan, so a cancel request and <c>statement_timeout</c> apply to them too.

@@ -180,17 +180,15 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     // ---- Execute
 
-    /// <summary>
-    /// Starts a simple query that is MOVE FORWARD in a named portal, as asyncpg's cursors send it. Returns null for any other text.
-    /// </summary>
-    public Task? TryMove(string text, CancellationToken stopping) =>
+    /// <summary>Runs a simple query. One that is MOVE FORWARD in a named portal, as asyncpg's cursors send it, is handled here.</summary>
+    public ValueTask QueryAsync(string text, SimpleQuery others, CancellationToken stopping) =>
         _portals.Count > 0 && text.AsSpan().TrimStart().StartsWith("move", StringComparison.OrdinalIgnoreCase)
         && session.Engine.Statements.Get(text, parameterNames: null, stopping).Statements
             is [{ Statement: Fetch { IsMove: true, Direction: FetchDirection.Forward, Count: null or > 0 } move }]
         && _portals.GetValueOrDefault(move.Cursor) is { Query.Text.Statements: [{ Statement: Query }] } portal
-            ? MoveAsync(portal, move.Count ?? 0, stopping) : null;
+            ? MoveAsync(portal, move.Count ?? 0, stopping) : others.RunAsync(text, stopping);
 
-    private async Task MoveAsync(Portal portal, long rowsMax, CancellationToken stopping)
+    private async ValueTask MoveAsync(Portal portal, long rowsMax, CancellationToken stopping)
     {
         CheckTransaction(portal.Query);
         session.Client!.BeginQuery(portal.Query.Source);
