@@ -49,13 +49,13 @@ internal sealed class SubquerySet(IEnumerable<Subquery> queries)
     }
 
     /// <summary>
-    /// Takes the subqueries for the final operator, along with all remaining volatile calls. Those with side effects run in the order in
-    /// which they were written.
+    /// Takes the subqueries for the final operator, along with all remaining volatile calls. They run in the order in which they were
+    /// written, because a call may change a setting that a subquery reads.
     /// </summary>
     public List<Subquery> TakeRest(IEnumerable<BoundExpression> expressions)
     {
         HashSet<int> needed = [.. NeededBy(expressions).Select(static query => query.Slot)];
-        return Take([.. _bySlot.Values.Where(query => query.IsVolatileCall || (query.HasSideEffects && needed.Contains(query.Slot)))
+        return Take([.. _bySlot.Values.Where(query => query.IsVolatileCall || needed.Contains(query.Slot))
             .Select(static query => new SlotValue(SqlTypes.Unknown, TypeModifier.None, query.Slot)), .. expressions]);
     }
 }
