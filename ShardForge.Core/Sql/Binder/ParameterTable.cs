@@ -35,7 +35,7 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
     /// </summary>
     public FunctionCall ResolveVoid(FunctionCall call)
     {
-        if (Variables is not null || !_types.Contains(SqlTypes.Void))
+        if (Variables is not null || call.Arguments.All(each => IndexOfVoid(each) < 0))
             return call;
         if (!call.IsProcedure)
             return call with { Arguments = [.. call.Arguments.Where(each => IndexOfVoid(each) < 0)] };
