@@ -1,3 +1,4 @@
+using System.Buffers;
 using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
@@ -51,6 +52,34 @@ internal sealed class ReadBatchTests
         await engine.WriteAsync(write);
         string[] read = Read(engine, [.. Enumerable.Range(0, 41)], readAt: 2);
         Assert.That(read.Select(static value => value == "unknown"), Is.EqualTo(Enumerable.Range(0, 41).Select(static key => key is 0 or > 3)));
+    }
+
+    [Test]
+    public async Task Only_keys_with_versions_in_a_deleted_range_need_a_merging_read([Values] bool isFlushed)
+    {
+        await using IStorageEngine engine = await OpenAsync(StorageEngines.Lsm());
+        StorageBatch write = new(), delete = new();
+        for (int key = 0; key < 8; key++)
+            Put(write, 8 * key, 5, default, [(byte)key]);
+        await engine.WriteAsync(write);
+
+        // The range begins among the versions of the third key, and ends among those of the fifth.
+        delete.DeleteRange(EngineKeyOf(16, 7), EngineKeyOf(32, 3));
+        using IStorageSnapshot keepsTombstone = engine.CreateSnapshot();
+        await engine.WriteAsync(delete);
+        if (isFlushed)
+            await engine.FlushAsync();
+        Assert.That(Enumerable.Range(0, 8).Select(NeedsMerge), Is.EqualTo(Enumerable.Range(0, 8).Select(static key => key is 2 or 3 or 4)));
+        Assert.That(string.Join(' ', Read(engine, [0, 8, 16, 24, 32, 40, 48], readAt: 9)), Is.EqualTo("00 01 absent absent absent 05 06"));
+
+        bool NeedsMerge(int key)
+        {
+            (ByteList keys, int[] found) = (new(), new int[1]);
+            keys.Write(EngineKeyOf(8 * key, 9));
+            keys.EndItem();
+            ((IMultiVersionGet)engine).GetVersions(keys, MvccKey.SuffixBytes, new ByteList(), found);
+            return found[0] == IMultiVersionGet.Unknown;
+        }
     }
 
     private static void Change(StorageBatch write, int key, List<(ulong At, byte[]? Value)> history, ulong now, Random random, bool mayDeleteRange)

@@ -9,6 +9,8 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
 
     private static readonly TimeSpan s_round = TimeSpan.FromSeconds(1);
 
+    private bool NeedsSpace => !core.Directory.HasRoom || core.Disks.Present.Any(static disk => !disk.HasRoom);
+
     /// <summary>Runs a round every second of real time, until the node stops.</summary>
     public async Task RunAsync()
     {
@@ -23,7 +25,7 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
             {
                 try
                 {
-                    hasPurged |= await replica.PurgeErasedAsync(core.Stopping).ConfigureAwait(false);
+                    hasPurged |= await replica.PurgeErasedAsync(NeedsSpace, core.Stopping).ConfigureAwait(false);
                 }
                 catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException)
                 {
@@ -37,7 +39,7 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
             }
 
             // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
-            if (hasPurged && (!core.Directory.HasRoom || core.Disks.Present.Any(static disk => !disk.HasRoom)))
+            if (hasPurged && NeedsSpace)
                 release.WantAll();
             if (failure is null)
                 core.Tasks.NoteSuccess(TaskName);

@@ -475,7 +475,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask CollectVacantAsync(CancellationToken cancellationToken) => _surveyor.CollectAsync(cancellationToken);
 
     /// <inheritdoc cref="RangeErasure.PurgeAsync"/>
-    public ValueTask<bool> PurgeErasedAsync(CancellationToken cancellationToken) => _erasure.PurgeAsync(cancellationToken);
+    public ValueTask<bool> PurgeErasedAsync(bool needsSpace, CancellationToken cancellationToken) =>
+        _erasure.PurgeAsync(needsSpace, cancellationToken);
 
     /// <summary>If this replica leads, searches a part of the shard for expired values and deletes them.</summary>
     public ValueTask DeleteExpiredAsync(Func<OperationId> nextId, CancellationToken cancellationToken) =>

@@ -12,6 +12,11 @@ namespace ShardForge.Replication.Upkeep;
 /// </remarks>
 internal sealed class RangeErasure(ReplicaCore core, Proposals proposals) : ReplicaPart(core)
 {
+    private const int PutOffMax = 10;
+
+    private LogIndex _appliedAtLastCall;
+    private int _putOffCount;
+
     /// <summary>Answers a <see cref="TransactionRequestKind.Erase"/>.</summary>
     public async ValueTask<ShardResponse> AnswerAsync(TransactionRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
@@ -41,11 +46,20 @@ internal sealed class RangeErasure(ReplicaCore core, Proposals proposals) : Repl
     }
 
     /// <summary>Frees the space of the erased ranges in this replica. Returns false if there was nothing to free.</summary>
-    /// <remarks>The engine is not entered, because a long purge must not delay closing it. Other engines free the space
-    /// themselves.</remarks>
-    public async ValueTask<bool> PurgeAsync(CancellationToken cancellationToken) =>
-        Core.Engine.Current is LsmEngine engine && await engine.PurgeDeletedRangesAsync(StagedKey.All, cancellationToken)
-            .ConfigureAwait(false);
+    /// <remarks>
+    /// A purge flushes the memtable, and each large transaction leaves a range to purge. So unless space is short, a replica that is being
+    /// written puts it off for some calls. The engine is not entered, because a long purge must not delay closing it. Other engines free
+    /// the space themselves.
+    /// </remarks>
+    public async ValueTask<bool> PurgeAsync(bool needsSpace, CancellationToken cancellationToken)
+    {
+        (LogIndex before, _appliedAtLastCall) = (_appliedAtLastCall, Core.Applied.Index);
+        if (!needsSpace && before != _appliedAtLastCall && ++_putOffCount < PutOffMax)
+            return false;
+        _putOffCount = 0;
+        return Core.Engine.Current is LsmEngine engine
+            && await engine.PurgeDeletedRangesAsync(StagedKey.All, cancellationToken).ConfigureAwait(false);
+    }
 
     private async ValueTask<bool> TryEraseAsync(LeaderState leader, ReadOnlyMemory<byte> prefix, CancellationToken cancellationToken)
     {

@@ -108,6 +108,33 @@ internal sealed class RangeTombstoneSet
         return 0;
     }
 
+    /// <summary>The same for ascending keys and an unchained set. The caller keeps <paramref name="at"/>, which starts at 0.</summary>
+    public ulong NewestOver(ReadOnlySpan<byte> key, ulong sequence, ref int at)
+    {
+        Invariant.Check(_older is null);
+        while (at < _fragments.Length && key.SequenceCompareTo(_fragments[at].End) >= 0)
+            at++;
+        return at == _fragments.Length || key.SequenceCompareTo(_fragments[at].Start) < 0 ? 0
+            : _fragments[at].Sequence <= sequence ? _fragments[at].Sequence : NewestHere(key, sequence);
+    }
+
+    /// <summary>Returns whether a tombstone of any age covers some key that starts with <paramref name="prefix"/>.</summary>
+    public bool Touches(ReadOnlySpan<byte> prefix)
+    {
+        for (RangeTombstoneSet? piece = this; piece is not null; piece = piece._older)
+        {
+            RangeTombstone[] fragments = piece._fragments;
+            int after = piece.CountStartsUpTo(prefix);
+            if ((after > 0 && prefix.SequenceCompareTo(fragments[after - 1].End) < 0)
+                || (after < fragments.Length && fragments[after].Start.AsSpan().StartsWith(prefix)))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
     private ulong NewestHere(ReadOnlySpan<byte> key, ulong sequence)
     {
         if (_bySequence.Length == 0 || sequence < _bySequence[0].Sequence)
@@ -144,8 +171,12 @@ internal sealed class RangeTombstoneSet
         return 0;
     }
 
-    /// <summary>Finds the newest tombstone over a key by binary search in the fragments.</summary>
-    private ulong NewestOfAll(ReadOnlySpan<byte> key)
+    private ulong NewestOfAll(ReadOnlySpan<byte> key) =>
+        CountStartsUpTo(key) is > 0 and int count && key.SequenceCompareTo(_fragments[count - 1].End) < 0
+            ? _fragments[count - 1].Sequence : 0;
+
+    /// <summary>Counts the fragments that start at or before a key, by binary search.</summary>
+    private int CountStartsUpTo(ReadOnlySpan<byte> key)
     {
         int low = 0, high = _fragments.Length;
         while (low < high)
@@ -157,7 +188,7 @@ internal sealed class RangeTombstoneSet
                 low = middle + 1;
         }
 
-        return low > 0 && key.SequenceCompareTo(_fragments[low - 1].End) < 0 ? _fragments[low - 1].Sequence : 0;
+        return low;
     }
 
     private sealed record Halves(RangeTombstoneSet Older, RangeTombstoneSet Newer);

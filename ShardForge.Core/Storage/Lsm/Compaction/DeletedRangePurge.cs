@@ -12,7 +12,7 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// <item>It deletes the SSTables that lie wholly in a deleted range, which needs no space.</item>
 /// <item>It rewrites, one at a time and in place, each SSTable that has some deleted entries.</item>
 /// <item>It flushes the memtables, without their deleted entries.</item>
-/// <item>It removes the range tombstones, which hide nothing any more but would slow down every point read.</item>
+/// <item>It removes the range tombstones, which hide nothing any more but would slow down reads.</item>
 /// </list>
 /// <para>The first two steps act on tombstones that may exist only in memory, so a crash can leave a range deleted in part. Only an owner
 /// that replays its own log after a crash, and that never uses a deleted range again, may purge. One caller at a time.</para>

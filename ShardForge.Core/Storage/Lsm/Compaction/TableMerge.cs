@@ -24,7 +24,7 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter W
     // and because its Bloom filter is loaded as a whole.
     private readonly long _keysMax = Math.Max(task.TableBytes / 64, 1024 * 1024);
     private byte[] _lastKey = new byte[64];
-    private int _lastKeyBytes;
+    private int _lastKeyBytes, _tombstoneAt, _deletedAt;
     private ulong _lastStripe;
     private bool _hasLastKey;
     private SstWriter? _writer;
@@ -77,13 +77,17 @@ internal sealed class TableMerge(MergeTask task, Func<(ulong Number, SstWriter W
         _lastStripe = stripe;
 
         // A newer range tombstone in the same stripe hides this entry from every reader.
-        if (tombstones.NewestOver(key, stripe) > sequence || (!task.Deleted.IsEmpty && task.Deleted.NewestOver(key, stripe) > sequence))
+        if (tombstones.NewestOver(key, stripe, ref _tombstoneAt) > sequence
+            || task.Deleted.NewestOver(key, stripe, ref _deletedAt) > sequence)
+        {
             return false;
+        }
+
         if (!IsOldestStripe(sequence) || !task.DropsDeletes || HasDeeper(key))
             return true;
         if (EntryTrailer.Kind(trailer) == EntryKind.Delete)
             return false;
-        if (task.ZeroesSequences && (tombstones.IsEmpty || tombstones.NewestOver(key, EntryTrailer.SequenceMax) == 0))
+        if (task.ZeroesSequences && tombstones.NewestOver(key, EntryTrailer.SequenceMax, ref _tombstoneAt) == 0)
             kept = EntryTrailer.Of(0, EntryTrailer.Kind(trailer));
         return true;
     }

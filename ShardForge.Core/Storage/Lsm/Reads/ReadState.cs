@@ -140,7 +140,7 @@ internal sealed class ReadState : IRetired
     [SkipLocalsInit]
     public LsmVersionRead TryGetVersion(ReadOnlySpan<byte> key, ulong sequence, Span<byte> suffix, IBufferWriter<byte> value)
     {
-        if (HasTombstones)
+        if (HasTombstones && IsInDeletedRange(key))
             return LsmVersionRead.NeedsMerge;
 
         // Each Bloom filter probe is a CPU cache miss, so prefetch them all while the memtables are searched.
@@ -176,7 +176,9 @@ internal sealed class ReadState : IRetired
     /// <summary>Implements <see cref="IMultiVersionGet"/>. The caller is in a read epoch.</summary>
     public void GetVersions(ByteList keys, ulong sequence, ByteList values, Span<int> found)
     {
-        bool needsMerge = HasTombstones;
+        bool needsMerge = false;
+        for (int i = HasTombstones ? 0 : keys.Count; i < keys.Count && !needsMerge; i++)
+            needsMerge = IsInDeletedRange(keys[i]);
         found.Fill(needsMerge ? IMultiVersionGet.Unknown : IMultiVersionGet.Absent);
         if (needsMerge)
             return;
@@ -243,6 +245,19 @@ internal sealed class ReadState : IRetired
 
             return _version.HasTombstones;
         }
+    }
+
+    /// <summary>Returns whether a range tombstone may hide a version of a key, which only a merging read can tell.</summary>
+    private bool IsInDeletedRange(ReadOnlySpan<byte> key)
+    {
+        ReadOnlySpan<byte> group = KeyGroup.Of(key, _suffixBytes);
+        foreach (Memtable memtable in _memtables)
+        {
+            if (memtable.HasTombstones && memtable.Tombstones.Touches(group))
+                return true;
+        }
+
+        return _version.HasTombstones && _version.Tombstones.Touches(group);
     }
 
     private static bool Deliver(ulong trailer, ReadOnlySpan<byte> bytes, ulong covered, IBufferWriter<byte> value)
