@@ -89,6 +89,42 @@ public sealed class StagingRuleTests
     }
 
     [Test]
+    public async Task R86_A_repeated_point_read_sees_the_staged_writes([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);
+        await using ShardForgeConnection large = await cluster[nodes - 1].OpenAsync(
+            "begin; update t set v = 7 where id <= 20; delete from t where id = 21; insert into t (id, v) values (1000, 8)");
+        await large.StageAsync();
+        for (int round = 0; round < 3; round++)
+        {
+            List<string> seen = [];
+            foreach (int id in (int[])[1, 2, 3, 21, 1000, 22])
+                seen.Add(await large.RunAsync($"select v from t where id = {id}"));
+            Assert.That(seen, Is.EqualTo(["7", "7", "7", "", "8", "0"]), $"round {round}");
+        }
+    }
+
+    [TestCase(3000, "21000")]
+    [TestCase(9000, "done")]
+    public async Task R86_An_upsert_tells_the_staged_rows_of_its_triggers_from_those_of_earlier_statements(int id, string expected)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        cluster[0].Staging().BufferBytes = 64 * 1024;
+        await using ShardForgeConnection large = await cluster[0].OpenAsync($"""
+            create function add_later() returns trigger language plpgsql as 'begin insert into t (id) values ({id}); return new; end';
+            create trigger later before insert on t for each row when (new.id = 100) execute function add_later()
+            """);
+        await large.RunAsync("begin; insert into t (id) values (2000)");
+        await large.StageAsync();
+        await large.RunAsync("insert into t (id) values (2001)");
+
+        Task<string> state = large.RunAsync("insert into t (id) select generate_series(100, 3000) on conflict (id) do update set v = 1")
+            .StateAsync();
+
+        Assert.That(await state, Is.EqualTo(expected));
+    }
+
+    [Test]
     public async Task R86_Savepoints_and_cursors_see_their_own_part_of_the_staged_writes()
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);

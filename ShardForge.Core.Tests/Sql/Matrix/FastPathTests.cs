@@ -82,6 +82,19 @@ public sealed class FastPathTests
     }
 
     [Test]
+    public async Task Explain_in_JSON_names_the_relation_of_a_change_and_of_a_search()
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, "create table t (tags int[]); create index by_tags on t using gin (tags)");
+        await using ShardForgeCommand explain = new("explain (format json, costs off) delete from t x where tags @> '{1}'", connection);
+        JsonNode plan = JsonNode.Parse((string)(await explain.ExecuteScalarAsync())!)![0]!["Plan"]!;
+
+        Assert.That(plan.ToJsonString(), Does.Contain("""{"Node Type":"ModifyTable","Operation":"Delete","Relation Name":"t",""")
+            .And.Contain("""{"Node Type":"Inverted Index Scan","Index Name":"by_tags","Relation Name":"t","Alias":"x"}"""));
+    }
+
+    [Test]
     public async Task Explain_in_JSON_lists_the_fast_paths_beside_the_plan()
     {
         await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);

@@ -179,8 +179,16 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     }
 
     // The key has been locked in this batch, so its staged write has been recalled.
-    private bool WasWrittenByCallee(byte[] key) => _bufferedBefore is { } before && Writes.IsBuffered(key)
-        && Writes.TryGet(key, out byte[]? now) && !(before.TryGet(key, out byte[]? then) && ReferenceEquals(then, now));
+    private bool WasWrittenByCallee(byte[] key)
+    {
+        if (_bufferedBefore is not { } before || !Writes.TryGet(key, out byte[]? now))
+            return false;
+        bool wasBuffered = before.TryGet(key, out byte[]? then);
+
+        // The statement's first staging round also takes along what earlier statements had buffered.
+        return Writes.IsBuffered(key) ? !(wasBuffered && ReferenceEquals(then, now))
+            : Writes.Recalled[key].Sequence > (_stagedBefore?.LastSequence ?? 0) && !(wasBuffered && UniqueKeys.IsSame(then, now));
+    }
 
     private bool WasTouched(byte[] key) => _touched.Contains(key) || (_touchedAfter is { } after
         && (Writes.IsBuffered(key) || (Writes.Recalled.TryGetValue(key, out RecalledWrite write) && write.Sequence > after)));

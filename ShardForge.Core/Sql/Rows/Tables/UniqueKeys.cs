@@ -88,7 +88,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     public async ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate)
     {
         List<KeyToLock> keys = [.. wanted];
-        if (keys.Count > 1)
+        if (keys.Exists(each => each.Item.Keep != keys[0].Item.Keep))
         {
             // If one row takes a key that another row gives up, the lock must be kept whether or not the key exists.
             Dictionary<byte[], int> places = new(keys.Count, KeyComparer.Instance);

@@ -21,7 +21,8 @@ namespace ShardForge.Sql.Session.FastPath;
 /// returns, so no snapshot has to stay open.</para>
 /// <para>On any other node, a lookup in a unique index gets the newest entry and then the newest row, without a timestamp (R99).</para>
 /// <para>With a lease on the table, both read this node's replicas at the lease's snapshot (R96).</para>
-/// <para>In every other case the methods return null, and the statement takes the general path.</para>
+/// <para>In every other case the methods return null, and the statement takes the general path. That includes a key which the
+/// transaction may have staged (R84), because only its shard knows that write.</para>
 /// </remarks>
 internal sealed class KeyQuery
 {
@@ -72,7 +73,7 @@ internal sealed class KeyQuery
             if (!_isOneRow)
                 return own?.Count > 0 ? null : TryReadRange(session, parameters);
             return !session.Engine.Catalogs.Version.SeemsElsewhere
-                && TryBegin(session, parameters, wantsKey: true) is ({ } run, { } row, { } key)
+                && TryBegin(session, parameters, wantsKey: true) is ({ } run, { } row, { } key) && own?.Staged?.Covers(key) != true
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value)
                     || (LeasedSnapshot.Find(session, _plan) is { IsZero: false } leased && context.Reads.TryGet(key, leased, out value)))
                 && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
@@ -99,8 +100,12 @@ internal sealed class KeyQuery
         CatalogReader catalogs = session.Engine.Catalogs;
         try
         {
-            if (TryBegin(session, parameters, wantsKey: true) is not ({ } run, { } row, { } wanted))
+            if (TryBegin(session, parameters, wantsKey: true) is not ({ } run, { } row, { } wanted)
+                || own?.Staged?.Covers(wanted) == true)
+            {
                 return null;
+            }
+
             byte[] key = wanted;
             Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
             SharedKey.Newest version = catalogs.Version.AskNewest(context);
