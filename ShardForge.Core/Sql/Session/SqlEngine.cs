@@ -44,7 +44,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public required StatementCache Statements { get => _statements; init => _statements = value; }
 
-    public StatisticsCache Statistics { get; } = new();
+    public StatisticsCache Statistics { get; } = new(client.Context.Tasks);
 
     public RecentStart RecentStart { get; } = new(client.Context.TimeProvider);
 

@@ -1,5 +1,7 @@
 using System.Collections.Concurrent;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Tables;
 
 namespace ShardForge.Sql.Planner.Statistics;
@@ -12,11 +14,17 @@ namespace ShardForge.Sql.Planner.Statistics;
 /// Planning does no I/O. A plan records the entries that it used. The session then refreshes the entries that are due, and plans again if
 /// one has changed. Statistics only choose between correct plans, so it does not matter which snapshot they come from.
 /// </remarks>
-internal sealed class StatisticsCache
+internal sealed class StatisticsCache(BackgroundTasks tasks)
 {
+    public const string TaskName = "index sampling";
+
     private const int TablesMax = 2_048;
 
     private readonly ConcurrentDictionary<long, Entry> _entries = new();
+    private readonly BackgroundTasks _tasks = tasks;
+
+    /// <summary>The most memory for the token samples of all tables. Without a sample, every token counts as rare.</summary>
+    public long TokenBytesMax { get; set; } = 16 * 1024 * 1024;
 
     public Entry Get(Table table)
     {
@@ -24,17 +32,17 @@ internal sealed class StatisticsCache
             return entry;
         if (_entries.Count >= TablesMax)
             _entries.Clear();
-        return _entries.GetOrAdd(table.StorageId, new Entry());
+        return _entries.GetOrAdd(table.StorageId, new Entry(this));
     }
 
-    internal sealed class Entry
+    internal sealed class Entry(StatisticsCache cache)
     {
         // A small table is cheap to sample and can double quickly, so it is refreshed more often.
         private const long AgeMicrosecondsMin = 1_000_000, AgeMicrosecondsPerRow = 10_000, AgeMicrosecondsMax = 60_000_000;
         private const double ToleratedGrowth = 1.3;
 
         private long _readAt;
-        private volatile bool _wantsTokens;
+        private volatile bool _wantsTokens, _retriesTokens, _hasFailed;
 
         public TableStatistics Current { get; private set; } = TableStatistics.Unknown;
 
@@ -69,13 +77,33 @@ internal sealed class StatisticsCache
 
             // Replacing the statistics invalidates every plan that used them, so small changes are ignored.
             double growth = (found.Rows + 1) / (Current.Rows + 1);
-            if (growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found.AnalyzedAt > Current.AnalyzedAt
-                || ReferenceEquals(Current, TableStatistics.Unknown) || LacksTokens(table, Current))
-            {
-                if (LacksTokens(table, found))
-                    found = found with { Tokens = await sampler.SampleTokensAsync().ConfigureAwait(false) };
+            bool replaces = growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found.AnalyzedAt > Current.AnalyzedAt
+                || ReferenceEquals(Current, TableStatistics.Unknown) || LacksTokens(table, Current);
+            if ((replaces || _retriesTokens) && LacksTokens(table, found))
+                found = found with { Tokens = await SampleTokensAsync(table, sampler).ConfigureAwait(false) };
+            if (replaces || CountSamples(found) > CountSamples(Current))
                 Current = found;
-            }
+
+            static int CountSamples(TableStatistics statistics) => statistics.Tokens.Values.Sum(static samples => samples.Length);
+        }
+
+        /// <summary>Gives an index no samples if they cannot be computed or kept. The next refresh then tries again.</summary>
+        private async Task<Dictionary<int, TokenSample[]>> SampleTokensAsync(Table table, TableSampler sampler)
+        {
+            bool hasFailed = false;
+            Dictionary<int, TokenSample[]> tokens = await sampler.SampleTokensAsync((index, error) =>
+            {
+                // The message could show a row's values to those who may see the tasks.
+                hasFailed = true;
+                cache._tasks.NoteFailure(TaskName, $"Sampling index {table.Schema}.{index.Name} failed with SQLSTATE {error.SqlState}.");
+            }).ConfigureAwait(false);
+            if (_hasFailed && !hasFailed)
+                cache._tasks.NoteSuccess(TaskName);
+            bool fits = cache._entries.Values.Where(other => other != this).Select(static other => other.Current.Tokens).Append(tokens)
+                .SelectMany(static each => each.Values).Sum(static samples => samples.Sum(static sample => (long)sample.Bytes))
+                <= cache.TokenBytesMax;
+            (_hasFailed, _retriesTokens) = (hasFailed, hasFailed || !fits);
+            return fits ? tokens : tokens.ToDictionary(static each => each.Key, static _ => Array.Empty<TokenSample>());
         }
 
         // In a small table, every way of searching is fast.

@@ -71,7 +71,8 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     }
 
     /// <summary>Samples the tokens of each inverted index, in the first rows and in the last.</summary>
-    public async Task<Dictionary<int, TokenSample[]>> SampleTokensAsync()
+    /// <param name="onError">Is told of an index whose expression this node cannot compute. That index gets no samples.</param>
+    public async Task<Dictionary<int, TokenSample[]>> SampleTokensAsync(Action<TableIndex, SqlException> onError)
     {
         List<SqlValue[]>[] ends =
             [await ReadEndAsync(isLast: false).ConfigureAwait(false), await ReadEndAsync(isLast: true).ConfigureAwait(false)];
@@ -89,9 +90,10 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
             {
                 return layout.DependsOnSession ? [] : Array.ConvertAll(ends, rows => new TokenSample(layout.Inverted!, rows));
             }
-            catch (SqlException)
+            catch (SqlException error)
             {
-                return [];      // this node cannot compute the index's expression, for example because it lacks a language
+                onError(layout.Index, error);
+                return [];
             }
         }
     }

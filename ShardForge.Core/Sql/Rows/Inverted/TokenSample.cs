@@ -12,7 +12,10 @@ internal sealed class TokenSample
 {
     public const int RowsMax = 128;
 
-    private const int TokensMax = 1_024;
+    private const int TokensMax = 1_024, BytesMax = 64 * 1024;
+
+    // A token's array header, the reference to it, and its bits.
+    private const int BytesPerToken = 48;
 
     private readonly byte[][] _tokens;
     private readonly UInt128[] _rows;
@@ -34,10 +37,16 @@ internal sealed class TokenSample
             });
         }
 
+        int room = BytesMax;
         KeyValuePair<byte[], UInt128>[] common = [.. found.Where(static each => CountOf(each.Value) > 1)
-            .OrderByDescending(static each => CountOf(each.Value)).Take(TokensMax).OrderBy(static each => each.Key, ByteOrder.Instance)];
+            .OrderByDescending(static each => CountOf(each.Value)).Take(TokensMax)
+            .TakeWhile(each => (room -= each.Key.Length + BytesPerToken) >= 0).OrderBy(static each => each.Key, ByteOrder.Instance)];
+        Bytes = common.Sum(static each => each.Key.Length + BytesPerToken);
         (_tokens, _rows) = (Array.ConvertAll(common, static each => each.Key), Array.ConvertAll(common, static each => each.Value));
     }
+
+    /// <summary>The estimated size in memory.</summary>
+    public int Bytes { get; }
 
     /// <summary>Returns the fraction of the sample that satisfies a query. It is 0 for a query that needs a rare token.</summary>
     public double FractionOf(TokenQuery query) => Math.Min((double)CountOf(RowsOf(query)) / Math.Max(_count, 1), 1);
@@ -51,7 +60,7 @@ internal sealed class TokenSample
             case OneToken one:
                 return Find(one.Token) is >= 0 and int at ? _rows[at] : UInt128.Zero;
             case TokenRange range:
-                return _rows[PlaceOf(range.Start)..PlaceOf(range.End)].Aggregate(UInt128.Zero, static (all, rows) => all | rows);
+                return _rows.Take(PlaceOf(range.End)).Skip(PlaceOf(range.Start)).Aggregate(UInt128.Zero, static (all, rows) => all | rows);
             default:
                 return RowsOf((TokenGroup)query);
         }
