@@ -10,7 +10,7 @@ public sealed class CatalogTests
     [Test]
     public async Task System_catalog_queries_match_PostgreSQL(
         [Values("Session.txt", "Objects.txt", "Information.txt", "Shapes.txt", "Psql.txt", "Npgsql.txt", "Roles.txt", "ForeignKeys.txt",
-            "Blocks.txt", "Dumping.txt", "Introspection.txt", "Drivers.txt")] string file)
+            "Blocks.txt", "Dumping.txt", "Introspection.txt", "Drivers.txt", "Dependencies.txt")] string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
         {

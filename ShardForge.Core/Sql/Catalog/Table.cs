@@ -73,7 +73,15 @@ internal sealed record Table
     public bool IsPartitioned => Strategy != PartitionStrategy.None;
 
     /// <summary>The ids of the tables that INHERITS has named, in that order.</summary>
-    public IReadOnlyList<long> Inherits { get; init; } = [];
+    public IReadOnlyList<long> Inherits { get; private init; } = [];
+
+    /// <summary>The same ids by their <c>inhseqno</c>, with 0 where NO INHERIT has removed a parent before the last one.</summary>
+    public IReadOnlyList<long> NumberedParents
+    {
+        get;
+        init => (field, Inherits) =
+            ([.. value.Reverse().SkipWhile(static id => id == 0).Reverse()], [.. value.Where(static id => id != 0)]);
+    } = [];
 
     /// <summary>Whether another table has ever inherited from this one. No other table is searched for children.</summary>
     public bool HasHadHeirs { get; init; }

@@ -26,6 +26,14 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         .Select(static used => CatalogTypes.SourceOf(used.Oid))
         .Concat(Relations.Select(static used => Oids.Of(used.Id)));
 
+    /// <summary>Returns the columns of relations that the text reads or assigns.</summary>
+    public IEnumerable<ColumnEntry> FindColumns(CatalogObjects objects) => Names.Columns
+        .Select(static used => (Oid: used.Table.RelationOid, used.Column))
+        .Concat(Relations.SelectMany(used => used.Columns.Where(each => each.Column.IsNeeded || Names.Assigned.Contains(each.Column))
+            .Select(each => (Oid: Oids.Of(used.Id), Column: (ScopeColumn?)each.Column))))
+        .SelectMany(used => objects.TryGetRelation(used.Oid, out RelationEntry? relation)
+            ? relation.Columns.Where(column => column.Name == used.Column?.Name) : []);
+
     /// <summary>Returns the text with schema-qualified names and normalized literals, so that it means the same in every session.</summary>
     public string Qualify() => Rename([]);
 

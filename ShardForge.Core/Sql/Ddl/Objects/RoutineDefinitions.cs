@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -103,6 +104,10 @@ internal sealed class RoutineDefinitions(DdlContext context)
             if (inputs is not null)
                 RoutinePlan.Create(RoutineInstance.Create(routine, after.Catalog, inputs), after.Catalog,
                     RoutinePlan.Enter(routine, after.Evaluation).As(Role.Administrator));
+        }
+        catch (SqlException error) when (error.Message == ConflictBinder.NoArbiterMessage)
+        {
+            // PostgreSQL looks for the constraint only when the routine runs.
         }
         catch (SqlException error)
         {

@@ -70,12 +70,13 @@ internal sealed class InheritanceRunner(DdlContext context)
             throw new SqlException(SqlState.WrongObjectType, $"cannot change inheritance of \"{table.Name}\"");
         if (!set.IsAdded)
         {
-            long[] others = [.. table.Inherits.Except([context.CreatePlan().GetTable(set.Name).Id])];
-            if (others.Length == table.Inherits.Count)
+            long removed = context.CreatePlan().GetTable(set.Name).Id;
+            long[] others = [.. table.NumberedParents.Select(id => id == removed ? 0 : id)];
+            if (!table.Inherits.Contains(removed))
                 throw new SqlException(SqlState.UndefinedTable,
                     $"relation \"{set.Name.Name}\" is not a parent of relation \"{table.Name}\"");
-            await _steps.ReplaceAsync(table.Id, each => WithInherited(each with { Inherits = others }, context.Catalog, each.NextPartId))
-                .ConfigureAwait(false);
+            await _steps.ReplaceAsync(table.Id,
+                each => WithInherited(each with { NumberedParents = others }, context.Catalog, each.NextPartId)).ConfigureAwait(false);
             return;
         }
 
@@ -134,7 +135,8 @@ internal sealed class InheritanceRunner(DdlContext context)
 
     private async ValueTask LinkAsync(Table parent, Table table)
     {
-        await _steps.ReplaceAsync(table.Id, each => each with { Inherits = [.. each.Inherits, parent.Id] }).ConfigureAwait(false);
+        await _steps.ReplaceAsync(table.Id, each => each with { NumberedParents = [.. each.NumberedParents, parent.Id] })
+            .ConfigureAwait(false);
         await _steps.ReplaceAsync(parent.Id, static each => each with { HasHadHeirs = true }).ConfigureAwait(false);
     }
 }

@@ -14,14 +14,14 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// </summary>
 /// <remarks>
 /// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object, unless they are on a routine. Those
-/// of foreign keys and indexes are in <see cref="PartDependencies"/>.
+/// on the columns of their own table are in <see cref="PartDependencies"/>, and a view's sources in <see cref="RuleRelations"/>.
 /// </remarks>
 internal static class DependencyRelations
 {
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
     private const uint CollationClass = 3_456, EventTriggerClass = 3_466, ConstraintClass = 2_606, RuleClass = 2_618;
 
-    private sealed record Edge((uint Class, uint Oid) From, NamedObject To);
+    private sealed record Edge((uint Class, uint Oid) From, NamedObject To, int Column = 0);
 
     private sealed record DefaultEdge(ColumnEntry From, uint Sequence);
 
@@ -34,6 +34,7 @@ internal static class DependencyRelations
             ["objid"] = static edge => Number(edge.From.Oid),
             ["refclassid"] = static edge => Number(ClassOf(edge.To)),
             ["refobjid"] = static edge => Number(edge.To.Oid),
+            ["refobjsubid"] = static edge => Number(edge.Column),
             ["deptype"] = static _ => Letter('n'),
         },
     };
@@ -76,6 +77,7 @@ internal static class DependencyRelations
     private static IEnumerable<Edge> Read(ServerView server)
     {
         DependencyGraph graph = new(ContextOf(server));
+        StoredTexts texts = new(ContextOf(server));
         foreach (NamedObject item in NamedObject.InSchemas(server.Objects))
         {
             NamedObject schema = NamedObject.Of(server.Objects.FindSchema(item.Schema!)!);
@@ -84,10 +86,13 @@ internal static class DependencyRelations
                 from needed in part.Needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
                     .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid)).OfType<NamedObject>()
                 select new Edge((needed.Definition is Routine ? AddressOf(part) : null) ?? (ClassOf(item), item.Oid), needed);
-            foreach (Edge edge in edges.DistinctBy(static each => (each.From, each.To.Oid)))
+            ILookup<uint, int>? columns = item.Definition is not Routine { BodyKind: not RoutineBodyKind.Text } routine ? null
+                : texts.Bind(routine).FindColumns(server.Catalog.Objects)
+                    .ToLookup(static column => column.Relation.Oid, static column => column.Number);
+            foreach (Edge edge in edges.DistinctBy(static each => (each.From, each.To.Oid)).SelectMany(
+                each => (columns?[each.To.Oid] ?? []).Distinct().DefaultIfEmpty(), static (each, column) => each with { Column = column }))
             {
-                // Only the rule of a view needs a materialized view, which pg_dump may have to postpone until a key exists.
-                if (item.Relation?.View is not null && edge.To.Relation is { Kind: 'm' })
+                if (item.Relation?.View is { } view && IsNeededByRuleOnly(view, edge.To))
                     continue;
 
                 // Tools take whatever depends on an extension for one of its members. pg_dump creates extensions first anyway.
@@ -100,6 +105,11 @@ internal static class DependencyRelations
             }
         }
     }
+
+    // pg_dump can create a view with a dummy query first. So it breaks a cycle of views, and postpones a materialized view.
+    private static bool IsNeededByRuleOnly(View view, NamedObject needed) => needed.Relation is { Kind: 'm' }
+        || (needed.Relation is not null && view.Sources.Contains(Oids.IdOf(needed.Oid))
+            && !view.Columns.Any(column => CatalogTypes.SourceOf(column.TypeOid) == needed.Oid));
 
     // A function can in turn depend on the relation that calls it. pg_dump breaks that cycle by adding the calling part later.
     private static (uint Class, uint Oid)? AddressOf(Dependent part) => (part.Whole.Relation, part.Removal) switch

@@ -6,7 +6,7 @@ using static ShardForge.Sql.Types.Cell;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
 
-/// <summary>The <c>pg_depend</c> rows of indexes, constraints and owned sequences.</summary>
+/// <summary>The <c>pg_depend</c> rows of indexes, constraints, defaults, extended statistics and owned sequences.</summary>
 /// <remarks>
 /// A parallel pg_restore orders its work by them alone. Without them it could add a foreign key before the referenced key exists, or
 /// validate it before the rows are loaded.
@@ -14,6 +14,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 internal static class PartDependencies
 {
     private const uint ConstraintClass = 2_606, RuleClass = 2_618, RelationClass = ObjectRelations.ClassOid;
+    private const uint DefaultClass = 2_604, StatisticsClass = 3_381;
 
     private sealed record Edge(uint Class, uint Oid, uint NeededClass, uint Needed, int Column, char Kind);
 
@@ -21,6 +22,8 @@ internal static class PartDependencies
     {
         ["pg_depend"] = new SystemRows<Edge>(static server =>
             server.Objects.Relations.SelectMany(OfIndex).Concat(server.Objects.Constraints.SelectMany(OfConstraint))
+                .Concat(server.Objects.ColumnsWithExpression.SelectMany(OfExpression))
+                .Concat(server.Objects.Relations.SelectMany(OfStatistics))
                 .Concat(server.Objects.Relations.SelectMany(each => OnOwner(each, server.Catalog).Concat(OnKeys(each, server)))))
         {
             IsCached = true,
@@ -52,16 +55,36 @@ internal static class PartDependencies
     {
         if (relation is not { Index: { } index, Owner: { } table })
             return [];
-        return table.Constraints.FirstOrDefault(each => each.ForeignKey is null && each.Index?.Oid == relation.Oid) is { } constraint
-            ? [new Edge(RelationClass, relation.Oid, ConstraintClass, constraint.Oid, Column: 0, 'i')]
-            : OnColumns(RelationClass, relation.Oid, table,
-                index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(id => table.FindColumn(id)?.Number ?? 0),
-                    'a');
+        IEnumerable<int> computed = table.Columns
+            .Where(column => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)))
+            .Select(static column => column.Number);
+        if (table.Constraints.FirstOrDefault(each => each.ForeignKey is null && each.Index?.Oid == relation.Oid) is { } constraint)
+        {
+            return computed.Select(column => new Edge(RelationClass, relation.Oid, RelationClass, table.Oid, column, 'a'))
+                .Prepend(new Edge(RelationClass, relation.Oid, ConstraintClass, constraint.Oid, Column: 0, 'i'));
+        }
+
+        // An index without a plain column depends on the whole table too.
+        return OnColumns(RelationClass, relation.Oid, table, index.Columns.Select(static part => part.ColumnId).Concat(index.Included)
+            .Select(table.FindColumn).OfType<ColumnEntry>().Select(static column => column.Number).DefaultIfEmpty().Concat(computed), 'a');
     }
+
+    private static IEnumerable<Edge> OfExpression(ColumnEntry column) => column.Relation.Columns
+        .Where(source => column.Generated is { } text && ExpressionColumns.Mentions(text, source.Name))
+        .Select(static source => (source.Number, Kind: 'n')).Prepend((column.Number, Kind: column.Generated is null ? 'a' : 'i'))
+        .Select(each => new Edge(DefaultClass, column.ExpressionOid, RelationClass, column.Relation.Oid, each.Number, each.Kind));
+
+    private static IEnumerable<Edge> OfStatistics(RelationEntry table) =>
+        from statistics in table is { Index: null, Table: { } stored } ? stored.Statistics : []
+        from column in table.Columns
+        where column.Column is { } defined && statistics.DependsOn(defined)
+        select new Edge(StatisticsClass, Oids.Of(statistics.Id), RelationClass, table.Oid, column.Number, 'a');
 
     private static IEnumerable<Edge> OfConstraint(ConstraintEntry constraint)
     {
         IEnumerable<Edge> own = OnColumns(ConstraintClass, constraint.Oid, constraint.Relation, constraint.Columns, 'a');
+        if (constraint is { Kind: 'c', Columns.Count: > 0 })
+            return own.Concat(OnColumns(ConstraintClass, constraint.Oid, constraint.Relation, constraint.Columns, 'n'));
         if (constraint.Referenced is not { } referenced)
             return own;
         own = own.Concat(OnColumns(ConstraintClass, constraint.Oid, referenced, constraint.ReferencedColumns, 'n'));

@@ -22,7 +22,8 @@ internal static class PartitionRelations
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>(StringComparer.Ordinal)
     {
         ["pg_inherits"] = new SystemRows<Link>(static server =>
-            server.Objects.Relations.SelectMany(static each => SupersOf(each).Select((parent, i) => new Link(each.Oid, parent, i + 1))))
+            server.Objects.Relations.SelectMany(static each => SupersOf(each).Select((parent, i) => new Link(each.Oid, parent, i + 1)))
+                .Where(static link => link.Parent != 0))
         {
             IsCached = true,
             ["inhrelid"] = static link => Number(link.Child),
@@ -85,9 +86,9 @@ internal static class PartitionRelations
     public static bool IsLocal(ColumnEntry column) => CountParents(column) == 0
         || (column.Relation.Table is { Parent: 0 } table && !table.Columns[table.FindColumn(column.Name)].IsInherited);
 
-    /// <summary>Returns the oids of the relations of which another is a partition or a child.</summary>
+    /// <summary>Returns the oids of the relations of which another is a partition or a child, with 0 for a former parent.</summary>
     private static IEnumerable<uint> SupersOf(RelationEntry relation) => ParentOf(relation) is not 0 and uint oid ? [oid]
-        : relation is { Index: null, Table: { } table } ? table.Inherits.Select(Oids.Of) : [];
+        : relation is { Index: null, Table: { } table } ? table.NumberedParents.Select(OidOrZero) : [];
 
     private static IEnumerable<Table> TablesAbove(RelationEntry relation) =>
         relation is { Index: null, Table: { Catalog: { } catalog } table }

@@ -21,7 +21,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// <summary>The relations and functions that describe triggers and row-level security, such as <c>pg_trigger</c>.</summary>
 internal static class RowRuleRelations
 {
-    private sealed record Edge(RowRule Rule, string Class, uint Needed, char Type);
+    private sealed record Edge(RowRule Rule, string Class, uint Needed, char Type, int Column = 0);
 
     private sealed record Entry<T>(RelationEntry Relation, T Rule);
 
@@ -72,7 +72,7 @@ internal static class RowRuleRelations
             ["conislocal"] = static _ => Flag(true),
             ["connoinherit"] = static _ => Flag(true),
         },
-        ["pg_depend"] = OfEdges(ReadEdges),
+        ["pg_depend"] = OfEdges(ReadEdges).With("refobjsubid", static (edge, _) => Number(edge.Column)),
         ["pg_shdepend"] = OfEdges(static server => Read<Policy>(server)
             .SelectMany(static each => each.Rule.Roles.Except([Role.Public]),
                 static (each, role) => new Edge(each.Rule, "pg_authid", role, 'r'))),
@@ -181,8 +181,14 @@ internal static class RowRuleRelations
                 yield return new Edge(rule, "pg_class", relation.Oid, 'S');
             }
 
-            foreach (uint oid in rule.Conditions.SelectMany(each => texts.Bind(each, relation).Needs)
-                .Append((rule as Trigger)?.Function ?? 0).Except([relation.Oid]))
+            BoundText[] bound = [.. rule.Conditions.Select(each => texts.Bind(each, relation))];
+            Edge[] ofColumns = [.. bound.SelectMany(each => each.FindColumns(server.Catalog.Objects))
+                .Concat((rule as Trigger)?.Columns.Select(id => relation.FindColumn(id)!) ?? [])
+                .Select(column => new Edge(rule, "pg_class", column.Relation.Oid, 'n', column.Number)).Distinct()];
+            foreach (Edge edge in ofColumns)
+                yield return edge;
+            foreach (uint oid in bound.SelectMany(static each => each.Needs).Append((rule as Trigger)?.Function ?? 0)
+                .Except(ofColumns.Select(static edge => edge.Needed).Append(relation.Oid)))
             {
                 if (NamedObject.Find(server.Catalog, oid) is { } needed)
                     yield return new Edge(rule, needed.Class, oid, 'n');

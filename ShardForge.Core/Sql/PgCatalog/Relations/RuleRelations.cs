@@ -15,7 +15,7 @@ internal static class RuleRelations
 {
     private const uint RuleClass = 2_618;
 
-    private sealed record Edge(uint Rule, uint Relation, int Column);
+    private sealed record Edge(uint Rule, uint Relation, int Column, char Kind);
 
     public static IReadOnlyDictionary<string, SystemRows> All { get; } = new Dictionary<string, SystemRows>
     {
@@ -29,7 +29,8 @@ internal static class RuleRelations
             ["ev_enabled"] = static _ => Letter('O'),
             ["is_instead"] = static _ => Flag(true),
         }.With("ev_action", static (view, context) => Text(ViewText.TargetListOf(view.View!, context))),
-        ["pg_depend"] = new SystemRows<Edge>(static server => Views(server).SelectMany(view => EdgesOf(view, server.Objects)))
+        ["pg_depend"] = new SystemRows<Edge>(static server => Views(server)
+            .SelectMany(view => EdgesOf(view, server.Objects).Prepend(new Edge(view.Oid, view.Oid, Column: 0, 'i'))))
         {
             IsCached = true,
             ["classid"] = static _ => Number(RuleClass),
@@ -37,7 +38,7 @@ internal static class RuleRelations
             ["refclassid"] = static _ => Number(ObjectRelations.ClassOid),
             ["refobjid"] = static edge => Number(edge.Relation),
             ["refobjsubid"] = static edge => Number(edge.Column),
-            ["deptype"] = static edge => Letter(edge.Relation == edge.Rule ? 'i' : 'n'),
+            ["deptype"] = static edge => Letter(edge.Kind),
         },
     };
 
@@ -46,8 +47,8 @@ internal static class RuleRelations
 
     // Column 0 stands for a relation of which the view reads no column.
     private static IEnumerable<Edge> EdgesOf(RelationEntry view, CatalogObjects objects) =>
-        from source in view.View!.Sources.Prepend(Oids.IdOf(view.Oid)).Distinct()
+        from source in view.View!.Sources
         from column in view.View!.Reads.Where(read => read.IsUsed && read.Relation == source)
             .Select(read => objects.GetRelation(source).FindColumn(read.Column)?.Number ?? 0).Distinct().DefaultIfEmpty()
-        select new Edge(view.Oid, Oids.Of(source), column);
+        select new Edge(view.Oid, Oids.Of(source), column, 'n');
 }

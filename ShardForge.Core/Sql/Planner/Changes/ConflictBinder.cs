@@ -13,6 +13,8 @@ namespace ShardForge.Sql.Planner.Changes;
 /// <summary>Binds ON CONFLICT. <paramref name="scope"/> contains the columns of the INSERT's target.</summary>
 internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, ModifyTarget target, Scope scope)
 {
+    public const string NoArbiterMessage = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+
     public ConflictAction Bind(RowConstraints rules, AsyncChecks? checks)
     {
         Table table = target.Item.Table;
@@ -110,9 +112,10 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         BoundExpression[] known = clause.Where is null ? [] : [plan.Expressions.BindCondition(clause.Where, scope, "WHERE")];
         List<TableIndex> found = [.. table.Indexes.Where(index => (index.IsUnique || index.IsDeferrable)
             && new IndexMatch(target.Item, index) is var match && match.HasColumns(keys) && match.HoldsAllRowsOf(known))];
-        return found.Count > 0 ? found : throw NoArbiter(clause);
+
+        // A dump creates a routine before the constraints that its body needs.
+        return found.Count > 0 || plan.OnlyBinds ? found : throw NoArbiter(clause);
     }
 
-    public static SqlException NoArbiter(ConflictClause clause) => new(SqlState.InvalidColumnReference,
-        "there is no unique or exclusion constraint matching the ON CONFLICT specification", clause.Position);
+    public static SqlException NoArbiter(ConflictClause clause) => new(SqlState.InvalidColumnReference, NoArbiterMessage, clause.Position);
 }

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -65,8 +66,11 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
     private bool IsDetermined(SlotValue slot)
     {
         TableItem? owner = Flatten(items).FirstOrDefault(item => Owns(item.Names, slot.Slot));
-        bool isDetermined = groups is not null && owner is not null && !owner.Table.Columns.Any(static column => column.IsHidden)
-            && owner.Table.PrimaryKey.Columns.All(key => groups.Common.OfType<SlotValue>()
+
+        // As in PostgreSQL, the key of a parent counts for its children too, although it is not unique among them.
+        Table? table = owner is { Table.IsUnion: true } ? plan.Catalog.GetTable(owner.Table.Id) : owner?.Table;
+        bool isDetermined = groups is not null && owner is not null && !table!.Columns.Any(static column => column.IsHidden)
+            && table.PrimaryKey.Columns.All(key => groups.Common.OfType<SlotValue>()
                 .Any(group => group.Slot == owner.Names.Columns[owner.Table.IndexOfColumn(key.ColumnId)].UsedSlot));
         if (isDetermined)
             plan.GroupedByKey.Add(owner!.Table.Id);

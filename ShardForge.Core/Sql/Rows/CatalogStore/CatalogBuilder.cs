@@ -250,8 +250,7 @@ internal sealed class CatalogBuilder
             Strategy = (PartitionStrategy)row[11].Integer,
             Parent = row[12].Integer,
             Bound = SettingCells.ToBound(row[13]),
-            Inherits = row[14].Integer == 0 ? []
-                : [row[14].Integer, .. row[16].IsNull ? [] : row[16].Array.Elements.Select(static parent => parent.Integer)],
+            NumberedParents = [row[14].Integer, .. row[16].IsNull ? [] : row[16].Array.Elements.Select(static parent => parent.Integer)],
             HasHadHeirs = row[15].Boolean,
             Oid = row[5].Integer,
             Columns = [.. columns],

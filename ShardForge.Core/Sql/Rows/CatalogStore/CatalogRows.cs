@@ -51,8 +51,9 @@ internal static class CatalogRows
             SqlValue.From(table.StorageId), Texts(table.Options),
             SqlValue.From(table.IsUnlogged), SqlValue.From((long)table.ReplicaIdentity), SettingCells.Of(table.Statistics),
             SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound),
-            SqlValue.From(table.Inherits is [var first, ..] ? first : 0), SqlValue.From(table.HasHadHeirs),
-            table.Inherits is [_, _, ..] ? Cell.Array(SqlTypes.Int8, table.Inherits.Skip(1).Select(SqlValue.From)) : SqlValue.Null);
+            SqlValue.From(table.NumberedParents is [var first, ..] ? first : 0), SqlValue.From(table.HasHadHeirs),
+            table.NumberedParents is [_, _, ..]
+                ? Cell.Array(SqlTypes.Int8, table.NumberedParents.Skip(1).Select(SqlValue.From)) : SqlValue.Null);
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
