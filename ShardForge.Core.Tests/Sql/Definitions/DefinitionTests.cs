@@ -13,7 +13,8 @@ public sealed class DefinitionTests
     [Test]
     public async Task DDL_statements_match_PostgreSQL(
         [Values("DeferrableKeys.txt", "Indexes.txt", "Inheritance.txt", "Migrations.txt", "PartitionDdl.txt", "PartitionedRows.txt",
-            "PartitionTriggers.txt", "References.txt", "Settings.txt", "Tables.txt", "MultipleInheritance.txt", "NamesAndDependencies.txt")]
+            "PartitionTriggers.txt", "References.txt", "Settings.txt", "Tables.txt", "MultipleInheritance.txt", "NamesAndDependencies.txt",
+            "IndexReadiness.txt")]
         string file)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

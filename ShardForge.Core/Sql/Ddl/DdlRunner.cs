@@ -67,7 +67,7 @@ internal sealed class DdlRunner(DdlContext context)
             return Skip(absent);
         if (statement is ClusterTable cluster)
         {
-            new SettingAlterations(context).Run(cluster);
+            await new SettingAlterations(context).RunAsync(cluster).ConfigureAwait(false);
             return "CLUSTER";
         }
 

@@ -1,6 +1,8 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows.Locks;
@@ -37,6 +39,13 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             {
                 Column[] described = [.. table.Columns.Where(now => describesColumns && columns.Any(then => then.Id == now.Id))];
                 await AnalyzeAsync(table, described, cancellationToken).ConfigureAwait(false);
+
+                // A change of the definition keeps its lock until the commit.
+                if (IsOn("full") && IndexReadiness.IsChangedByCopy(table))
+                {
+                    await ResetIndexesAsync(table, cancellationToken).ConfigureAwait(false);
+                    continue;
+                }
             }
 
             // Outside a transaction block, PostgreSQL gives each table a transaction of its own, and so holds one lock at a time.
@@ -60,6 +69,13 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         CatalogImage catalog =
             await store.ReadCatalogAsync(store.Session.Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
         return catalog.FindTable(table.Id) ?? Omit(table, SqlState.UndefinedTable, "relation no longer exists");
+    }
+
+    private async ValueTask ResetIndexesAsync(Table table, CancellationToken cancellationToken)
+    {
+        store.LeaveSnapshot();
+        DdlContext context = new(store, plan.Catalog, plan.Evaluation, cancellationToken);
+        await IndexReadiness.RunAfterCopyAsync(await context.ReloadAsync().ConfigureAwait(false), table).ConfigureAwait(false);
     }
 
     /// <summary>Warns of a table that is left out, if the statement has named it.</summary>

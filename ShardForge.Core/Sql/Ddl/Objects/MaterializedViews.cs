@@ -62,6 +62,12 @@ internal sealed class MaterializedViews(DdlContext context)
     {
         DdlContext next = await context.ReloadAsync().ConfigureAwait(false);
         long rewrittenAs = refresh is { IsConcurrent: false } ? next.Catalog.GetTable(view.Id).StorageId : view.RewrittenAs;
+        if (refresh is { IsConcurrent: false } && next.Catalog.GetTable(view.Id) is var table
+            && table.Indexes.Any(IndexReadiness.IsCleared))
+        {
+            next.Change.Replace(table, IndexReadiness.AfterRewrite(table));
+        }
+
         next.Change.Put(view with { IsPopulated = withData, RewrittenAs = rewrittenAs });
         next.Change.Finish();
         if (!withData)

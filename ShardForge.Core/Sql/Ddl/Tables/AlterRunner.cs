@@ -249,7 +249,8 @@ internal sealed class AlterRunner(DdlContext context)
         {
             IsRepeatable = !differs,
         };
-        changed = column.Generated is not null || differs ? await _change.RebuildAsync(table, changed, rewrite).ConfigureAwait(false)
+        changed = column.Generated is not null || differs
+            ? await _change.RebuildAsync(table, IndexReadiness.AfterRewrite(changed), rewrite).ConfigureAwait(false)
             : column is { IsNotNull: true, Missing: null }
             ? await RebuildAsync(table, changed).ConfigureAwait(false) : Replace(table, changed);
         steps.AddConstraintsOf(add.Column);

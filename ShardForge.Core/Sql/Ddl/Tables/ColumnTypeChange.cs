@@ -29,7 +29,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         Scope scope = new(outer: null) { Tables = { names } };
         Column[] columns = [.. table.Columns];
         Dictionary<int, BoundExpression> values = [];
-        bool keepsRows = true;
+        bool keepsRows = true, rewritesInPostgres = false;
         foreach (SetColumnType set in sets)
         {
             int ordinal = AlterRunner.Find(table, set.Column, set.Position);
@@ -54,7 +54,9 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             RequireNoUsers(table, column);
             BoundExpression source =
                 value is CastValue cast && (cast.Type, cast.Modifier) == (type, changed.Modifier) ? cast.Operand : value;
-            keepsRows &= source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed)
+            bool keepsValues = source is SlotValue same && same.Slot == names.Columns[ordinal].UsedSlot && IsWider(column, changed);
+            rewritesInPostgres |= !keepsValues || WidthOf(column.Type) != WidthOf(changed.Type);
+            keepsRows &= keepsValues
                 && !table.Indexes.Any(index => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)));
             keepsRows &= Collation.HaveSameOrder(column.Type.Collation, type.Collation)
                 || !table.Indexes.Any(index => index.DependsOn(column));
@@ -67,6 +69,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         {
             Columns = columns,
         };
+        after = IndexReadiness.With(after, index => rewritesInPostgres || values.Keys.Any(i => index.DependsOn(columns[i])), isReady: true);
         TableBuilder.Verify(context, after);
         foreach (string text in after.Statistics.SelectMany(static each => each.Expressions))
             _ = RowExpression.Bind(after, text, isCondition: false);

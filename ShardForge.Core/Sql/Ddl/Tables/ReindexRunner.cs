@@ -26,8 +26,8 @@ internal sealed class ReindexRunner(DdlContext context)
             .DistinctBy(static table => table.Id))
         {
             Table table = context.Change.GetCurrent(found.Id);
-            if (table.Indexes.Any(index => IsWanted(index) && index.Marks.HasFlag(IndexMarks.NotReady)))
-                table = new TableChange(context).Replace(table, SettingAlterations.WithReadiness(table, IsWanted, isReady: true));
+            if (table.Indexes.Any(index => IsWanted(index) && IndexReadiness.IsCleared(index)))
+                table = new TableChange(context).Replace(table, IndexReadiness.With(table, IsWanted, isReady: true));
             if (table.Storage.LayoutOf(table.PrimaryKey).Refusal is not null)
             {
                 // Every index holds the primary key, so all of them are rebuilt with the rows.

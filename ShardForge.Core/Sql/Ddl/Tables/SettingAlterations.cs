@@ -1,7 +1,9 @@
 using System.Globalization;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
@@ -20,34 +22,39 @@ internal sealed class SettingAlterations(DdlContext context)
             ReplicaIdentity = (ReplicaIdentityKind)set.Kind,
         },
         SetClusterIndex set => Mark(table, set.Index is null ? null : FindClusterable(table, set.Index), IndexMarks.Clustered),
-        SetIndexReady set => WithReadiness(table, FindIndex(table, set.Index).Equals, set.IsReady),
+        SetIndexReady set => IndexReadiness.With(table, FindIndex(table, set.Index).Equals, set.IsReady),
         SetPersistence set => WithPersistence(table, set.Persistence == TablePersistence.Unlogged),
         SetColumnSetting set => Change(table, set.Column, column => With(column, set.Setting)),
         _ => Change(table, ((SetColumnOption)action).Column, column => WithOptions(column, ((SetColumnOption)action).Options)),
     };
 
-    /// <summary>Runs CLUSTER, which only marks the index. The rows stay in the order of their primary key.</summary>
-    public void Run(ClusterTable cluster)
+    /// <summary>Runs CLUSTER, which only marks indexes. The rows stay in the order of their primary key.</summary>
+    public async ValueTask RunAsync(ClusterTable cluster)
     {
-        if (cluster.Table is null)
-            return;
-        context.Finder.GetOwn(ObjectKind.Table, cluster.Table);
-        Table table = context.CreatePlan().GetTable(cluster.Table);
-        if (cluster.Index is null && !table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.Clustered)))
+        IEnumerable<Table> tables = cluster.Table is null
+            ? context.Catalog.Tables.Where(table => IsClustered(table) && !SchemaNames.IsTemporary(table.Schema)
+                && context.Catalog.Security.Owns(context.Evaluation.Server!.User, Oids.Of(table.Id)))
+            : context.Catalog.TreeOf(MarkClustered(cluster, cluster.Table));
+        foreach (Table table in tables)
+            await IndexReadiness.RunAfterCopyAsync(context, table).ConfigureAwait(false);
+    }
+
+    private static bool IsClustered(Table table) => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.Clustered));
+
+    private Table MarkClustered(ClusterTable cluster, ObjectName name)
+    {
+        context.Finder.GetOwn(ObjectKind.Table, name);
+        Table table = context.CreatePlan().GetTable(name);
+        if (cluster.Index is null && !IsClustered(table))
             throw new SqlException(SqlState.UndefinedObject, $"there is no previously clustered index for table \"{table.Name}\"");
         if (cluster.Index is null || (table.IsPartitioned && FindClusterable(table, cluster.Index) is not null))
-            return;
+            return table;
         context.Change.Replace(table, Apply(table, new SetClusterIndex(cluster.Position, cluster.Index)));
         context.Change.Finish();
+        return table;
     }
 
     // ---- indexes
-
-    public static Table WithReadiness(Table table, Func<TableIndex, bool> isChosen, bool isReady) => table with
-    {
-        Indexes = [.. table.Indexes.Select(index => !isChosen(index) ? index
-            : index with { Marks = isReady ? index.Marks & ~IndexMarks.NotReady : index.Marks | IndexMarks.NotReady })],
-    };
 
     private static Table Mark(Table table, TableIndex? chosen, IndexMarks mark) => table with
     {
@@ -99,7 +106,7 @@ internal sealed class SettingAlterations(DdlContext context)
         if (others.FirstOrDefault(each => each.Table.Id != table.Id && each.Table.IsUnlogged != isUnlogged) is not { } other
             || table.IsUnlogged == isUnlogged)
         {
-            return table with { IsUnlogged = isUnlogged };
+            return table.IsUnlogged == isUnlogged ? table : IndexReadiness.AfterRewrite(table) with { IsUnlogged = isUnlogged };
         }
 
         throw new SqlException(SqlState.InvalidTableDefinition, $"could not change table \"{table.Name}\" to {WordOf(isUnlogged)} "

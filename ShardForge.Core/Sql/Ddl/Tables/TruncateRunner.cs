@@ -71,7 +71,9 @@ internal sealed class TruncateRunner(DdlContext context)
 
     private void Empty(Table old, bool restartsIdentity)
     {
-        context.Change.Replace(old, old with { StorageId = context.Change.TakeId(), Epoch = null });
+        // A statement that only implies this one decides about its indexes itself.
+        Table table = context.Evaluation.SkipsPrivilegeChecks ? old : IndexReadiness.AfterCopy(old);
+        context.Change.Replace(old, table with { StorageId = context.Change.TakeId(), Epoch = null });
         if (restartsIdentity)
         {
             foreach (Sequence sequence in context.Catalog.SequencesOf(old.Id))
