@@ -32,7 +32,8 @@ public sealed class PlacementRuleTests
         await cluster.StopAsync(1);
         await cluster.RestartAsync(1);
         HealthProblem unmet = await cluster[2].UntilProblemAsync(HealthProblemKinds.Placement,
-            static problem => problem.Node is null && problem.Text.StartsWith("The placement rules", StringComparison.Ordinal));
+            static problem => problem.Node is null && problem.Text.StartsWith("The placement rules", StringComparison.Ordinal)
+                && !problem.Text.Contains("that are up", StringComparison.Ordinal));
         Assert.That(unmet.Text,
             Is.EqualTo("The placement rules (replica.require disk=ssd) admit only node-1, but each shard needs 2 replicas."));
         await cluster[2].UntilProblemAsync(
