@@ -182,6 +182,30 @@ public sealed class DatabaseTests
     }
 
     [Test]
+    public async Task A_session_that_force_has_missed_is_terminated_when_it_notices_the_drop()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("create database missed");
+        ShardForgeDataSource source = node.Sql.ForDatabase("missed");
+        await using ShardForgeConnection holder = await source.OpenConnectionAsync(), writer = await source.OpenConnectionAsync(),
+            idle = await source.OpenConnectionAsync(), sleeper = await source.OpenConnectionAsync();
+        await holder.RunAsync("create table t (id serial, n int); select pg_advisory_lock(1)");
+        Task writing = writer.RunAsync("insert into t (n) select 1 from pg_advisory_lock(1)");
+        Task sleeping = sleeper.RunAsync("select pg_sleep(80)");
+        await SqlCalls.UntilAsync(async () => await holder.RunAsync("select count(*) from pg_locks where not granted") == "1", "the wait");
+
+        // These are like sessions that connect after the drop has looked for users.
+        foreach (ShardForgeConnection late in (ShardForgeConnection[])[holder, writer, idle])
+            node.Node.Sql.Clients.Remove(late.Session.Activity);
+        await node.RunAsync("drop database missed with (force)");
+        await holder.CloseAsync();
+
+        Assert.That(await StateAsync(writing), Is.EqualTo("57P01"));
+        Assert.That(await StateAsync(sleeping), Is.EqualTo("57P01"));
+        Assert.That(await StateAsync(idle.RunAsync("table t")), Is.EqualTo("57P01"));
+    }
+
+    [Test]
     [Category("Slow")]
     public async Task A_database_that_is_used_on_another_node_is_not_dropped_renamed_or_copied()
     {

@@ -43,7 +43,8 @@ public sealed class ObjectTests
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
             "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "Evaluation", "EventTriggers", "Functions",
-            "InternalTriggers", "Operators", "Plpgsql", "Rights", "Rules", "SettingOrder", "Temporary", "Triggers", "Values", "Views")]
+            "InternalTriggers", "Operators", "Plpgsql", "Rights", "Rules", "SettingOrder", "Temporary", "Triggers", "Values", "Views",
+            "VolatileBranches")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

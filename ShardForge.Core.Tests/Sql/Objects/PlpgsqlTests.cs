@@ -139,6 +139,31 @@ public sealed class PlpgsqlTests
         Assert.That(await connection.RunAsync("select spin()").StateAsync(), Is.EqualTo("57014"));
     }
 
+    [TestCase("volatile", "loop end loop")]
+    [TestCase("volatile", "perform pg_sleep(1000)")]
+    [TestCase("volatile", "insert into t values (2); perform spin()")]
+    [TestCase("volatile", "begin perform spin(); exception when others then return 'others'; end")]
+    [TestCase("stable", "perform from generate_series(1, 1000000) a, generate_series(1, 1000000) b where a + b = 0")]
+    public async Task A_handler_catches_the_timeout_of_a_PostgreSQL_client(string volatility, string work)
+    {
+        await using Wire.WireNode node = await Wire.WireNode.OpenAsync();
+        await node.ExecuteAsync($"""
+            create table t (n int);
+            insert into t values (1);
+            create function spin() returns int language plpgsql as 'begin loop end loop; end';
+            create function try() returns text language plpgsql {volatility} as $$
+                begin {work}; exception when query_canceled then return sqlerrm || ' ' || (select sum(n) from t); end $$
+            """);
+        await using NpgsqlConnection connection = await node.Clients.OpenConnectionAsync();
+        await using NpgsqlCommand limit = new("set statement_timeout = '2s'", connection), call = new("select try()", connection);
+        await using NpgsqlCommand afterwards =
+            new("do 'begin begin null; exception when query_canceled then null; end; perform spin(); end'", connection);
+        await limit.ExecuteNonQueryAsync();
+
+        Assert.That(await call.ExecuteScalarAsync(), Is.EqualTo("canceling statement due to statement timeout 1"));
+        Assert.That(Assert.ThrowsAsync<PostgresException>(afterwards.ExecuteNonQueryAsync)!.MessageText, Does.EndWith("timeout"));
+    }
+
     [Test]
     public async Task A_client_gets_the_fields_of_a_notice_and_the_context_of_an_error()
     {

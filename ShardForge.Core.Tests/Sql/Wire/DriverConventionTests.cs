@@ -63,6 +63,55 @@ public sealed class DriverConventionTests
         Assert.That(await AskAsync(client, Query("move 1 p")), Does.Contain("34000"));
     }
 
+    // Each step is a simple query, or one of the words in brackets, which bind and execute the portal p.
+    [TestCase("begin|[bind]|move 0 p|move 2 p|move relative 0 p|move all p|move 0 p", "BEGIN|12|MOVE 0|MOVE 2|MOVE 1|MOVE 1|MOVE 0")]
+    [TestCase("begin|[bind]|move 1 p; move 1 p|[next]", "BEGIN|12|MOVE 1 MOVE 1|3")]
+    [TestCase("begin|[bind]|fetch p", "BEGIN|12|0A000")]
+    [TestCase("begin|[bind]|move backward 1 p", "BEGIN|12|0A000")]
+    [TestCase("begin|[bind]|close p|[next]", "BEGIN|12|CLOSE CURSOR|34000")]
+    [TestCase("begin|[bind]|close all|[bind]", "BEGIN|12|CLOSE CURSOR ALL|12")]
+    [TestCase("begin|[bind]|declare p cursor for select 1", "BEGIN|12|42P03")]
+    [TestCase("begin|declare p cursor for select 1|[bind]", "BEGIN|DECLARE CURSOR|42P03")]
+    [TestCase("begin|[bind]|commit and chain|[next]", "BEGIN|12|COMMIT|34000")]
+    [TestCase("begin|savepoint s|[bind]|[next]|rollback to s|move p", "BEGIN|SAVEPOINT|12|1|ROLLBACK|34000")]
+    [TestCase("begin|savepoint s|[bind]|[next]|rollback to s|[bind]|[next]", "BEGIN|SAVEPOINT|12|1|ROLLBACK|12|1")]
+    [TestCase("begin|savepoint s|[bind]|wrong|[next]|rollback to s|[next]", "BEGIN|SAVEPOINT|12|42601|25P02|ROLLBACK|34000")]
+    [TestCase("begin|[bind]|savepoint s|[next]|rollback to s|[next]", "BEGIN|12|SAVEPOINT|1|ROLLBACK|2")]
+    [TestCase("begin|[bind error]|savepoint s|move all p|rollback to s|[next]", "BEGIN|12|SAVEPOINT|22012|ROLLBACK|55000")]
+    public async Task A_named_portal_behaves_like_a_cursor(string steps, string answers)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+        List<string> found = [];
+        foreach (string step in steps.Split('|'))
+        {
+            string answer = await AskAsync(client, step switch
+            {
+                "[bind]" => BindPortal("select generate_series(1, 3)") + Message("S", ""),
+                "[bind error]" => BindPortal("select 1 / (2 - i) from generate_series(1, 3) i") + Message("S", ""),
+                "[next]" => Message("E", "p\0" + Number(1)) + Message("S", ""),
+                _ => Query(step),
+            });
+            found.Add(answer.EndsWith("ZE", StringComparison.Ordinal) ? answer.Split('\0').First(static field => field is ['C', ..])[1..]
+                : answer is ['D', .., char digit, 's', 'Z', 'T'] ? $"{digit}"
+                : ("\0" + answer[..^2]).Replace("\0C", " ").Trim('\0', ' '));
+        }
+
+        Assert.That(string.Join('|', found), Is.EqualTo(answers));
+    }
+
+    [Test]
+    public async Task Move_without_a_Sync_before_it_commits_the_implicit_transaction()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+
+        Assert.That(await AskAsync(client, BindPortal("select generate_series(1, 3)") + Query("move 2 p")), Is.EqualTo("12CMOVE 2\0ZI"));
+        Assert.That(await AskAsync(client, Query("move 1 p")), Does.Contain("34000"));
+    }
+
+    private static string BindPortal(string text) => Message("P", $"\0{text}\0\0\0") + Message("B", "p\0\0\0\0\0\0\0\0");
+
     [Test]
     public async Task A_binary_cursor_gives_binary_rows_unless_Bind_chooses_the_format()
     {

@@ -3,6 +3,7 @@ using System.Runtime.ExceptionServices;
 using ShardForge.Common;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -117,7 +118,8 @@ internal sealed class CommandExecution : IDisposable
         }
         catch (Exception error)
         {
-            if (End(error) is ShardForgeSqlException translated)
+            Exception cause = await DroppedDatabase.ExplainAsync(_session, error, _cancel.Token).ConfigureAwait(false);
+            if (End(cause) is ShardForgeSqlException translated)
                 ExceptionDispatchInfo.Throw(translated);
             throw;
         }
@@ -173,6 +175,10 @@ internal sealed class CommandExecution : IDisposable
         _current = _scripts.Length;
         if (ErrorTranslation.Translate(error) is not { } translated)
             return null;
+
+        // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
+        if (_session.Activity.IsTerminated && translated.SqlState != SqlState.OutcomeUnknown)
+            translated = DroppedDatabase.Terminate(_session);
         _session.CountError(translated.SqlState);
         if (translated.SqlState == SqlState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested
             && !_session.Activity.HasCancelled(_cancel))

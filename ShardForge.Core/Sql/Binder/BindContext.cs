@@ -58,6 +58,9 @@ internal abstract class BindContext
     /// <summary>Whether the expression has no plan around it, so that a routine cannot run as a step before it.</summary>
     public bool RefusesSteps { get; set; }
 
+    /// <summary>Whether the expressions will run in a plan, so that a part of one may become a step.</summary>
+    public bool MayAddSteps => !RefusesSteps && Written is null && !OnlyBinds;
+
     /// <summary>Collects the privilege errors of the CTE that is being bound, or is null if they are thrown at once.</summary>
     public DeferredDenial? Denial { get; set; }
 
@@ -132,6 +135,9 @@ internal abstract class BindContext
 
     /// <summary>Whether a step that has been bound so far calls <c>set_config</c>.</summary>
     public bool ChangesSettings { get; set; }
+
+    /// <summary>The lists that are known to need steps, by their syntax, so that nested ones are not bound twice at each level.</summary>
+    public Dictionary<object, CallOrder>? OrderedLists { get; set; }
 
     public SequenceUse Sequences { get; } = new();
 
@@ -262,6 +268,9 @@ internal abstract class BindContext
 
     /// <summary>Plans a query that returns one row without columns.</summary>
     public abstract IBoundQuery PlanSingleRow();
+
+    /// <summary>Plans a query that returns the value of an expression over the outer row.</summary>
+    public abstract IBoundQuery PlanValue(BoundExpression value);
 
     /// <summary>Binds a call of a user-defined function or procedure, or returns null if a built-in function is meant.</summary>
     public abstract BoundExpression? TryBindRoutine(FunctionCall call, Scope scope);

@@ -65,7 +65,7 @@ internal sealed class ExpressionBinder
         using CastTable.Scope casts = CastTable.Include(_plan.Operators.ImplicitCasts);
         StackGuard.Check();
         int firstSubquery = scope.Subqueries.Count;
-        BoundExpression bound = BindAsWritten(expression, scope);
+        BoundExpression bound = OrderedCalls.Place(_plan, scope, BindAsWritten(expression, scope));
         _plan.Written?.Syntax.TryAdd(bound, expression);
         if (expression is FunctionCall ? VolatilityCheck.IsVolatile(bound) || scope.Subqueries is [.., { IsVolatileCall: true }]
             : bound is FunctionValue { Function.Volatility: Volatility.Volatile })
@@ -359,8 +359,7 @@ internal sealed class ExpressionBinder
     {
         (int firstStep, Expression? factored) = (scope.Subqueries.Count, ReferenceEquals(or, _split) ? or.Operands[0] : null);
         BoundExpression[] branches = new BranchGuards(_plan, scope).BindInTurn(or.Operands,
-            operand => BindCondition(operand, scope, "OR", isSplit: ReferenceEquals(operand, factored)),
-            static value => new BooleanTestValue(value, expected: true, isNegated: true));
+            operand => BindCondition(operand, scope, "OR", isSplit: ReferenceEquals(operand, factored)), BranchGuards.IsNotTrue);
         if (factored is not null && scope.Subqueries.Count > firstStep)
             new BranchGuards(_plan, scope).GuardConjuncts(branches, firstStep);
         return branches;
@@ -512,24 +511,23 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindCase(CaseExpression @case, BoundExpression? operand, Scope scope)
     {
-        BranchGuards guards = new(_plan, scope);
-        BoundExpression[] conditions = new BoundExpression[@case.Branches.Count];
-        BoundExpression[] values = new BoundExpression[conditions.Length];
+        BranchGuards guards = new(_plan, scope) { SharesOperand = operand is not null && VolatilityCheck.IsVolatile(operand) };
+        BoundExpression[] values = new BoundExpression[@case.Branches.Count];
         foreach ((int index, CaseBranch branch) in @case.Branches.Index())
         {
-            conditions[index] = guards.Bind(() => operand is null
-                ? BindCondition(branch.When, scope, "CASE/WHEN") : Equal(operand, Bind(branch.When, scope), branch.When.Position));
-            values[index] = guards.Bind(() => Bind(branch.Then, scope), conditions[index]);
-            guards.Pass(new BooleanTestValue(conditions[index], expected: true, isNegated: true));
+            guards.Test(guards.Bind(() => operand is null
+                ? BindCondition(branch.When, scope, "CASE/WHEN") : Equal(operand, Bind(branch.When, scope), branch.When.Position)),
+                BranchGuards.IsNotTrue);
+            values[index] = guards.Bind(() => Bind(branch.Then, scope), isTaken: true);
         }
 
         // As in PostgreSQL, the ELSE result comes first when the common type is resolved.
         BoundExpression otherwise = guards.Bind(() => Bind(@case.Else ?? new NullLiteral(0), scope));
         BoundExpression[] results = ToCommonType("CASE", [otherwise, .. values], @case.Position);
         List<BoundExpression> branches = [];
-        for (int i = 0; i < conditions.Length; i++)
+        for (int i = 0; i < values.Length; i++)
         {
-            branches.Add(conditions[i]);
+            branches.Add(guards.Tested[i]);
             branches.Add(results[i + 1]);
         }
 

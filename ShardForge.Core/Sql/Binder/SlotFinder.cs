@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -107,4 +108,19 @@ internal static class VolatilityCheck
 
         return false;
     }
+
+    public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
+    {
+        // I/O casts and || are marked stable because the text form of some types depends on settings. For other types they are immutable.
+        CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
+            HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
+        _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),
+    };
+
+    /// <summary>
+    /// Returns whether a type's input and output functions are immutable in PostgreSQL: they depend on no time zone, date style or catalog.
+    /// </summary>
+    private static bool HasOneText(SqlType type) => !type.Base.Name.StartsWith("reg", StringComparison.Ordinal)
+        && type.Base.Category is TypeCategory.Boolean or TypeCategory.Numeric or TypeCategory.String or TypeCategory.Network
+            or TypeCategory.BitString or TypeCategory.User;
 }

@@ -53,6 +53,9 @@ internal abstract class PlanNode
     /// <summary>Returns the same facts as <see cref="Describe"/>, under the keys of EXPLAIN (FORMAT JSON).</summary>
     public virtual IEnumerable<(string Key, string? Value)> DescribeParts() => [("Node Type", Describe())];
 
+    protected static IEnumerable<(string Key, string? Value)> DescribeChange(string operation, string relation) =>
+        [("Node Type", "ModifyTable"), ("Operation", operation), ("Relation Name", relation)];
+
     /// <summary>
     /// Whether the operator has to run for one outer row at a time, because a call may depend on the side effects of earlier calls, as with
     /// <c>pg_advisory_lock</c>.

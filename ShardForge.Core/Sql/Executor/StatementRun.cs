@@ -69,11 +69,14 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     }
 
     /// <summary>Returns a copy that reads through another view of the store.</summary>
-    public StatementRun With(IRowStore store) => With(store, Context);
+    public StatementRun With(IRowStore store) => Copy(store, Context, Cancellation);
 
-    public StatementRun With(EvaluationContext context) => With(Store, context);
+    public StatementRun With(EvaluationContext context) => Copy(Store, context, Cancellation);
 
-    private StatementRun With(IRowStore store, EvaluationContext context) => new()
+    /// <summary>Returns a copy that follows the cancellation token of a PL/pgSQL block.</summary>
+    public StatementRun ForBlock(EvaluationContext context, CancellationToken cancellation) => Copy(Store, context, cancellation);
+
+    private StatementRun Copy(IRowStore store, EvaluationContext context, CancellationToken cancellation) => new()
     {
         Access = Access,
         IsRowByRow = IsRowByRow,
@@ -84,7 +87,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
         Width = Width,
         FastPaths = FastPaths,
         TransactionId = TransactionId,
-        Cancellation = Cancellation,
+        Cancellation = cancellation,
         Memory = Memory,
         References = References,
         SharesReferences = true,

@@ -121,6 +121,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         session.Client = new ConnectedClient(session, socket.RemoteEndPoint as IPEndPoint, Signal)
         {
             ServerAddress = socket.LocalEndPoint as IPEndPoint,
+            Traps = Running,
         };
         session.Settings.LogIn(role, context.Options.ConnectionsMax);
         StoredSettings.Apply(session, login.Catalog);

@@ -4,6 +4,7 @@ using ShardForge.Sql.PgWire.Queries;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.PgWire;
@@ -77,7 +78,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 }
                 catch (Exception error) when (error is not (IOException or ObjectDisposedException))
                 {
-                    Fail(error);
+                    Fail(await DroppedDatabase.ExplainAsync(session, error, connection.Aborted).ConfigureAwait(false));
                 }
 
                 if (type is not ('Q' or 'S' or 'F'))
@@ -110,7 +111,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
     {
-        'Q' => _extended.QueryAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), _simple, aborted),
+        'Q' => _simple.RunAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), aborted),
         'P' or 'B' or 'D' => PrepareAsync(type, body),
         'E' => _extended.ExecuteAsync(body, aborted),
         'C' => _extended.CloseAsync(body),

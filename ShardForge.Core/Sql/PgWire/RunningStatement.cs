@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.PgWire;
@@ -8,13 +9,16 @@ namespace ShardForge.Sql.PgWire;
 /// </summary>
 /// <remarks>A suspended portal resumes with the same token, so the token is replaced only after it has been cancelled.</remarks>
 [SuppressMessage("Design", "CA1001", Justification = "End stops the timer; a signal may still arrive after the connection has ended.")]
-internal sealed class RunningStatement(TimeProvider timeProvider)
+internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
 {
+    private const string TimeoutMessage = "canceling statement due to statement timeout";
+
     private readonly Lock _gate = new();
-    private CancellationTokenSource _source = new(Timeout.InfiniteTimeSpan, timeProvider);
+    private readonly Stack<CancelTrap> _traps = new();
+    private CancellationTokenSource _source = new();
+    private CancellationTokenSource? _clock;
     private Cause _cause;
     private bool _isRunning;
-    private bool _hasClock;
 
     private enum Cause
     {
@@ -29,7 +33,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
         lock (_gate)
         {
             if (!_isRunning && _source.IsCancellationRequested && _cause != Cause.Abort)
-                (_source, _cause) = (new CancellationTokenSource(Timeout.InfiniteTimeSpan, timeProvider), Cause.Timeout);
+                _source = new CancellationTokenSource();
             _isRunning = true;
             SetClock(timeout);
             return _source.Token;
@@ -45,13 +49,21 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
         }
     }
 
+    // Each statement has a clock of its own, so that one which fires late cannot cancel the next statement.
     private void SetClock(TimeSpan timeout)
     {
-        if (timeout > TimeSpan.Zero)
-            _source.CancelAfter(timeout);
-        else if (_hasClock)
-            _source.CancelAfter(Timeout.InfiniteTimeSpan);
-        _hasClock = timeout > TimeSpan.Zero;
+        _clock?.Dispose();
+        _clock = timeout > TimeSpan.Zero ? new CancellationTokenSource(timeout, timeProvider) : null;
+        _clock?.Token.UnsafeRegister(static (self, clock) => ((RunningStatement)self!).OnTimeout(clock), this);
+    }
+
+    private void OnTimeout(CancellationToken clock)
+    {
+        lock (_gate)
+        {
+            if (_clock?.Token == clock)
+                Cancel(Cause.Timeout);
+        }
     }
 
     /// <summary>Cancels the running statement. A request that arrives between statements is ignored.</summary>
@@ -64,12 +76,35 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
     {
         lock (_gate)
         {
-            if (_cause == Cause.Abort || (!_isRunning && cause == Cause.Request))
+            if (_cause == Cause.Abort || (cause != Cause.Abort && (!_isRunning || _source.IsCancellationRequested)))
                 return;
             _cause = cause;
 
             // The token is cancelled at once, and the statement's callbacks run on another thread, outside the lock.
-            _ = _source.CancelAsync();
+            if (cause != Cause.Abort && _traps.TryPeek(out CancelTrap? trap))
+                trap.Fire(new(SqlState.Cancelled, cause == Cause.Timeout ? TimeoutMessage : "canceling statement due to user request"));
+            else
+                _ = _source.CancelAsync();
+        }
+    }
+
+    public CancelTrap Set(CancellationToken outer)
+    {
+        CancelTrap trap = new(outer);
+        lock (_gate)
+            _traps.Push(trap);
+        return trap;
+    }
+
+    public void Remove(CancelTrap trap)
+    {
+        trap.Close();
+        lock (_gate)
+        {
+            CancelTrap newest = _traps.Pop();
+            Invariant.Check(newest == trap);
+            if (trap.Error is not null)
+                Cancel(_cause);
         }
     }
 
@@ -79,7 +114,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider)
         lock (_gate)
         {
             return error.SqlState == SqlState.Cancelled && _cause == Cause.Timeout && _source.IsCancellationRequested
-                ? new SqlException(error.SqlState, "canceling statement due to statement timeout") : error;
+                ? new SqlException(error.SqlState, TimeoutMessage) : error;
         }
     }
 }

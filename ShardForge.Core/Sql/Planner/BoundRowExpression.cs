@@ -53,7 +53,7 @@ internal sealed class BoundRowExpression : RowExpression
             throw SqlException.NotSupported("A function with tables, EXECUTE, SECURITY DEFINER or settings, in an index,");
         }
 
-        if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !IsImmutable(Value))
+        if (scope.Subqueries.Count > 0 || plan.Types.HasReadClock || !VolatilityCheck.IsImmutable(Value))
             throw NotImmutable(isCondition);
     }
 
@@ -97,19 +97,4 @@ internal sealed class BoundRowExpression : RowExpression
         ArrayComparisonValue any => [any.Comparison],
         _ => (SqlFunction[])[],
     });
-
-    public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
-    {
-        // I/O casts and || are marked stable because the text form of some types depends on settings. For other types they are immutable.
-        CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
-            HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
-        _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),
-    };
-
-    /// <summary>
-    /// Returns whether a type's input and output functions are immutable in PostgreSQL: they depend on no time zone, date style or catalog.
-    /// </summary>
-    private static bool HasOneText(SqlType type) => !type.Base.Name.StartsWith("reg", StringComparison.Ordinal)
-        && type.Base.Category is TypeCategory.Boolean or TypeCategory.Numeric or TypeCategory.String or TypeCategory.Network
-            or TypeCategory.BitString or TypeCategory.User;
 }

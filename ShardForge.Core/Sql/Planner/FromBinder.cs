@@ -32,6 +32,8 @@ internal sealed class FromBinder(PlanContext plan)
         List<JoinItem> items = [];
         foreach (TableSource source in sources)
             items.AddRange(Bind(source, scope, conditions));
+        if (items.Count > 1)
+            FunctionItem.KeepOrder(items);
         return items;
     }
 

@@ -49,9 +49,6 @@ internal sealed class PlanContext : BindContext
     /// <summary>Whether a built-in function runs as a plan step, because it may have to wait.</summary>
     public bool HasWaitingCall { get; set; }
 
-    /// <summary>The select lists that are known to need <see cref="CallOrder.Steps"/>, so that nested ones are not tried again.</summary>
-    public HashSet<SelectBody> OrderedSelects => field ??= new(ReferenceEqualityComparer.Instance);
-
     /// <summary>Whether an INSERT takes its rows from the <c>literal_rows</c> fast path.</summary>
     public bool HasLiteralRows { get; set; }
 
@@ -120,6 +117,8 @@ internal sealed class PlanContext : BindContext
 
     public override IBoundQuery PlanSingleRow() => new QueryPlan(new SingleRowNode().Expect(1, 0), [], IsCorrelated: false);
 
+    public override IBoundQuery PlanValue(BoundExpression value) => OrderedCallNode.Plan(this, value);
+
     public override BoundExpression? TryBindRoutine(FunctionCall call, Scope scope) => new RoutineBinder(this).TryBind(call, scope) switch
     {
         { Instance.Routine.ReturnsSet: true } routine => TableFunctionBinder.BindInSelect(routine, call, scope),
@@ -155,6 +154,5 @@ internal sealed class PlanContext : BindContext
         : call.Name.Name == TextSearchQueryNode.Rewrite && arguments.Length == 2
             ? TextSearchQueryNode.Bind(
                 this, call.Name.Name, new CallBinder(this, Expressions).BindArguments(call, arguments).Arguments, scope)
-        : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope)
-        : OrderedCallNode.TryBind(this, call, arguments, scope);
+        : SessionCall.IsSessionFunction(call.Name.Name) ? SessionCall.Bind(this, call, arguments, scope) : null;
 }

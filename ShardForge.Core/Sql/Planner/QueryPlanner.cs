@@ -63,7 +63,8 @@ internal sealed class QueryPlanner(PlanContext plan)
         for (int i = 0; i < rows.Length; i++)
         {
             IReadOnlyList<Expression> row = values.Rows[i];
-            rows[i] = RowBinder.HasStar(row) ? new RowBinder(plan).BindList(row, scope) : plan.Expressions.BindAll(row, scope);
+            rows[i] = OrderedCalls.Bind(plan, scope, row,
+                () => RowBinder.HasStar(row) ? new RowBinder(plan).BindList(row, scope) : plan.Expressions.BindAll(row, scope));
             if (rows[i].Length != rows[0].Length)
                 throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", row[0].Position);
             inner[i] = [.. scope.Subqueries];

@@ -79,13 +79,11 @@ internal sealed class SelectPlanner(PlanContext plan)
         if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
             throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
         Begin();
-        scope.Calls = plan.OrderedSelects.Contains(select) ? CallOrder.Steps : CallOrder.Plain;
+        OrderedCalls.Begin(plan, scope, select);
         List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
-        if (OrderedCallNode.AreNeeded(select, scope))
+        if (scope.Subqueries.Count + scope.Tables.Count > 0 && OrderedCalls.Restart(plan, scope, select, first: 0,
+            isCompared: select is not { GroupBy: [], IsDistinct: false, DistinctOn: [] } || scope.Aggregates!.Calls.Count > 0))
         {
-            plan.OrderedSelects.Add(select);
-            scope.Calls = CallOrder.Steps;
-            scope.Subqueries.Clear();
             Begin();
             columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
         }

@@ -41,7 +41,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
     public FunctionItem Bind(FunctionTable source, Scope scope)
     {
         int firstInner = scope.Subqueries.Count;
-        Bound[] functions = [.. source.Functions.SelectMany(function => Spread(function).Select(each => Bind(each, scope)))];
+        Bound[] functions = OrderedCalls.Bind<Bound[]>(plan, scope, source,
+            () => [.. source.Functions.SelectMany(function => Spread(function).Select(each => Bind(each, scope)))]);
         string name = source.Alias?.Name ?? functions[0].Call.Name;
         List<(string Name, SqlType Type)> shown = [.. functions.SelectMany(static function => function.Columns)];
 

@@ -120,6 +120,7 @@ internal static class SessionStatements
             session.Notices.Add("WARNING", SqlState.NoActiveTransaction, "there is no transaction in progress");
         }
 
+        session.Cursors.Portals?.EndSince(mark: 0);
         TransactionModes? next = chains ? transaction.Modes : null;
         bool isCommitted = commits && await session.CommitAsync(cancellationToken).ConfigureAwait(false);
 #pragma warning disable CA1849 // It does not block. ScriptRun waits for the release of the locks after the statement.

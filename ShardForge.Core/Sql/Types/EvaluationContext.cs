@@ -27,19 +27,19 @@ internal sealed record EvaluationContext
     /// <summary>The default settings in UTC, without a session, for values that depend on no setting.</summary>
     public static EvaluationContext Default { get; } = new();
 
-    public SqlTimeZone TimeZone { get; init; } = SqlTimeZone.Utc;
+    public SqlTimeZone TimeZone { get => Changed?.TimeZone ?? field; init; } = SqlTimeZone.Utc;
 
-    public DateOrder DateOrder { get; init; }
+    public DateOrder DateOrder { get => Changed?.DateOrder ?? field; init; }
 
-    public DateStyle DateStyle { get; init; }
+    public DateStyle DateStyle { get => Changed?.DateStyle ?? field; init; }
 
-    public IntervalStyle IntervalStyle { get; init; }
+    public IntervalStyle IntervalStyle { get => Changed?.IntervalStyle ?? field; init; }
 
     /// <summary>The value of <c>extra_float_digits</c>. Above 0, floats are printed in their shortest exact form.</summary>
-    public int ExtraFloatDigits { get; init; } = 1;
+    public int ExtraFloatDigits { get => Changed?.ExtraFloatDigits ?? field; init; } = 1;
 
     /// <summary>Whether <c>bytea_output</c> is <c>escape</c>.</summary>
-    public bool EscapesBytes { get; init; }
+    public bool EscapesBytes { get => Changed?.EscapesBytes ?? field; init; }
 
     /// <summary>The fast paths that the session has switched off, and which the planner therefore does not choose.</summary>
     public FastPaths DisabledFastPaths { get; init; }
@@ -78,10 +78,14 @@ internal sealed record EvaluationContext
     public TextSearchCatalog TextSearch { get => field ?? Host?.TextSearch ?? TextSearchCatalog.BuiltIn; init; }
 
     /// <summary>The value of <c>default_text_search_config</c>.</summary>
-    public string TextSearchConfiguration { get; init; } = TextSearchCatalog.DefaultConfiguration;
+    public string TextSearchConfiguration { get => Changed?.TextSearchConfiguration ?? field; init; } =
+        TextSearchCatalog.DefaultConfiguration;
 
     /// <summary>The schemas that are searched for unqualified names.</summary>
     public IReadOnlyList<string> SearchPath { get; init; } = ["public"];
+
+    /// <summary>The same, or the path that the running statement has set. Its own names were resolved before that.</summary>
+    public IReadOnlyList<string> CurrentPath => (RoutinePath is null ? Host?.ChangedPath : null) ?? SearchPath;
 
     /// <summary>The session's temporary schema, or null if it has none.</summary>
     public string? TemporarySchema { get; init; }
@@ -99,6 +103,8 @@ internal sealed record EvaluationContext
         cancellationToken == Cancellation ? this : this with { Cancellation = cancellationToken };
 
     private CancellationToken Cancellation { get; init; }
+
+    private IValueFormats? Changed => Host?.ChangedFormats;
 
     /// <summary>The call stack of running routines, or null outside any routine.</summary>
     public CallFrame? Frame { get; init; }
@@ -124,7 +130,7 @@ internal sealed record EvaluationContext
     /// The value of <c>current_schema</c>: the first existing schema in the search path, other than the temporary schema.
     /// </summary>
     public string? CurrentSchema =>
-        SearchPath.FirstOrDefault(name =>
+        CurrentPath.FirstOrDefault(name =>
         name != TemporarySchema && (Host is null || Host.HasSchema(name) || name == "pg_catalog"));
 
     public string ResolveSchema(string name) => name == "pg_temp" ? TemporarySchema ?? name : name;

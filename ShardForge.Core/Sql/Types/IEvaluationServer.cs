@@ -18,6 +18,12 @@ internal interface IEvaluationServer
     /// <summary>Changes a setting that any role may change, as SET does.</summary>
     void ChangeSetting(string name, string value);
 
+    /// <summary>The session's current formats if the running statement has changed a setting, and null otherwise.</summary>
+    IValueFormats? ChangedFormats { get; }
+
+    /// <summary>The session's current search path in the same case.</summary>
+    IReadOnlyList<string>? ChangedPath { get; }
+
     TextSearchCatalog TextSearch { get; }
 
     /// <summary>Sends a notice, unless the statement has sent it already. A function may call this on any thread.</summary>

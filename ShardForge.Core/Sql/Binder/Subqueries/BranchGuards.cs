@@ -17,18 +17,39 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
 {
     private const int RepeatedConditionsMax = 8;
 
-    private readonly List<BoundExpression> _passed = [];
-    private int _stableCount;       // The conditions at the start of the list that are known not to be volatile.
+    private readonly List<Func<BoundExpression, BoundExpression>> _passes = [];
 
-    /// <summary>Binds a branch that is evaluated only if no earlier branch was taken and <paramref name="condition"/> is true.</summary>
-    public BoundExpression Bind(Func<BoundExpression> bind, BoundExpression? condition = null)
+    // The conditions under which the first _passedCount tests let the evaluation go on. None of them is volatile.
+    private readonly List<BoundExpression> _passed = [];
+    private int _passedCount;
+    private bool _keepsStableTests;
+
+    /// <summary>Whether the tests compare a volatile operand, which has its value only while the whole expression is evaluated.</summary>
+    public bool SharesOperand { get; init; }
+
+    /// <summary>The values that choose the branch. A volatile one that guards a call is replaced by the result of a step.</summary>
+    public List<BoundExpression> Tested { get; } = [];
+
+    public static BoundExpression IsNotFalse(BoundExpression value) => new BooleanTestValue(value, expected: false, isNegated: true);
+
+    public static BoundExpression IsNotTrue(BoundExpression value) => new BooleanTestValue(value, expected: true, isNegated: true);
+
+    /// <summary>Records that later branches are reached only if the condition that <paramref name="passes"/> makes is true.</summary>
+    public void Test(BoundExpression value, Func<BoundExpression, BoundExpression> passes)
+    {
+        Tested.Add(value);
+        _passes.Add(passes);
+    }
+
+    /// <summary>Binds a branch that follows all tests. With <paramref name="isTaken"/>, it is the result of the last one.</summary>
+    public BoundExpression Bind(Func<BoundExpression> bind, bool isTaken = false)
     {
         int first = scope.Subqueries.Count;
         BoundExpression bound = bind();
 
         // Steps in the arguments of a window function get no guard, because other rows need their values.
-        if (scope.Subqueries.Count > first && (_passed.Count > 0 || condition is not null))
-            Guard(new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]), first, condition);
+        if (scope.Subqueries.Count > first && Tested.Count > 0)
+            Guard(new SubquerySet(scope.Subqueries[first..]).NeededBy([bound]), first, isTaken);
         return bound;
     }
 
@@ -41,43 +62,70 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
         {
             // The two conjuncts of BETWEEN share the steps of its operand, which belong to the first.
             List<Subquery> steps = unused.Take([part]);
-            if (steps.Count > 0 && _passed.Count > 0 && !common.Contains(part))
-                Guard(steps, first, condition: null);
-            if (IsNotFalse(part) is { } passed)
-                Pass(passed);
+            if (Tested.Count > 0 && !common.Contains(part))
+                Guard(steps, first, isTaken: false);
+            if (!VolatilityCheck.IsVolatile(part))
+                Test(part, IsNotFalse);
+        }
+
+        // A conjunct that a step has kept must not be evaluated again.
+        if (_keepsStableTests)
+        {
+            Queue<BoundExpression> tested = new(Tested);
+            branches[0] = new LogicValue(isAnd: true,
+                [.. Conjunction.Split(branches[0]).Select(part => VolatilityCheck.IsVolatile(part) ? part : tested.Dequeue())]);
         }
     }
 
-    /// <summary>Returns the guard that an operand of AND gives. A volatile one gives none, because its value could change.</summary>
-    public static BoundExpression? IsNotFalse(BoundExpression operand) =>
-        VolatilityCheck.IsVolatile(operand) ? null : new BooleanTestValue(operand, expected: false, isNegated: true);
-
-    private void Guard(List<Subquery> steps, int first, BoundExpression? condition)
+    private void Guard(List<Subquery> steps, int first, bool isTaken)
     {
-        while (_stableCount < _passed.Count && !VolatilityCheck.IsVolatile(_passed[_stableCount]))
-            _stableCount++;
-
-        // A volatile guard might give a different answer when the expression itself is evaluated. An unused sequence value does no harm.
-        if (_stableCount < _passed.Count || (condition is not null && VolatilityCheck.IsVolatile(condition)))
-        {
-            if (steps.Exists(static step => step.Query.RunsStatementsOrWaits))
-                throw SqlException.NotSupported("A function that runs statements or waits, under a volatile condition,");
+        if (steps.Count == 0)
             return;
+        int position = steps.Min(step => scope.Subqueries.IndexOf(step, first));
+        bool hasCalls = steps.Exists(static step => step.Query.RunsStatementsOrWaits);
+        bool changesSettings = plan.MayAddSteps && steps.Exists(static step => step.ChangesSettings);
+
+        // Earlier steps may have been guarded by tests that these steps can change.
+        if (changesSettings && !_keepsStableTests)
+        {
+            (_keepsStableTests, _passedCount) = (true, 0);
+            _passed.Clear();
         }
 
-        if (_passed.Count > RepeatedConditionsMax && steps.Count > 0)
-            StorePassed(steps.Min(step => scope.Subqueries.IndexOf(step, first)));
-        LogicValue guard = new(isAnd: true, condition is null ? [.. _passed] : [.. _passed, condition]);
+        int count = isTaken ? Tested.Count - 1 : Tested.Count;
+        for (; _passedCount < count && TryKeep(_passedCount); _passedCount++)
+            _passed.Add(_passes[_passedCount](Tested[_passedCount]));
+        Shorten();
+        BoundExpression[] conditions = isTaken && _passedCount == count && TryKeep(count) ? [.. _passed, Tested[count]] : [.. _passed];
+        if (conditions.Length == 0)
+            return;
+        LogicValue guard = new(isAnd: true, conditions);
         foreach (Subquery step in steps)
             scope.Subqueries[scope.Subqueries.IndexOf(step, first)] = step with { Guards = [guard, .. step.Guards] };
-    }
 
-    private void StorePassed(int position)
-    {
-        SlotValue passed = Store(new LogicValue(isAnd: true, [.. _passed]), position);
-        _passed.Clear();
-        _passed.Add(new BooleanTestValue(passed, expected: true, isNegated: false));
-        _stableCount = 1;
+        // A test might give another answer when the expression itself is evaluated, if it is volatile or reads a setting that the steps
+        // change. So a step keeps its value. That is not worth it for a subquery or an unused sequence value, which do no harm.
+        bool TryKeep(int index)
+        {
+            if (changesSettings ? VolatilityCheck.IsImmutable(Tested[index]) : !VolatilityCheck.IsVolatile(Tested[index]))
+                return true;
+            if (hasCalls && SharesOperand)
+                throw SqlException.NotSupported("A function that runs statements or waits, in a CASE with a volatile operand,");
+            if (!hasCalls || !plan.MayAddSteps)
+                return false;
+            Shorten();
+            Tested[index] = OrderedCalls.AddStep(plan, scope, Tested[index], position++, [.. _passed]);
+            return true;
+        }
+
+        void Shorten()
+        {
+            if (_passed.Count <= RepeatedConditionsMax)
+                return;
+            SlotValue passed = Store(new LogicValue(isAnd: true, [.. _passed]), position++);
+            _passed.Clear();
+            _passed.Add(new BooleanTestValue(passed, expected: true, isNegated: false));
+        }
     }
 
     /// <summary>Inserts a step that evaluates a condition. Its slot is true or NULL.</summary>
@@ -100,19 +148,11 @@ internal sealed class BranchGuards(BindContext plan, Scope scope)
         return condition;
     }
 
-    /// <summary>Records that later branches are reached only if <paramref name="passed"/> is true.</summary>
-    public void Pass(BoundExpression passed) => _passed.Add(passed);
-
     public BoundExpression[] BindInTurn(IReadOnlyList<Expression> operands, Func<Expression, BoundExpression> bind,
-        Func<BoundExpression, BoundExpression?> isPassed)
+        Func<BoundExpression, BoundExpression> passes)
     {
-        BoundExpression[] bound = new BoundExpression[operands.Count];
-        foreach ((int index, Expression operand) in operands.Index())
-        {
-            if (isPassed(bound[index] = Bind(() => bind(operand))) is { } passed)
-                Pass(passed);
-        }
-
-        return bound;
+        foreach (Expression operand in operands)
+            Test(Bind(() => bind(operand)), passes);
+        return [.. Tested];
     }
 }

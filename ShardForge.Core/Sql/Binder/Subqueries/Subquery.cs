@@ -57,6 +57,9 @@ internal sealed record Subquery(SubqueryKind Kind, IBoundQuery Query, int Slot)
     /// <summary>Whether the function is declared stable or immutable, so that a call whose result is not read may be left out.</summary>
     public bool IsStable { get; init; }
 
+    /// <summary>Whether this is <c>set_config</c>, or a routine whose text shows that it changes a setting.</summary>
+    public bool ChangesSettings { get; init; }
+
     public bool IsVolatileCall => IsCall && !IsStable;
 
     public bool HasSideEffects => IsCall || Query.HasSideEffects;

@@ -9,6 +9,8 @@ namespace ShardForge.Sql.Catalog.Sessions;
 /// <summary>What a statement sees of the server: the catalog as of its snapshot, its session, and the role that it runs as.</summary>
 internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) : IEvaluationServer
 {
+    private bool _hasChangedSettings;
+
     public CatalogImage Catalog { get; } = catalog;
 
     public ICatalogSession Session { get; } = session;
@@ -47,6 +49,10 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
     /// <summary>What the system views have loaded for this statement. Only the PgCatalog stage knows its type.</summary>
     public object? LoadedState { get; set; }
 
+    IValueFormats? IEvaluationServer.ChangedFormats => _hasChangedSettings ? Session.Settings.View : null;
+
+    IReadOnlyList<string>? IEvaluationServer.ChangedPath => _hasChangedSettings ? Session.Settings.View.GetPath(Catalog) : null;
+
     string IEvaluationServer.UserName => NameOf(User);
 
     string IEvaluationServer.SessionUserName => NameOf(SessionUser);
@@ -55,9 +61,14 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
     public T SessionAs<T>()
         where T : class, ICatalogSession => (T)Session;
 
-    public ServerView As(Role role) => new(Catalog, Session) { User = role, Settings = Settings };
+    /// <summary>Lets the rest of the statement use the settings that a call may just have changed, such as the time zone.</summary>
+    public void FollowSettings() => _hasChangedSettings |= !ReferenceEquals(Settings, Session.Settings.View);
 
-    public ServerView With(CatalogImage other) => new(other, Session) { User = User, Settings = Settings };
+    public ServerView As(Role role) =>
+        new(Catalog, Session) { User = role, Settings = Settings, _hasChangedSettings = _hasChangedSettings };
+
+    public ServerView With(CatalogImage other) =>
+        new(other, Session) { User = User, Settings = Settings, _hasChangedSettings = _hasChangedSettings };
 
     /// <summary>See <see cref="CatalogObjects.LimitTo"/>.</summary>
     public ServerView LimitTo(IEnumerable<uint> oids) =>

@@ -302,7 +302,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
 /// <remarks>Sessions with an equal <paramref name="Key"/> can share cached plans.</remarks>
 internal sealed record SettingsView(
     string Key, SqlTimeZone TimeZone, DateOrder DateOrder, IntervalStyle IntervalStyle, IReadOnlyList<string> SearchPath,
-        TimeSpan StatementTimeout)
+        TimeSpan StatementTimeout) : IValueFormats
 {
     public SessionIdentity Identity { get; init; } = SessionIdentity.Administrator;
 

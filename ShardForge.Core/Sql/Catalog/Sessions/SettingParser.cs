@@ -97,6 +97,7 @@ internal static partial class SettingParser
             "kB" => ToKilobytes(key, value),
             _ => Parse(key, value, UnitsOf(unit), min: unit == "B" ? -1 : 0),
         }, UnitsOf(unit)),
+        _ when TuningSettings.IsInteger(key) => $"{Parse(key, value, [], int.MinValue)}",
         _ => SessionSettings.DefaultOf(key) is "on" or "off" ? ToFlag(key, value) : value,
     };
 
@@ -133,15 +134,29 @@ internal static partial class SettingParser
 
     private static long Parse(string key, string value, (string Name, double Size)[] units, int min, int max = int.MaxValue)
     {
-        int end = value.AsSpan().LastIndexOfAnyInRange('0', '9') + 1;
-        string unit = value[end..].Trim();
+        string text = ToDecimal(value);
+        int end = text.AsSpan().LastIndexOfAnyInRange('0', '9') + 1;
+        string unit = text[end..].Trim();
         double size = unit.Length == 0 ? 1 : Array.Find(units, each => each.Name == unit).Size;
-        if (size == 0 || !double.TryParse(value.AsSpan(0, end), NumberStyles.Float, CultureInfo.InvariantCulture, out double number))
+        if (size == 0 || !double.TryParse(text.AsSpan(0, end), NumberStyles.Float, CultureInfo.InvariantCulture, out double number))
             throw Invalid(key, value);
         double amount = Math.Round(number * size);
         return amount >= min && amount <= max ? (long)amount : throw new SqlException(
             SqlState.InvalidParameterValue, $"{value} is outside the valid range for parameter \"{key}\" ({min} .. {max})");
     }
+
+    /// <summary>Rewrites a leading hexadecimal or octal integer, so that <c>0x400kB</c> and <c>02000kB</c> give <c>1024 kB</c>.</summary>
+    private static string ToDecimal(string value) => HexOrOctal().Replace(value, match =>
+    {
+        bool isHex = match.Value is [_, 'x' or 'X', ..];
+        double number = match.Value[(isHex ? 2 : 1)..]
+            .Aggregate(0.0, (sum, digit) => (sum * (isHex ? 16 : 8)) + Convert.ToInt32(digit.ToString(), 16));
+        return number.ToString("F0", CultureInfo.InvariantCulture) + (match.Index + match.Length < value.Length ? " " : "");
+    });
+
+    // A number with a fraction or an exponent is decimal, even if it starts with a zero.
+    [GeneratedRegex(@"(?<=^\s*[+-]?)0(?:[xX][0-9a-fA-F]+|(?=[0-9])(?>[0-7]*)(?![.eE]))")]
+    private static partial Regex HexOrOctal();
 
     /// <summary>Formats an amount in the largest unit that leaves no fraction.</summary>
     private static string Show(long amount, (string Name, double Size)[] units)

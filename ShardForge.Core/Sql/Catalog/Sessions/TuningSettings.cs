@@ -32,4 +32,9 @@ internal static class TuningSettings
         .ToDictionary(static parts => parts[0], static parts => parts[1], StringComparer.Ordinal);
 
     public static IReadOnlyDictionary<string, string> All => s_all;
+
+    /// <summary>Whether a setting takes whole numbers. Costs and a few others have a whole default, but are real numbers.</summary>
+    public static bool IsInteger(string key) => s_all.TryGetValue(key, out string? value) && value.All(char.IsAsciiDigit)
+        && !key.EndsWith("_cost", StringComparison.Ordinal)
+        && key is not ("vacuum_cost_delay" or "recursive_worktable_factor" or "geqo_seed" or "geqo_selection_bias");
 }

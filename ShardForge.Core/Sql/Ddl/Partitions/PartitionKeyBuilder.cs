@@ -1,6 +1,7 @@
 using System.Buffers;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor.Operators;
@@ -170,7 +171,7 @@ internal sealed class PartitionKeyBuilder(DdlContext context)
                 each.Id == map.Parent.GetPartitionKey().Columns[position % map.Types.Length].ColumnId);
         SqlType type = column?.DeclaredType ?? map.TypeOfBound(position);
         PlanContext plan = context.CreatePlan();
-        Scope scope = new(outer: null);
+        Scope scope = new(outer: null) { Calls = CallOrder.Plain };
         BoundExpression value = plan.Types.Convert(
             plan.Expressions.Bind(written, scope), type, column?.Modifier ?? TypeModifier.None, CastContext.Assignment, written.Position)
             ?? throw new SqlException(SqlState.DatatypeMismatch, $"specified value cannot be cast to type {type}", written.Position);

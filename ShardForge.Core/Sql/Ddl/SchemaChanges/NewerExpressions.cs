@@ -77,7 +77,7 @@ internal static class NewerExpressions
     private static bool NeedsSession(string text, Column column, Table table, DdlContext context) =>
         Bind(text, table.Columns, context.Catalog, context) is { Value: { } value, Plan: var plan }
         && plan.Types.Convert(value, column.Type, column.Modifier, CastContext.Assignment, position: 0) is { } stored
-        && !BoundRowExpression.IsImmutable(stored);
+        && !VolatilityCheck.IsImmutable(stored);
 
     /// <summary>Whether <c>date_trunc</c> is called with a time zone, which such a node does not take to be immutable.</summary>
     private static bool TruncatesInZone(BoundExpression value) =>

@@ -100,6 +100,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public override string Describe() => $"Insert on {Table.Name}";
 
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => DescribeChange("Insert", Table.Name);
+
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
         await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row]
             ? row : null;

@@ -32,6 +32,8 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
 
     public override string Describe() => $"Merge on {target.Table.Name}";
 
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => DescribeChange("Merge", target.Table.Name);
+
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();

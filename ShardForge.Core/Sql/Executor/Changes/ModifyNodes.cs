@@ -37,6 +37,8 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public override string Describe() => $"Update on {update.Table.Name}";
 
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => DescribeChange("Update", update.Table.Name);
+
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
         await found.FindOneAsync(s_keepingKeys, hasSnapshot, run, seed).ConfigureAwait(false) is ({ } shown, bool isLocked)
             && await ChangeAsync([shown], isLocked, run).ConfigureAwait(false) is [var changed] ? changed : null;
@@ -181,6 +183,8 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
     public PolicyCheck? Policies { get; init; }
 
     public override string Describe() => $"Delete on {Table.Name}";
+
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => DescribeChange("Delete", Table.Name);
 
     public async ValueTask<SqlValue[]?> ChangeOneAsync(StatementRun run, SqlValue[] seed, bool hasSnapshot) =>
         await found.FindOneAsync(Level, hasSnapshot, run, seed).ConfigureAwait(false) is ({ } shown, bool isLocked)

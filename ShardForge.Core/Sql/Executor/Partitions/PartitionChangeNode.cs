@@ -23,6 +23,9 @@ internal sealed class PartitionChangeNode(
 
     public override string Describe() => $"{(isDelete ? "Delete" : "Update")} on {found.Target.Table.Name}";
 
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() =>
+        DescribeChange(isDelete ? "Delete" : "Update", found.Target.Table.Name);
+
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         await foreach (List<SqlValue[]> rows in found.ReadAsync(run, seed).ConfigureAwait(false))

@@ -65,6 +65,9 @@ internal sealed class InvertedScanNode(
     public override string Describe() =>
         $"Inverted Index Scan using {index.Name} on {(names.Name == table.Name ? table.Name : $"{table.Name} {names.Name}")}";
 
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() =>
+        [("Node Type", "Inverted Index Scan"), ("Index Name", index.Name), ("Relation Name", table.Name), ("Alias", names.Name)];
+
     /// <summary>Estimates the fraction of the table's rows that this execution would fetch.</summary>
     public double EstimateFraction(StatementRun run, SqlValue[] seed) => FractionOf(Evaluate(run, seed));
 

@@ -23,7 +23,7 @@ internal static class SessionFunctions
         catalog.Add("current_database() name", static (_, context) => Text(context.DatabaseName), Volatility.Stable);
         catalog.Add("current_schema() name", static (_, context) => Text(context.CurrentSchema), Volatility.Stable);
         catalog.Add("current_schemas(bool) name[]", static (arguments, context) => Names(arguments[0].Boolean
-            ? context.SearchPath.Where(SchemaNames.IsTemporary).Union([SystemRelation.PgCatalog, .. SchemasOf(context)])
+            ? context.CurrentPath.Where(SchemaNames.IsTemporary).Union([SystemRelation.PgCatalog, .. SchemasOf(context)])
                 : SchemasOf(context)), Volatility.Stable);
         catalog.AddBound("pg_typeof(any) regtype", static types => (_, _) => Number(types[0].Oid), Volatility.Stable, isStrict: false);
         AddSettings(catalog);
@@ -33,7 +33,7 @@ internal static class SessionFunctions
 
     /// <summary>Returns the schemas of the search path that exist, without the temporary schema.</summary>
     public static IEnumerable<string> SchemasOf(EvaluationContext context) =>
-        context.SearchPath.Where(name => name != context.TemporarySchema && context.Server?.Objects.FindSchema(name) is not null);
+        context.CurrentPath.Where(name => name != context.TemporarySchema && context.Server?.Objects.FindSchema(name) is not null);
 
     private static void AddSettings(FunctionCatalog catalog)
     {
@@ -56,6 +56,7 @@ internal static class SessionFunctions
                 throw SqlException.NotSupported("A local change of search_path in a routine that has a SET clause for it");
             server.OwnSession.SetConfig(
                 name, arguments[1].IsNull ? [] : [arguments[1].Text], arguments[2].Boolean, server.Catalog.Security);
+            server.FollowSettings();
             return Text(server.OwnSession.FindSetting(name));
         }, Volatility.Volatile);
     }

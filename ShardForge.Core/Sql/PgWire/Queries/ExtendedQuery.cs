@@ -17,9 +17,7 @@ namespace ShardForge.Sql.PgWire.Queries;
 /// </remarks>
 internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, RunningStatement running)
 {
-    private const int PortalsMax = 4_096;
-
-    private readonly Dictionary<string, Portal> _portals = new(StringComparer.Ordinal);
+    private readonly PortalList _portals = new(session);
     private PreparedStatement? _unnamed;
 
     // The portal whose Describe is postponed because Execute follows, which yields the columns without extra planning.
@@ -90,24 +88,19 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         BindMessage bind = new(message, session.Settings.View.ClientEncoding);
         PreparedStatement query = FindQuery(bind.StatementName);
         CheckTransaction(query);
-        if (bind.PortalName.Length > 0 && _portals.ContainsKey(bind.PortalName))
-            throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{bind.PortalName}\" already exists");
-        if (bind.PortalName.Length > 0 && _portals.Count >= PortalsMax)
-            throw new SqlException(SqlState.LimitExceeded, $"a session can have {PortalsMax} open portals at most");
+        if (bind.PortalName.Length > 0)
+            await _portals.CheckNewAsync(bind.PortalName).ConfigureAwait(false);
         if (bind.NeedsDescription(query))
             await query.DescribeAsync(session, cancellationToken).ConfigureAwait(false);
         Portal portal = bind.CreatePortal(query);
-        await ClosePortalAsync(bind.PortalName).ConfigureAwait(false);
-        _portals[bind.PortalName] = portal;
+        await _portals.CloseAsync(bind.PortalName).ConfigureAwait(false);
+        _portals.Add(bind.PortalName, portal);
         Writer.Write('2');
     }
 
     private PreparedStatement FindQuery(string name) => name.Length > 0
         ? session.Prepared.Find(name) ?? throw PreparedStatements.Missing(name)
         : _unnamed ?? throw new SqlException(SqlState.UndefinedPrepared, "unnamed prepared statement does not exist");
-
-    private Portal FindPortal(string name) => _portals.TryGetValue(name, out Portal? portal)
-        ? portal : throw new SqlException(SqlState.UndefinedCursor, $"portal \"{name}\" does not exist");
 
     // ---- Describe
 
@@ -116,13 +109,14 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         (char kind, string name) = ReadTarget(message);
         if (kind == 'S')
             return DescribeAsync(FindQuery(name), cancellationToken);
-        if (!_portals.TryGetValue(name, out Portal? portal) && session.Cursors.Find(name) is { } cursor)
+        Portal? portal = _portals.Find(name);
+        if (portal is null && session.Cursors.Find(name) is { } cursor)
         {
             WriteColumns(cursor.Columns, default);
             return default;
         }
 
-        portal ??= FindPortal(name);
+        portal ??= _portals.Get(name);
         if (channel.Reader.NextType != 'E' || portal is not { Script: null, Query.Text.Statements: [{ Statement: not Copy }] })
             return DescribeAsync(portal, cancellationToken);
         _describedNext = portal;
@@ -155,17 +149,8 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             return;
         }
 
-        CheckFormats(formats, columns.Count);
+        formats.CheckResult(columns.Count);
         ResultCursor.WriteColumns(Writer, columns, formats);
-    }
-
-    private static void CheckFormats(FormatCodes formats, int columnCount)
-    {
-        if (!formats.Fits(columnCount))
-        {
-            throw new SqlException(
-                SqlState.ProtocolViolation, $"bind message has {formats.Count} result formats but query has {columnCount} columns");
-        }
     }
 
     private (char Kind, string Name) ReadTarget(ReadOnlyMemory<byte> message)
@@ -180,45 +165,10 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
     // ---- Execute
 
-    /// <summary>Runs a simple query. One that is MOVE FORWARD in a named portal, as asyncpg's cursors send it, is handled here.</summary>
-    public ValueTask QueryAsync(string text, SimpleQuery others, CancellationToken stopping) =>
-        _portals.Count > 0 && text.AsSpan().TrimStart().StartsWith("move", StringComparison.OrdinalIgnoreCase)
-        && session.Engine.Statements.Get(text, parameterNames: null, stopping).Statements
-            is [{ Statement: Fetch { IsMove: true, Direction: FetchDirection.Forward, Count: null or > 0 } move }]
-        && _portals.GetValueOrDefault(move.Cursor) is { Query.Text.Statements: [{ Statement: Query }] } portal
-            ? MoveAsync(portal, move.Count ?? 0, stopping) : others.RunAsync(text, stopping);
-
-    private async ValueTask MoveAsync(Portal portal, long rowsMax, CancellationToken stopping)
-    {
-        CheckTransaction(portal.Query);
-        session.Client!.BeginQuery(portal.Query.Source);
-        CancellationToken cancellationToken = running.Begin(session.Settings.View.StatementTimeout);
-        bool hasExecuted = _hasExecuted;
-        try
-        {
-            if (portal.Script is null)
-            {
-                ScriptRun script = Begin(portal, maySuspend: true, cancellationToken);
-                Open(portal, (await script.NextAsync().ConfigureAwait(false))!, isDescribed: false);
-            }
-
-            long count = portal.IsDone ? 0 : await SendAsync(portal, writer: null, rowsMax, stopping).ConfigureAwait(false);
-            if (portal is { IsDone: false, Cursor.IsAtEnd: true })
-                await portal.Script!.NextAsync().ConfigureAwait(false);
-            portal.IsDone = portal.Cursor!.IsAtEnd;
-            Writer.WriteCompletion(new StatementResult { Tag = "MOVE", ChangedCount = count }, count);
-        }
-        finally
-        {
-            _hasExecuted = hasExecuted;
-            running.End();
-        }
-    }
-
     public async ValueTask ExecuteAsync(ReadOnlyMemory<byte> message, CancellationToken stopping)
     {
         (string name, int rowsMax) = ReadExecution(message);
-        Portal portal = FindPortal(name);
+        Portal portal = _portals.Get(name);
         Portal? described = Interlocked.Exchange(ref _describedNext, null);
         if (described is not null && described != portal)
             await DescribeAsync(described, stopping).ConfigureAwait(false);
@@ -230,21 +180,21 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
 
         CheckTransaction(portal.Query);
         session.Client!.BeginQuery(portal.Query.Source);
+        portal.Enter(name);
         CancellationToken cancellationToken = running.Begin(session.Settings.View.StatementTimeout);
         try
         {
             if (portal.Script is null)
             {
                 ScriptRun script = Begin(portal, maySuspend: rowsMax > 0, cancellationToken);
-                Open(portal, (await script.NextAsync().ConfigureAwait(false))!, described == portal);
-            }
-            else if (portal.IsDone && portal.Cursor is null)
-            {
-                throw new SqlException(SqlState.NotInRequiredState, $"portal \"{name}\" cannot be run");
+                portal.Open((await script.NextAsync().ConfigureAwait(false))!);
+                if (described == portal)
+                    WriteColumns(portal.Result!.HasRows ? portal.Result.Columns : null, portal.Formats);
             }
 
             long count = portal is { Cursor: not null, IsDone: false }
-                ? await SendAsync(portal, Writer, rowsMax, stopping).ConfigureAwait(false) : 0;
+                ? await SendAsync(portal, rowsMax, stopping).ConfigureAwait(false) : 0;
+            portal.HasFailed = false;
             if (portal.Cursor is { IsAtEnd: false })
             {
                 Writer.Write('s');
@@ -260,6 +210,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
         finally
         {
+            portal.IsRunning = false;
             running.End();
         }
     }
@@ -276,12 +227,9 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     private ScriptRun Begin(Portal portal, bool maySuspend, CancellationToken cancellationToken)
     {
         bool isLast = channel.Reader.NextType == 'S';
-        ScriptRun script = session.Start(portal.Query.Text, portal.Parameters, !_hasExecuted, isLast, cancellationToken);
-        script.MaySuspend = maySuspend;
+        ScriptRun script = portal.Begin(session, !_hasExecuted, isLast, maySuspend, cancellationToken);
         script.Following = isLast || !channel.Reader.HasMessage ? null : PeekStatements(cancellationToken);
-        script.PreparedDescription = portal.Query.IsPlanned ? portal.Query.Description : null;
         _hasExecuted = true;
-        portal.Begin(script);
         return script;
     }
 
@@ -319,21 +267,11 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
     }
 
-    private void Open(Portal portal, StatementResult result, bool isDescribed)
-    {
-        portal.Script!.PreparedDescription?.RequireSame(result.HasRows ? result.Columns : []);
-        if (result.HasRows)
-            CheckFormats(portal.Formats, result.Columns.Count);
-        if (isDescribed)
-            WriteColumns(result.HasRows ? result.Columns : null, portal.Formats);
-        portal.Open(result);
-    }
-
-    private async ValueTask<long> SendAsync(Portal portal, MessageWriter? writer, long rowsMax, CancellationToken stopping)
+    private async ValueTask<long> SendAsync(Portal portal, long rowsMax, CancellationToken stopping)
     {
         try
         {
-            return await portal.Cursor!.WriteAsync(writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
+            return await portal.Cursor!.WriteAsync(Writer, rowsMax, session.Context, stopping).ConfigureAwait(false);
         }
         catch
         {
@@ -350,15 +288,13 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         if (kind == 'P' && session.Cursors.Find(name) is not null)
             await session.Cursors.CloseAsync(name).ConfigureAwait(false);
         else if (kind == 'P')
-            await ClosePortalAsync(name).ConfigureAwait(false);
+            await _portals.CloseAsync(name).ConfigureAwait(false);
         else if (name.Length == 0)
             _unnamed = null;
         else if (session.Prepared.Find(name) is not null)
             session.Prepared.Remove(name);
         Writer.Write('3');
     }
-
-    private ValueTask ClosePortalAsync(string name) => _portals.Remove(name, out Portal? portal) ? portal.DisposeAsync() : default;
 
     /// <summary>Handles Sync, which commits the implicit transaction, if there is one.</summary>
     public ValueTask SyncAsync(CancellationToken cancellationToken)
@@ -379,9 +315,5 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     }
 
     /// <summary>Closes all portals, which end with their transaction.</summary>
-    public async ValueTask ClosePortalsAsync()
-    {
-        foreach (string name in _portals.Keys)
-            await ClosePortalAsync(name).ConfigureAwait(false);
-    }
+    public ValueTask ClosePortalsAsync() => _portals.ClearAsync();
 }

@@ -39,4 +39,13 @@ internal readonly struct FormatCodes
     };
 
     public bool Fits(int valueCount) => Count <= 1 || Count == valueCount;
+
+    public void CheckResult(int columnCount)
+    {
+        if (!Fits(columnCount))
+        {
+            throw new SqlException(
+                SqlState.ProtocolViolation, $"bind message has {Count} result formats but query has {columnCount} columns");
+        }
+    }
 }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.PgWire.Queries;
 
@@ -21,13 +22,43 @@ internal sealed class Portal(PreparedStatement query, StatementParameter[] param
 
     public bool IsDone { get; set; }
 
-    public void Begin(ScriptRun script) => Script = script;
+    /// <summary>Counts the session's Bind messages, from 1.</summary>
+    public long Number { get; set; }
+
+    /// <summary>Whether the transaction has ended, or was rolled back to a savepoint that is older than the portal.</summary>
+    public bool HasEnded { get; set; }
+
+    public bool IsRunning { get; set; }
+
+    /// <summary>Whether the last Execute or MOVE has not succeeded. A rollback to a later savepoint keeps such a portal.</summary>
+    public bool HasFailed { get; set; }
+
+    /// <summary>Begins an Execute or a MOVE. It counts as failed until the caller says otherwise.</summary>
+    /// <exception cref="SqlException">55000: the portal has failed, is running, or has completed a statement without rows.</exception>
+    public void Enter(string name)
+    {
+        if (HasFailed || (IsDone && Cursor is null))
+            throw new SqlException(SqlState.NotInRequiredState, $"portal \"{name}\" cannot be run");
+        HasFailed = IsRunning = true;
+    }
+
+    public ScriptRun Begin(
+        SqlSession session, bool isFirstOfBatch, bool isLastOfBatch, bool maySuspend, CancellationToken cancellationToken)
+    {
+        Script = session.Start(Query.Text, Parameters, isFirstOfBatch, isLastOfBatch, cancellationToken);
+        Script.MaySuspend = maySuspend;
+        Script.PreparedDescription = Query.IsPlanned ? Query.Description : null;
+        return Script;
+    }
 
     public void Open(StatementResult result)
     {
+        Script!.PreparedDescription?.RequireSame(result.HasRows ? result.Columns : []);
         Result = result;
-        if (result.HasRows)
-            Cursor = new ResultCursor(result, Formats);
+        if (!result.HasRows)
+            return;
+        Formats.CheckResult(result.Columns.Count);
+        Cursor = new ResultCursor(result, Formats);
     }
 
     public ValueTask DisposeAsync()

@@ -14,6 +14,8 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
 
     public bool IsAtEnd { get; private set; }
 
+    public bool IsOnRow => _next > 0 && !IsAtEnd;
+
     public static void WriteColumns(MessageWriter writer, IReadOnlyList<ResultColumn> columns, FormatCodes formats)
     {
         writer.Begin('T');

@@ -202,7 +202,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 
     // ---- VALUES: literals get the types of their columns, and DEFAULT is allowed
 
-    /// <summary>Binds the list. If it calls <c>currval</c> or a column's sequence, numbers are drawn in PostgreSQL's order.</summary>
+    /// <summary>Binds the list. If it calls <c>currval</c>, <c>set_config</c> or a column's sequence, defaults run in their turn.</summary>
     /// <remarks>A single row is computed in the order of the table's columns, and a row of a longer list from left to right.</remarks>
     private PlanNode BindValuesInOrder(IReadOnlyList<Column> columns, int[] ordinals, ValuesBody body, Insert insert, Scope around,
         BoundExpression?[] values, bool[] isGiven)
@@ -215,7 +215,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         // The defaults are bound on trial, to see whether they draw from a sequence that the list calls.
         if (plan.Sequences.Draws)
             Array.ForEach(missing, column => BindDefault(column, new Scope(outer: null)));
-        if (plan.Sequences.ReadCount == readCount || insert.OverridesSystemValue == false
+        if ((plan.Sequences.ReadCount == readCount && !plan.ChangesSettings) || insert.OverridesSystemValue == false
             || !Array.Exists(missing, static each => each.SequenceId > 0 || each.Default is not null))
         {
             return list;
@@ -224,12 +224,11 @@ internal sealed class InsertPlanner(PlanContext plan)
         if (body.Rows is not [var row] || insert.Columns.Any(static target => target.Path is not ColumnReference))
             return BindValues(columns, ordinals, body, insert, around, values, isGiven, drawsInList: true);
         Scope scope = new(around);
-        foreach ((int i, Column column) in columns.Index().Where(each => isGiven[each.Index] || !each.Item.IsHidden))
-        {
-            values[i] = isGiven[i] ? BindValue(column, row[Array.IndexOf(ordinals, i)], isGiven: true, scope)
-                : _changes.BindAnyDefault(column, scope);
-            isGiven[i] = true;
-        }
+        int[] computed = [.. Enumerable.Range(0, columns.Count).Where(i => isGiven[i] || !columns[i].IsHidden)];
+        BoundExpression[] bound = OrderedCalls.Bind(plan, scope, row, () => Array.ConvertAll(computed, i => isGiven[i]
+            ? BindValue(columns[i], row[Array.IndexOf(ordinals, i)], isGiven: true, scope) : _changes.BindAnyDefault(columns[i], scope)));
+        foreach ((int i, BoundExpression value) in computed.Zip(bound))
+            (values[i], isGiven[i]) = (value, true);
 
         return SubqueryBinder.Apply(new SingleRowNode(), scope);
     }
@@ -270,10 +269,9 @@ internal sealed class InsertPlanner(PlanContext plan)
             IReadOnlyList<Expression> given = body.Rows[r];
             if (given.Count != count)
                 throw new SqlException(SqlState.SyntaxError, "VALUES lists must all be the same length", given[0].Position);
-            BoundExpression?[]? parts = hasParts ? BindParts(columns, ordinals, insert, BinderOf(given, scope), scope) : null;
-            rows[r] = new BoundExpression[count];
-            for (int i = 0; i < count; i++)
-                rows[r][i] = parts?[i] ?? BindValue(columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+            rows[r] = OrderedCalls.Bind(plan, scope, given, () => BindRow(given));
+            if (rows.Length == 1 && scope.Subqueries.Count > 1)
+                OrderedCalls.Sort(scope, first: 0, rows[r].Index().OrderBy(each => ordinals[each.Index]).Select(static each => each.Item));
             steps.AddRange(scope.Subqueries);
             if (scope.Subqueries.Count > 0)
                 inner[r] = SubqueryBinder.Apply(new SingleRowNode(), scope);
@@ -291,6 +289,15 @@ internal sealed class InsertPlanner(PlanContext plan)
             return new ValuesNode(rows, slots);
         AppendNode list = new([.. rows.Select((row, r) => new ProjectNode(inner[r] ?? new SingleRowNode(), row, slots))]);
         return SequenceBatch.FindCalls(steps) is { Length: > 1 } calls ? new NumberedValuesNode(list, calls) : list;
+
+        BoundExpression[] BindRow(IReadOnlyList<Expression> given)
+        {
+            BoundExpression?[]? parts = hasParts ? BindParts(columns, ordinals, insert, BinderOf(given, scope), scope) : null;
+            BoundExpression[] row = new BoundExpression[count];
+            for (int i = 0; i < count; i++)
+                row[i] = parts?[i] ?? BindValue(columns[ordinals[i]], given[i], isGiven[ordinals[i]], scope);
+            return row;
+        }
     }
 
     private Func<int, BoundExpression> BinderOf(IReadOnlyList<Expression> row, Scope scope) => i => row[i] is DefaultValue
@@ -302,7 +309,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         if (FastPathPlanner.ReadsPlainLiterals(plan) && PlainLiterals.TryRead(value, column) is { } plain)
             return new ConstantValue(column.Type, plain, column.Modifier);
         if (value is not DefaultValue)
-            return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position);
+            return _changes.BindStored(column, plan.Expressions.Bind(value, scope), value.Position, scope);
         if (!isGiven)
             return new ConstantValue(column.Type, SqlValue.Null);
         return _changes.BindAnyDefault(column, scope);

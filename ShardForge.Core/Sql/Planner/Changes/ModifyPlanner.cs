@@ -145,7 +145,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
     {
         if (returning.Count == 0)
             return new QueryPlan(target.Finish(node, hasNewRows), [], IsCorrelated: false);
-        List<OutputColumn> columns = new SelectPlanner(plan).BindItems(returning, scope);
+        List<OutputColumn> columns = OrderedCalls.Bind(plan, scope, returning, () => new SelectPlanner(plan).BindItems(returning, scope));
         SizeLimits.CheckEntries(columns.Count, "target lists");
         plan.HideWritesFrom(scope);
         return new QueryPlan(SubqueryBinder.Apply(target.Finish(node, hasNewRows), scope), columns, IsCorrelated: false);
@@ -154,6 +154,14 @@ internal sealed class ModifyPlanner(PlanContext plan)
     // ---- assignments and defaults
 
     public BoundExpression?[] BindAssignments(ModifyTarget target, IReadOnlyList<Assignment> assignments, Scope scope)
+    {
+        int firstStep = scope.Subqueries.Count;
+        BoundExpression?[] values = OrderedCalls.Bind(plan, scope, assignments, () => BindEach(target, assignments, scope));
+        OrderedCalls.Sort(scope, firstStep, values);
+        return values;
+    }
+
+    private BoundExpression?[] BindEach(ModifyTarget target, IReadOnlyList<Assignment> assignments, Scope scope)
     {
         Table table = target.Item.Table;
         HashSet<int> partial = [];
@@ -198,7 +206,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
 
                 BoundExpression value = given[i] is DefaultValue && path is ColumnReference
                     ? BindAnyDefault(column, scope) : found?[i] ?? plan.Expressions.Bind(given[i], scope);
-                values[ordinal] = path is ColumnReference ? BindStored(table.Columns[ordinal], value, given[i].Position)
+                values[ordinal] = path is ColumnReference ? BindStored(table.Columns[ordinal], value, given[i].Position, scope)
                     : new SubfieldAssignment(plan, scope)
                         .Bind(path, values[ordinal] ?? target.Item.Names.Columns[ordinal].Read(table: null), value);
             }
@@ -215,6 +223,11 @@ internal sealed class ModifyPlanner(PlanContext plan)
         Detail = column.Generated is not null ? $"Column \"{column.Name}\" is a generated column."
             : $"Column \"{column.Name}\" is an identity column defined as GENERATED ALWAYS.",
     };
+
+    /// <summary>Applies the assignment cast in its turn among the calls of a list, because it may depend on the time zone.</summary>
+    public BoundExpression BindStored(Column column, BoundExpression value, int position, Scope scope) =>
+        scope.Calls == CallOrder.StableSteps
+            ? OrderedCalls.Place(plan, scope, BindStored(column, value, position)) : BindStored(column, value, position);
 
     /// <summary>Applies the assignment cast to the column's type, or throws if there is none.</summary>
     public BoundExpression BindStored(Column column, BoundExpression value, int position) =>
@@ -248,9 +261,10 @@ internal sealed class ModifyPlanner(PlanContext plan)
             return new ConstantValue(column.Type, SqlValue.Null);
         Expression value = (column.Default ?? column.DeclaredType.Definition?.Default) is { } text
             ? SqlParser.ParseExpression(text) : new NullLiteral(0);
-        Scope scope = new(outer: null);
-        BoundExpression bound = plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, scope), position: 0));
+        Scope scope = new(outer: null) { Calls = steps?.Calls ?? CallOrder.OutsideList };
+        BoundExpression bound = plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, scope), position: 0, scope));
         steps?.Subqueries.AddRange(scope.Subqueries);
+        steps?.Calls = scope.Calls;
         return bound;
     }
 
@@ -276,7 +290,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             throw SqlException.NotSupported("A function that runs statements, in a generated column,");
 
         // As in PostgreSQL, the cast to the column's type may depend on the session, such as that from timestamptz to timestamp.
-        if (Array.Exists(written, static each => !BoundRowExpression.IsImmutable(each.Value)))
+        if (Array.Exists(written, static each => !VolatilityCheck.IsImmutable(each.Value)))
             throw new SqlException(SqlState.InvalidObjectDefinition, "generation expression is not immutable");
         (TableCheckConstraint, BoundExpression)[] checks =
             [.. table.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal).Select(check =>

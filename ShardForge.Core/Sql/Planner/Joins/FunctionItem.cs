@@ -23,16 +23,34 @@ internal sealed class FunctionItem(PlanNode node, ScopeTable names, IReadOnlyLis
         _ => RowsDefault,
     });
 
+    private BoundExpression[] _follows = [];
+
     private IEnumerable<BoundExpression> Arguments => calls.SelectMany(static call => call.Arguments);
+
+    private bool GivesOneRow => calls.All(static call => call.GivesOneRow);
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
     public override IEnumerable<int> References => SlotFinder.All(Arguments.Concat(inner.SelectMany(static query => query.Inputs)))
-        .Except(inner.Select(static query => query.Slot));
+        .Except(inner.Select(static query => query.Slot)).Concat(SlotFinder.All(_follows));
 
     public override bool IsCorrelated => References.Any() || inner.Any(static query => query.Query.IsCorrelated);
 
     public override bool HasSideEffects => Arguments.Any(VolatilityCheck.IsVolatile) || inner.Any(static query => query.HasSideEffects);
+
+    /// <summary>Makes the calls run from left to right, if FROM has only functions with side effects that give one row each.</summary>
+    /// <remarks>In <c>from set_config(…) a, bill() b</c>, a hash join would run the bill first, so it becomes lateral.</remarks>
+    public static void KeepOrder(List<JoinItem> items)
+    {
+        if (!items.TrueForAll(static item => item is FunctionItem))
+            return;
+        foreach ((FunctionItem left, FunctionItem right) in items.Cast<FunctionItem>().Zip(items.Skip(1).Cast<FunctionItem>()))
+        {
+            if (left is not { GivesOneRow: true, HasSideEffects: true, Tables: [{ Columns: [var column, ..] }] })
+                return;
+            right._follows = [column.Read(table: null)];
+        }
+    }
 
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {

@@ -142,7 +142,7 @@ internal sealed class RoutineBinder(PlanContext plan)
 
         // VOLATILE is only the default, so an inlined body counts for what it is. PostgreSQL too lets an index use such a function.
         Volatility volatility = routine.Volatility == Volatility.Immutable || value is null || VolatilityCheck.IsVolatile(value)
-            ? routine.Volatility : BoundRowExpression.IsImmutable(value) ? Volatility.Immutable : Volatility.Stable;
+            ? routine.Volatility : VolatilityCheck.IsImmutable(value) ? Volatility.Immutable : Volatility.Stable;
         SqlFunction function = new()
         {
             Name = routine.Name,
@@ -183,10 +183,11 @@ internal sealed class RoutineBinder(PlanContext plan)
                 return null;
             PlanContext inner = plan.CreateInner(RoutinePlan.Enter(instance.Routine, plan.Evaluation),
                 RoutinePlan.CreateParameters(instance, areInRow: true));
-            Scope scope = new(outer: null) { Calls = plan.RefusesSteps ? CallOrder.Plain : CallOrder.OutsideSelectList };
+            Scope scope = new(outer: null) { Calls = plan.RefusesSteps ? CallOrder.Plain : CallOrder.OutsideList };
             BoundExpression value =
                 inner.Types.Assign(inner.Expressions.BindValue(item.Value, scope), instance.Result, TypeModifier.None, 0);
-            return scope.Subqueries.Count == 0 && !inner.Types.HasReadClock ? value : null;
+            return scope.Subqueries.Count == 0 && !inner.Types.HasReadClock && (scope.Calls != CallOrder.PlainChange || plan.RefusesSteps)
+                ? value : null;
         }
         catch (SqlException)
         {
@@ -201,11 +202,19 @@ internal sealed class RoutineBinder(PlanContext plan)
         SqlType type = instance.Routine.ReturnsSet ? instance.Result.Base.Array : instance.Result;
         int slot = plan.Layout.Allocate();
         RoutineCallNode node = new(instance, plan.Catalog, inputs, slot);
+        bool changesSettings = SettingRoutines.Include(instance.Routine, plan);
+        if (changesSettings)
+            OrderedCalls.NoteChange(plan, scope);
         bool isCorrelated = instance.Routine.Volatility == Volatility.Volatile || plan.ChangesSettings
             || inputs.Any(static input => SlotFinder.Any(input, static _ => true) || VolatilityCheck.IsVolatile(input));
         QueryPlan query = new(node, [new OutputColumn(instance.Routine.Name, new SlotValue(type, TypeModifier.None, slot))], isCorrelated);
         int result = plan.Layout.Allocate();
-        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = [.. inputs], IsStable = !node.IsVolatile });
+        scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result)
+        {
+            Arguments = [.. inputs],
+            IsStable = !node.IsVolatile,
+            ChangesSettings = changesSettings,
+        });
         return new RoutineValue(instance.Routine, inputs, new SlotValue(type, TypeModifier.None, result));
     }
 }

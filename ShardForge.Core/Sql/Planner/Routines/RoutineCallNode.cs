@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Types;
@@ -27,6 +28,7 @@ internal sealed class RoutineCallNode(RoutineInstance instance, CatalogImage cat
     {
         SqlValue[] row = Copy(seed);
         row[slot] = await CallAsync(seed, run).ConfigureAwait(false);
+        run.Context.Server?.FollowSettings();
         yield return [row];
     }
 

@@ -33,6 +33,8 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
 
     public Action<ClientSignal> Signal { get; } = signal;
 
+    public required ICancelTraps Traps { get; init; }
+
     /// <summary>The whole text of the running query, which only the session itself may read. Null while it is idle.</summary>
     public string? RunningQuery { get; private set; }
 

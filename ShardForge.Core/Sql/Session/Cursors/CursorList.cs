@@ -12,13 +12,20 @@ internal sealed class CursorList(SessionTransaction transaction)
     private readonly Dictionary<string, Cursor> _cursors = new(StringComparer.Ordinal);
     private long _nameCount;
 
+    /// <summary>The portals of a wire-protocol session, or null for a session in the node's process.</summary>
+    public IPortals? Portals { get; set; }
+
     public void CheckNew(DeclareCursor declare)
     {
         if (transaction.Status == TransactionStatus.Idle && !declare.IsHeld)
             throw new SqlException(SqlState.NoActiveTransaction, "DECLARE CURSOR can only be used in transaction blocks");
-        if (Find(declare.Name) is not null)
+        if (IsTaken(declare.Name))
             throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{declare.Name}\" already exists");
     }
+
+    public bool IsTaken(string name) => Find(name) is not null || IsPortal(name);
+
+    private bool IsPortal(string name) => name.Length > 0 && Portals?.Contains(name) == true;
 
     public IEnumerable<Cursor> All => _cursors.Keys.Select(Find).OfType<Cursor>();
 
@@ -49,12 +56,14 @@ internal sealed class CursorList(SessionTransaction transaction)
 
     public void Add(Cursor cursor) => _cursors.Add(cursor.Name, cursor);
 
-    /// <returns>The rollback action, which ends all cursors that were declared after this call.</returns>
+    /// <returns>The rollback action, which ends all cursors and portals that were created after this call.</returns>
     public Action SetSavepoint()
     {
         Cursor[] before = [.. _cursors.Values];
+        long mark = Portals?.Mark ?? 0;
         return () =>
         {
+            Portals?.EndSince(mark);
             foreach (Cursor cursor in _cursors.Values.Except(before))
                 cursor.IsRolledBack = true;
         };
@@ -64,11 +73,20 @@ internal sealed class CursorList(SessionTransaction transaction)
         && (cursor.Transaction is not { } own || own == transaction.Store || (transaction.Store is null && own.Transaction.IsOpen))
             ? cursor : null;
 
-    public Cursor Get(string name) =>
-        Find(name) ?? throw new SqlException(SqlState.UndefinedCursor, $"cursor \"{name}\" does not exist");
+    public Cursor Get(string name) => Find(name) ?? throw (IsPortal(name)
+        ? SqlException.NotSupported($"Using the protocol's portal \"{name}\" as a cursor, except in MOVE FORWARD and CLOSE,")
+        : new SqlException(SqlState.UndefinedCursor, $"cursor \"{name}\" does not exist"));
 
     public async ValueTask<StatementResult> FetchAsync(Fetch fetch, CancellationToken cancellationToken)
     {
+        // The cursors of asyncpg are portals, and skip rows with MOVE.
+        if (fetch is { IsMove: true } and ({ Direction: FetchDirection.Forward, Count: null or > 0 }
+            or { Direction: not FetchDirection.Absolute, Count: 0 }) && IsPortal(fetch.Cursor))
+        {
+            long skipped = await Portals!.MoveAsync(fetch, cancellationToken).ConfigureAwait(false);
+            return new StatementResult { Tag = "MOVE", ChangedCount = skipped };
+        }
+
         Cursor cursor = Get(fetch.Cursor);
         (List<SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, cancellationToken).ConfigureAwait(false);
         return fetch.IsMove
@@ -83,9 +101,16 @@ internal sealed class CursorList(SessionTransaction transaction)
             };
     }
 
-    /// <summary>Closes the named cursor, or all cursors if <paramref name="name"/> is null.</summary>
+    /// <summary>Closes the named cursor or portal, or all of them if <paramref name="name"/> is null.</summary>
     public async ValueTask CloseAsync(string? name)
     {
+        if (Portals is not null && (name is null || IsPortal(name)))
+        {
+            await Portals.CloseAsync(name).ConfigureAwait(false);
+            if (name is not null)
+                return;
+        }
+
         if (name is not null)
         {
             Cursor cursor = Get(name);

@@ -21,8 +21,8 @@ namespace ShardForge.Sql.Session.Databases;
 
 /// <summary>Runs CREATE, ALTER and DROP DATABASE, and ALTER ROLE … SET. Each is one commit of catalog rows.</summary>
 /// <remarks>
-/// A session that connects after the check for other users is harmless. Each of its statements reads the catalog, and fails with 3D000
-/// once the database is gone.
+/// A session that connects after the check for other users is harmless. Each of its statements reads the catalog, and ends the
+/// session once the database is gone (<see cref="DroppedDatabase"/>).
 /// </remarks>
 internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
 {

@@ -94,7 +94,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         BoundExpression value;
         try
         {
-            value = plan.Expressions.Bind(item.Value, scope);
+            value = OrderedCalls.Bind(plan, scope, item, () => plan.Expressions.Bind(item.Value, scope));
         }
         catch (SqlException)
         {

@@ -30,7 +30,7 @@ internal sealed class BlockContext
 
     public CallFrame Frame { get; }
 
-    public CancellationToken Cancellation { get; }
+    public CancellationToken Cancellation { get; private set; }
 
     public CatalogImage Catalog { get; private set; }
 
@@ -50,6 +50,13 @@ internal sealed class BlockContext
     {
         (Catalog, Evaluation) = (catalog, Session!.Renew(evaluation, catalog));
         (Run, Plans) = (EvaluationRun.Of(Evaluation), _program.Plans.Get(_program, _inputs, _trigger, Evaluation));
+    }
+
+    /// <summary>Runs the next steps, and the routines that they call, under another cancellation token.</summary>
+    public void Follow(CancellationToken cancellation)
+    {
+        (Cancellation, Evaluation) = (cancellation, Evaluation.WithCancellation(cancellation));
+        Run = EvaluationRun.Of(Evaluation);
     }
 
     public bool IsOn(string setting, bool byDefault) => Session?.Settings.Find(setting) is { Length: > 0 } value

@@ -69,7 +69,7 @@ internal readonly struct BlockCursors(BlockRunner runner)
 
     private void RequireUnused(SqlValue name)
     {
-        if (!name.IsNull && Session.Cursors.Find(name.Text) is not null)
+        if (!name.IsNull && Session.Cursors.IsTaken(name.Text))
             throw new SqlException(SqlState.DuplicateCursor, $"cursor \"{name.Text}\" already in use");
     }
 

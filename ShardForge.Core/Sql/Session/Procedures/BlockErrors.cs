@@ -30,7 +30,8 @@ internal static class BlockErrors
 
     /// <summary>Returns an exception as a handler sees it, or null if no handler may catch it.</summary>
     /// <remarks>
-    /// After a cancellation, a failover or a lost lock the transaction cannot go on, and an autocommit statement is retried as a whole.
+    /// After a failover or a lost lock the transaction cannot go on, and an autocommit statement is retried as a whole. Only a
+    /// <see cref="Subtransaction.Trap"/> catches a cancellation.
     /// </remarks>
     public static SqlException? ToCatchable(Exception error) => error switch
     {

@@ -153,16 +153,11 @@ internal sealed class BlockRunner
 
     private ValueTask RunTurnAsync()
     {
+        Context.Cancellation.ThrowIfCancellationRequested();
         if (Context.Frame.IsSynchronous)
-        {
-            Context.Cancellation.ThrowIfCancellationRequested();
             StackGuard.Check();
-        }
         else if (_outermost.YieldIfDue(StepsPerTurn / 4) is { IsCompleted: false } pause)
-        {
             return YieldAsync(pause);
-        }
-
         return Inserts?.IsOverdue() == true ? FlushAsync() : RunSomeAsync();
     }
 
@@ -336,6 +331,8 @@ internal sealed class BlockRunner
         // The calling statement would restart, and so repeat what has been committed.
         SqlException? sql = error is StatementOutdatedException && _sql is { HasEndedTransaction: true }
             ? ErrorTranslation.Translate(error)
+            : error is OperationCanceledException ? Regions.OfType<Subtransaction>().Select(static each => each.Trap?.Error)
+                .FirstOrDefault(static each => each is not null)
             : BlockErrors.ToCatchable(error) is { } caught && (error is SqlException || FindHandler(caught) is not null) ? caught : null;
         return sql?.Inside(Describe(withStatement: sql.Position == 0));
     }
@@ -355,6 +352,8 @@ internal sealed class BlockRunner
     {
         if (BlockErrors.ToCatchable(_raised!) is not { } error || FindHandler(error) is not (Subtransaction region, ErrorHandler handler))
             return false;
+        if (error.SqlState == SqlState.Cancelled)
+            region.Trap?.Catch();
         (error, _raised) = (Authorization.Redact(error, Context.Evaluation), null);
         while (Innermost != region.Outer)
             await LeaveAsync().ConfigureAwait(false);

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes;
@@ -73,7 +74,7 @@ internal sealed class BlockSql
 
     /// <summary>The state from which the call's statements derive theirs.</summary>
     public StatementRun Run => _run is not null && ReferenceEquals(_run.Context, _context.Evaluation) ? _run
-        : _run = _store is null ? _caller.With(_context.Evaluation)
+        : _run = _store is null ? _caller.ForBlock(_context.Evaluation, _context.Cancellation)
             : Session.CreateRun(_context.Catalog, _store, _context.Evaluation, _context.Cancellation);
 
     private SqlSession Session => _context.Session!;
@@ -121,6 +122,7 @@ internal sealed class BlockSql
             row[call.Slot] = running.Result;
         }
 
+        _context.Evaluation.Server?.FollowSettings();
         Datum result = new(binding.Value!.Type, binding.Value.Evaluate(row, _context.Run));
         _running = null;
         Synchronize();

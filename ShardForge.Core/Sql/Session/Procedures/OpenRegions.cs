@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -33,6 +34,28 @@ internal sealed class Subtransaction(ExceptionClause clause) : OpenRegion(new Bl
 
     /// <summary>Undoes the writes, and releases the locks.</summary>
     public Action? UndoWrites { get; set; }
+
+    /// <summary>Receives the client's cancellations if a handler catches them, and is null otherwise.</summary>
+    public CancelTrap? Trap { get; private init; }
+
+    private BlockContext? Context { get; init; }
+
+    /// <summary>Begins a block that has a handler for <c>query_canceled</c>.</summary>
+    public static Subtransaction WithTrap(ExceptionClause clause, BlockContext context)
+    {
+        if (context is not { Frame.IsSynchronous: false, Session.Client.Traps: var traps })
+            return new Subtransaction(clause);
+        CancelTrap trap = traps.Set(context.Cancellation);
+        context.Follow(trap.Open());
+        return new Subtransaction(clause) { Trap = trap, Context = context };
+    }
+
+    public override ValueTask CloseAsync()
+    {
+        Context?.Follow(Trap!.Outer);
+        Context?.Session!.Client!.Traps.Remove(Trap!);
+        return default;
+    }
 }
 
 internal sealed class RunningHandler(ExceptionClause clause, SqlException error)

@@ -130,7 +130,9 @@ internal sealed class Plpgsql : IProceduralLanguage
             OldRow = oldRow,
             NewRow = newRow,
         };
-        return await RoutineCall.RunAsync(invocation, run).ConfigureAwait(false) is { IsNull: false } row && returnsRow
+        SqlValue row = await RoutineCall.RunAsync(invocation, run).ConfigureAwait(false);
+        run.Context.Server?.FollowSettings();
+        return !row.IsNull && returnsRow
             ? row.Record.Values : null;
     }
 

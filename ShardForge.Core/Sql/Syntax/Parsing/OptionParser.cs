@@ -1,3 +1,4 @@
+using System.Globalization;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Syntax.Parsing;
@@ -38,13 +39,17 @@ internal sealed class OptionParser(TokenReader tokens)
         if (_tokens.Current.Kind == TokenKind.String)
             return _tokens.Take().Text;
         if (_tokens.Current.Kind is TokenKind.Integer or TokenKind.Decimal)
-            return _tokens.Take().Text;
+            return TakeNumber();
         if (!_tokens.IsAny("-", "+"))
             return _tokens.Label();
 
         string sign = _tokens.Take().Is("-") ? "-" : "";
-        return _tokens.Current.Kind is TokenKind.Integer or TokenKind.Decimal ? sign + _tokens.Take().Text : throw _tokens.Unexpected();
+        return _tokens.Current.Kind is TokenKind.Integer or TokenKind.Decimal ? sign + TakeNumber() : throw _tokens.Unexpected();
     }
+
+    // Leading zeros go, because a setting would read the text as an octal number.
+    private string TakeNumber() => _tokens.Take().Text is var text && int.TryParse(text, CultureInfo.InvariantCulture, out int number)
+        ? number.ToString(CultureInfo.InvariantCulture) : text;
 
     public bool AcceptCascade()
     {

@@ -55,7 +55,7 @@ internal static class JsonWriter
     {
         bool isMoment = type == SqlTypes.Date || type == SqlTypes.Timestamp || type == SqlTypes.TimestampTz;
         string text = type.Format.Format(value,
-            !isMoment || context.DateStyle == DateStyle.Iso ? context : context with { DateStyle = DateStyle.Iso });
+            !isMoment || context.DateStyle == DateStyle.Iso ? context : new EvaluationContext { TimeZone = context.TimeZone });
         if (type != SqlTypes.Timestamp && type != SqlTypes.TimestampTz)
             return text;
         text = text.Replace(' ', 'T').Replace("TBC", " BC", StringComparison.Ordinal);

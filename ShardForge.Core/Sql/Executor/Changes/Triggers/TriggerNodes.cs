@@ -36,6 +36,8 @@ internal sealed class InsteadOfNode(
 
     public override string Describe() => $"{operation} on {view.Name}";
 
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => DescribeChange($"{operation}", view.Name);
+
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         // The source is read while the triggers write.

@@ -91,8 +91,12 @@ internal sealed class BlockCompiler(ProgramBuilder code)
             while (code.Is("when"));
             code.Scope = scope;
             ExceptionClause clause = new(body, handlers, scope.Exit, state);
-            code.Program.Steps[body.At - 1] =
-                entry with { Run = (runner, _) => runner.Enter(new Subtransaction(clause)), FlushesInserts = true };
+            bool hasTrap = handlers.Any(static handler => handler.Catches(new SqlException(SqlState.Cancelled, "")));
+            code.Program.Steps[body.At - 1] = entry with
+            {
+                Run = (runner, _) => runner.Enter(hasTrap ? Subtransaction.WithTrap(clause, runner.Context) : new Subtransaction(clause)),
+                FlushesInserts = true,
+            };
         }
 
         code.Expect("end");
