@@ -100,6 +100,9 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     /// <summary>While an AFTER trigger fires: the batch that its inserts may stay in when it returns, or null.</summary>
     public InsertBatch? TriggerInserts { get; set; }
 
+    /// <summary>The frames of finished PL/pgSQL calls, which later calls from this run reuse. The interpreter knows the type.</summary>
+    public object? IdleFrames { get; set; }
+
     /// <summary>Whether <see cref="References"/> belongs to another run, which outlasts this one.</summary>
     private bool SharesReferences { get; init; }
 

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Joins;
@@ -98,6 +99,14 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         PlanNode node = query.Query.Node;
         if (query.Query.IsCorrelated)
         {
+            // EXPLAIN ANALYZE counts an operator's rows as they are read.
+            if (query.IsCall && node is ICallNode call && run.Profile is null)
+            {
+                SqlValue returned = await call.CallAsync(row, run).ConfigureAwait(false);
+                run.Context.Server?.FollowSettings();
+                return returned;
+            }
+
             if (known?.Find(row) is { } before)
                 return before;
             SqlValue result = await ReduceAsync(query, node, row, run).ConfigureAwait(false);

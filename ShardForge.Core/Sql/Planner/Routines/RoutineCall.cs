@@ -37,6 +37,9 @@ internal interface IProceduralLanguage
 
     ValueTask<SqlValue> RunAsync(RoutineInvocation call, EvaluationContext context, StatementRun caller);
 
+    /// <summary>Starts a call in the frame that an earlier one from the same place has left. Returns false if there is none.</summary>
+    bool TryRepeat(RoutineInstance instance, SqlValue[] arguments, StatementRun caller, out ValueTask<SqlValue> result);
+
     /// <summary>Runs a statement without a plan for a routine in SQL, and returns the context for the statements after it.</summary>
     ValueTask<EvaluationContext> RunUtilityAsync(string text, RoutineInvocation call, EvaluationContext context, StatementRun caller);
 }
@@ -84,11 +87,16 @@ internal static class RoutineCall
         // The caller's text does not show every call: (item).price can stand for price(item).
         if (frame.IsSynchronous && !call.IsSynchronous && SelfContainedRoutines.CallsOf(routine) is null)
             throw SqlException.NotSupported($"Calling {routine.Name}, which uses tables or has to wait, from a function computed in place");
-        bool changesStack = !frame.IsSynchronous
-            && frame.Depth % (routine.IsProcedural ? ProceduralLevelsPerStack : SqlLevelsPerStack) == 0;
-        return changesStack || !routine.IsProcedural || routine.Settings.Count > 0 ? RunAsync(call, frame, changesStack, caller)
+        return NeedsWrapper(routine, frame) ? RunAsync(call, frame, caller)
             : Language.RunAsync(call, Enter(routine, frame, caller), caller);
     }
+
+    /// <summary>Whether a call is more than a run of the PL/pgSQL interpreter.</summary>
+    public static bool NeedsWrapper(Routine routine, CallFrame frame) =>
+        !routine.IsProcedural || routine.Settings.Count > 0 || ChangesStack(routine, frame);
+
+    private static bool ChangesStack(Routine routine, CallFrame frame) =>
+        !frame.IsSynchronous && frame.Depth % (routine.IsProcedural ? ProceduralLevelsPerStack : SqlLevelsPerStack) == 0;
 
     private static EvaluationContext Enter(Routine routine, CallFrame frame, StatementRun caller)
     {
@@ -96,10 +104,10 @@ internal static class RoutineCall
         return RoutinePlan.Enter(routine, caller.Context) with { Frame = frame, SkipsPrivilegeChecks = false };
     }
 
-    private static async ValueTask<SqlValue> RunAsync(RoutineInvocation call, CallFrame frame, bool changesStack, StatementRun caller)
+    private static async ValueTask<SqlValue> RunAsync(RoutineInvocation call, CallFrame frame, StatementRun caller)
     {
         Routine routine = call.Instance.Routine;
-        if (changesStack)
+        if (ChangesStack(routine, frame))
             await OnEmptyStack();
         EvaluationContext context = Enter(routine, frame, caller);
         Action? restore = routine.Settings.Count > 0

@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Planner.Routines;
 
 /// <summary>Calls a routine and produces one row with its result.</summary>
 internal sealed class RoutineCallNode(RoutineInstance instance, CatalogImage catalog, IReadOnlyList<BoundExpression> arguments, int slot)
-    : PlanNode
+    : PlanNode, ICallNode
 {
     public IReadOnlyList<BoundExpression> Arguments => arguments;
 
@@ -36,6 +36,7 @@ internal sealed class RoutineCallNode(RoutineInstance instance, CatalogImage cat
     {
         SqlValue[] values = RowComparer.KeyOf(arguments, row, run);
         return instance.Routine.IsStrict && Array.Exists(values, static value => value.IsNull) ? default
+            : RoutineCall.Language.TryRepeat(instance, values, run, out ValueTask<SqlValue> result) ? result
             : RoutineCall.RunAsync(new RoutineInvocation(instance, values, catalog), run);
     }
 }

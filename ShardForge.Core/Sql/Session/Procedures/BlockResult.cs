@@ -104,5 +104,10 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
             throw new SqlException(SqlState.DatatypeMismatch, message) { Detail = detail };
     }
 
-    public void Dispose() => _memory?.Dispose();
+    // An idle frame must not keep the rows of its last call alive.
+    public void Dispose()
+    {
+        _memory?.Dispose();
+        _rows = null;
+    }
 }

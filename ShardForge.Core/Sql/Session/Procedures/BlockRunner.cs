@@ -102,6 +102,19 @@ internal sealed class BlockRunner
     /// <summary>The error of the innermost running handler, or null outside all handlers.</summary>
     public SqlException? Handled => Regions.OfType<RunningHandler>().FirstOrDefault()?.Error;
 
+    /// <summary>Whether the call has returned without having run a statement; see <see cref="IdleFrames"/>.</summary>
+    public bool IsIdle => _place is not null && _sql is null && Innermost is null;
+
+    /// <summary>Prepares an idle frame for another call, unless the session's settings or role have changed since.</summary>
+    public bool TryReset()
+    {
+        if (!IsIdle || !Context.HasCurrentSettings)
+            return false;
+        (_result, _returned, _place, Next, RowCount) = (null, null, null, 0, 0);
+        Variables.Reset();
+        return true;
+    }
+
     /// <summary>Runs the call. A short one that never waits ends in its first turn, without the cost of a state machine.</summary>
     public ValueTask<SqlValue> RunAsync()
     {

@@ -30,6 +30,19 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
 
     public bool IsOpen(int slot) => declared.AreOpen[slot];
 
+    public void Reset()
+    {
+        (_owned, _texts) = (null, null);
+        for (int slot = 0; slot < _values.Length; slot++)
+        {
+            _values[slot] = default;
+            if (declared.AreOpen[slot])
+                Types[slot] = declared.Types[slot];
+        }
+
+        SetFound(isFound: false);
+    }
+
     public Datum Get(int slot)
     {
         Share([slot]);

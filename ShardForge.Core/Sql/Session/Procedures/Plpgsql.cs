@@ -78,18 +78,34 @@ internal sealed class Plpgsql : IProceduralLanguage
             throw new SqlException(SqlState.FeatureNotSupported, "set-valued function called in context that cannot accept a set");
         BlockRunner runner =
             Create(program, instance.Inputs, trigger, instance.Result, context.Server?.Catalog ?? call.Catalog, context, caller);
-        for (int i = 0; i < program.InputSlots.Length; i++)
-        {
-            if (runner.Variables.IsOpen(program.InputSlots[i]))
-                runner.Variables.Store(program.InputSlots[i], new Datum(instance.Inputs[i], call.Arguments[i]));
-            else
-                runner.Variables.Set(program.InputSlots[i], call.Arguments[i]);
-        }
-
         if (trigger is not null)
             TriggerVariables.Set(runner.Variables, trigger, call.OldRow, call.NewRow);
         else if (call.Event is { } occasion)
             TriggerVariables.Set(runner.Variables, occasion);
+        ValueTask<SqlValue> result = StartAsync(runner, instance, call.Arguments, caller);
+        if (result.IsCompletedSuccessfully && runner.IsIdle && !RoutineCall.NeedsWrapper(instance.Routine, runner.Context.Frame)
+            && call is { Trigger: null, Event: null, IsSynchronous: false })
+            ((IdleFrames)(caller.IdleFrames ??= new IdleFrames())).Add(instance, runner);
+        return result;
+    }
+
+    public bool TryRepeat(RoutineInstance instance, SqlValue[] arguments, StatementRun caller, out ValueTask<SqlValue> result)
+    {
+        BlockRunner? runner = ((IdleFrames?)caller.IdleFrames)?.Find(instance);
+        result = runner is null ? default : StartAsync(runner, instance, arguments, caller);
+        return runner is not null;
+    }
+
+    private static ValueTask<SqlValue> StartAsync(BlockRunner runner, RoutineInstance instance, SqlValue[] arguments, StatementRun caller)
+    {
+        int[] slots = runner.Program.InputSlots;
+        for (int i = 0; i < slots.Length; i++)
+        {
+            if (runner.Variables.IsOpen(slots[i]))
+                runner.Variables.Store(slots[i], new Datum(instance.Inputs[i], arguments[i]));
+            else
+                runner.Variables.Set(slots[i], arguments[i]);
+        }
 
         // An earlier call of the same statement may have run DDL.
         if (caller.Store is StoreView { Owner.Catalog: { } current } && current != runner.Context.Catalog)
@@ -132,8 +148,7 @@ internal sealed class Plpgsql : IProceduralLanguage
         };
         SqlValue row = await RoutineCall.RunAsync(invocation, run).ConfigureAwait(false);
         run.Context.Server?.FollowSettings();
-        return !row.IsNull && returnsRow
-            ? row.Record.Values : null;
+        return !row.IsNull && returnsRow ? row.Record.Values : null;
     }
 
     /// <summary>Runs a client's DO statement.</summary>
