@@ -7,7 +7,7 @@ namespace ShardForge.Sql.PgWire;
 /// <summary>
 /// Cancels a connection's running statement on a cancel request, on <c>statement_timeout</c>, or when the connection ends.
 /// </summary>
-/// <remarks>A suspended portal resumes with the same token, so the token is replaced only after it has been cancelled.</remarks>
+/// <remarks>Statements share one token until it has been cancelled.</remarks>
 [SuppressMessage("Design", "CA1001", Justification = "End stops the timer; a signal may still arrive after the connection has ended.")]
 internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
 {

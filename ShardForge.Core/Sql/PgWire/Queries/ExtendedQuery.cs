@@ -182,6 +182,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         session.Client!.BeginQuery(portal.Query.Source);
         portal.Enter(name);
         CancellationToken cancellationToken = running.Begin(session.Settings.View.StatementTimeout);
+        CancellationTokenRegistration link = portal.Follow(maySuspend: rowsMax > 0, cancellationToken);
         try
         {
             if (portal.Script is null)
@@ -210,6 +211,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
         finally
         {
+            link.Unregister();
             portal.IsRunning = false;
             running.End();
         }

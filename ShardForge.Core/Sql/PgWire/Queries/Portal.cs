@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 
@@ -6,6 +7,9 @@ namespace ShardForge.Sql.PgWire.Queries;
 /// <summary>A portal: a prepared statement with bound parameter values, either ready to run or suspended between rows.</summary>
 internal sealed class Portal(PreparedStatement query, StatementParameter[] parameters, FormatCodes formats) : IAsyncDisposable
 {
+    [SuppressMessage("Usage", "CA2213", Justification = "It has no timer, and a cancellation may arrive while the portal is closed.")]
+    private CancellationTokenSource? _stop;
+
     public PreparedStatement Query { get; } = query;
 
     public StatementParameter[] Parameters { get; } = parameters;
@@ -42,10 +46,18 @@ internal sealed class Portal(PreparedStatement query, StatementParameter[] param
         HasFailed = IsRunning = true;
     }
 
+    /// <summary>Lets an Execute or MOVE cancel a portal that may be suspended, which outlives other statements' cancellations.</summary>
+    public CancellationTokenRegistration Follow(bool maySuspend, CancellationToken cancellationToken)
+    {
+        if (maySuspend && Script is null)
+            _stop = new CancellationTokenSource();
+        return _stop is null ? default : cancellationToken.UnsafeRegister(static stop => ((CancellationTokenSource)stop!).Cancel(), _stop);
+    }
+
     public ScriptRun Begin(
         SqlSession session, bool isFirstOfBatch, bool isLastOfBatch, bool maySuspend, CancellationToken cancellationToken)
     {
-        Script = session.Start(Query.Text, Parameters, isFirstOfBatch, isLastOfBatch, cancellationToken);
+        Script = session.Start(Query.Text, Parameters, isFirstOfBatch, isLastOfBatch, _stop?.Token ?? cancellationToken);
         Script.MaySuspend = maySuspend;
         Script.PreparedDescription = Query.IsPlanned ? Query.Description : null;
         return Script;

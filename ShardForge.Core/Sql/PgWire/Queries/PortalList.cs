@@ -56,6 +56,7 @@ internal sealed class PortalList : IPortals
         if (portal.Query.Text.Statements is not [{ Statement: Query { IsCall: false } }])
             throw SqlException.NotSupported("MOVE in a portal that is not a query");
         portal.Enter(fetch.Cursor);
+        CancellationTokenRegistration link = portal.Follow(maySuspend: true, cancellationToken);
         try
         {
             long count = fetch.Count == 0 ? portal.Cursor is { IsOnRow: true } ? 1 : 0
@@ -65,6 +66,7 @@ internal sealed class PortalList : IPortals
         }
         finally
         {
+            link.Unregister();
             portal.IsRunning = false;
         }
     }
