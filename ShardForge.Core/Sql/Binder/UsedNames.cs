@@ -10,6 +10,8 @@ internal sealed class UsedNames
 
     public List<UsedField> Fields { get; } = [];
 
+    public List<UsedKey> Keys { get; } = [];
+
     /// <summary>Maps the position of each unqualified reference to a routine parameter to the parameter's number.</summary>
     public Dictionary<int, int> Parameters { get; } = [];
 
@@ -19,12 +21,21 @@ internal sealed class UsedNames
     /// <summary>The columns that each <c>*</c> of a select list stands for.</summary>
     public Dictionary<int, (ScopeTable Table, ScopeColumn Column)[]> Stars { get; } = [];
 
+    /// <summary>The same for each <c>(value).*</c>, by the range of its tokens. A field may have been renamed since.</summary>
+    public Dictionary<Range, (string Field, string Name)[]> FieldStars { get; } = [];
+
+    /// <summary>The positions at which <c>t.*</c> lists the fields of a row constructor.</summary>
+    public HashSet<int> RowStars { get; } = [];
+
     /// <summary>Column references that are a whole item of a select list, and so give the item its name.</summary>
     public HashSet<int> OutputNames { get; } = [];
 
     /// <summary>Columns that the text inserts into or updates.</summary>
     public HashSet<ScopeColumn> Assigned { get; } = [];
 }
+
+/// <summary>A constraint that the ON CONFLICT at <paramref name="Position"/> names, or without one, that a GROUP BY relies on.</summary>
+internal sealed record UsedKey(long Table, string Name, int? Position);
 
 /// <summary>A reference to a column. If <paramref name="Column"/> is null, the reference is to all columns or to the whole row.</summary>
 /// <remarks>

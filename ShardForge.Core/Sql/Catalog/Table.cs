@@ -235,7 +235,7 @@ internal sealed record Sequence
     /// <summary>The database in whose catalog the sequence was found. A copy of a template has sequences with the same ids.</summary>
     public DatabaseId Database { get; init; }
 
-    /// <summary>Whether the sequence was declared UNLOGGED. One that a table owns is shown like its table instead.</summary>
+    /// <summary>Whether the sequence was declared UNLOGGED, or got that from its table. It is logged all the same.</summary>
     public bool IsUnlogged { get; init; }
 
     public long Start { get; init; } = 1;

@@ -95,10 +95,10 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     public async ValueTask RunStepAsync(Statement step) =>
         await new DdlRunner(await ReloadAsync(checksNothing: true).ConfigureAwait(false)).RunAsync(step).ConfigureAwait(false);
 
-    public void Notice(string message, string state = SqlState.Success)
+    public void Notice(string message, string state = SqlState.Success, string? detail = null)
     {
         if (!Evaluation.SkipsPrivilegeChecks)
-            Evaluation.Server?.Session.Notices.Add("NOTICE", state, message);
+            Evaluation.Server?.Session.Notices.Add(new ShardForgeNotice("NOTICE", state, message) { Detail = detail });
     }
 
     /// <summary>Throws the error, or reports it as a "skipping" notice under IF EXISTS or IF NOT EXISTS.</summary>

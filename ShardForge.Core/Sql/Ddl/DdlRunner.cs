@@ -178,7 +178,10 @@ internal sealed class DdlRunner(DdlContext context)
 
         if (create.Persistence == TablePersistence.Unlogged && SchemaNames.IsTemporary(schema))
             throw new SqlException(SqlState.InvalidTableDefinition, "only temporary relations may be created in temporary schemas");
-        TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId());
+        TableBuilder builder = new(context, schema, create.Name.Name, context.Change.TakeId())
+        {
+            IsUnlogged = create.Persistence == TablePersistence.Unlogged,
+        };
         Table table = builder.Build(SelfReferences.TakeOut(create, out AlterAction[] later));
         foreach (TableIndex index in table.Indexes)
         {

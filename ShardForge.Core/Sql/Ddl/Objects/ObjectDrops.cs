@@ -84,8 +84,7 @@ internal sealed class ObjectDrops(DdlContext context)
             .OrderBy(static removal => removal is Alter { Actions: [DropColumn] })];
         foreach ((Dependent item, _) in dependents.Where(static each => each.Item.Removal is null))
             await context.ObjectLocks.TakeExclusiveAsync(item.Whole).ConfigureAwait(false);
-        if (listed.Length > 0)
-            context.Notice($"drop cascades to {(listed is [var one] ? one.Item.Description : $"{listed.Length} other objects")}");
+        Dependents.NoteCascade(context, Array.ConvertAll(listed, static each => each.Item.Description));
         await RemoveAsync([.. targets.DistinctBy(static each => each.Oid), .. dependents.Where(static each => each.Item.Removal is null)
             .Select(static each => each.Item.Whole)], parts).ConfigureAwait(false);
     }

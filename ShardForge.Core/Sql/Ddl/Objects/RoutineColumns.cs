@@ -7,8 +7,8 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Ddl.Objects;
 
 /// <summary>
-/// Keeps SQL-standard routine bodies (<c>BEGIN ATOMIC</c>, <c>RETURN</c>) bound to their columns while a table or view changes. A body in a
-/// string literal is resolved again at each call, as in PostgreSQL.
+/// Keeps SQL-standard routine bodies (<c>BEGIN ATOMIC</c>, <c>RETURN</c>) bound to their columns and keys while a table or view changes. A
+/// body in a string literal is resolved again at each call, as in PostgreSQL.
 /// </summary>
 internal sealed class RoutineColumns(DdlContext context, long relation)
 {
@@ -39,6 +39,25 @@ internal sealed class RoutineColumns(DdlContext context, long relation)
             || each.Body.Relations.Where(used => used.Id == relation).SelectMany(static used => used.Columns)
                 .Any(used => used.Column.Name == column && (used.Column.IsNeeded || each.Body.Names.Assigned.Contains(used.Column))))
         .Select(static each => each.Routine);
+
+    /// <summary>Returns the routines that rely on a constraint in GROUP BY or ON CONFLICT.</summary>
+    public IEnumerable<Routine> FindKeyUsers(string constraint) =>
+        Users.Where(each => UsesOf(constraint, each.Body).Any()).Select(static each => each.Routine);
+
+    public void FollowKey(string constraint, string name)
+    {
+        foreach ((Routine routine, BoundText body) in Users)
+        {
+            TokenEdits edits = new(body.Text);
+            foreach (int position in UsesOf(constraint, body).Select(static key => key.Position).OfType<int>())
+                edits.ReplaceArbiter(position, name);
+            if (edits.ToString() is var text && text != routine.Body)
+                context.Change.Put(routine with { Body = text });
+        }
+    }
+
+    private IEnumerable<UsedKey> UsesOf(string constraint, BoundText body) =>
+        body.Names.Keys.Where(key => key.Table == relation && key.Name == constraint);
 
     /// <summary>Rewrites the bodies for a renamed column, or for new columns if <paramref name="old"/> is null.</summary>
     /// <remarks>

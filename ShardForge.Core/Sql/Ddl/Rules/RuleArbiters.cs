@@ -2,7 +2,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner.Rules;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Ddl.Rules;
@@ -35,8 +34,7 @@ internal sealed class RuleArbiters(DdlContext context, Table table)
         string Edit(RuleCondition action)
         {
             TokenEdits edits = new(action.Text);
-            int clause = edits.Find(((Insert)RuleRows.Parse(action)).OnConflict!.Position)!.Value;
-            edits.Replace(edits.Tokens.FindIndex(clause, static token => token.Is("constraint")) + 1, 1, Identifiers.Quote(name));
+            edits.ReplaceArbiter(((Insert)RuleRows.Parse(action)).OnConflict!.Position, name);
             return edits.ToString();
         }
     }

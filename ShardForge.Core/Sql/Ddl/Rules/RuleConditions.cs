@@ -110,7 +110,7 @@ internal sealed class RuleConditions(DdlContext context)
 
         if (users.Count == 0 || action is not DropColumn drop)
             return;
-        context.Notice(drop.IsCascade ? Dependents.DescribeCascade(users) : throw Dependents.StillNeeded(what, users));
+        Dependents.NoteCascade(context, drop.IsCascade ? Dependents.NamesIn(users) : throw Dependents.StillNeeded(what, users));
     }
 
     // An INSERT without a column list assigns columns that it does not name.

@@ -51,6 +51,8 @@ internal sealed class AlterRunner(DdlContext context)
                 .SelectMany(_ => new ViewBuilder(context).FindKeyUsers(table.Id)))
             .Select(view => NamedObject.Of(context.Catalog.Objects.GetRelation(view.Id)))
             .Concat(actions.OfType<DropColumn>().Where(static drop => drop.IsCascade).SelectMany(drop => routines.FindUsers(drop.Column))
+                .Concat(actions.OfType<DropConstraint>().Where(static drop => drop.IsCascade)
+                    .SelectMany(drop => routines.FindKeyUsers(drop.Constraint)))
                 .Select(NamedObject.Of))];
         if (views.Length > 0)
         {
@@ -69,6 +71,8 @@ internal sealed class AlterRunner(DdlContext context)
             table = context.Change.GetCurrent(table.Id);
         if (actions is [RenameColumn renamed])
             routines.Follow(renamed.Column, renamed.NewName);
+        else if (actions is [RenameConstraint key])
+            routines.FollowKey(key.Constraint, key.NewName);
         else if (actions.OfType<AddColumn>().Select(static add => add.Column.Name).ToArray() is [_, ..] added)
             routines.Follow(old: null, added);
         while (steps.Take() is var (action, column))
@@ -213,7 +217,7 @@ internal sealed class AlterRunner(DdlContext context)
         }
 
         SizeLimits.CheckColumns(table.Columns.Count(static each => !each.IsHidden) + 1);
-        TableBuilder builder = new(context, table.Schema, table.Name, table.Id);
+        TableBuilder builder = new(context, table.Schema, table.Name, table.Id) { IsUnlogged = table.IsUnlogged };
         Column column = builder.BuildColumn(add.Column, table.NextPartId);
         if (column.SequenceId is { } own)
             SelfReferences.RefuseChecks(add.Column, context.Change.GetSequence(own).Name);

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
@@ -176,6 +177,12 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
         string what = $"constraint {index.Name} on table {table.Name}";
         if (index.IsPrimary && new ViewBuilder(context).FindKeyUsers(table.Id).ToArray() is [_, ..] views)
             throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
+        if (new RoutineColumns(context, table.Id).FindKeyUsers(index.Name).ToArray() is [_, ..] routines)
+        {
+            throw Dependents.StillNeeded(
+                what, routines.Select(each => $"function {each.Describe(context.Catalog, context.Evaluation)} depends on {what}"));
+        }
+
         table = DropReferencingForeignKeys(table, [index], drop.IsCascade, what, $"index {index.Name}");
         if (index.IsPrimary)
             return await DropPrimaryAsync(table).ConfigureAwait(false);
@@ -209,6 +216,8 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
                 references.Select(reference => $"{Dependents.Describe(reference, context.Evaluation)} depends on {part}"));
         }
 
+        Dependents.NoteCascade(context,
+            [.. references.Where(static each => each.Key.Parent == 0).Select(each => Dependents.Describe(each, context.Evaluation))]);
         foreach (Reference reference in references)
         {
             Table current = context.Change.GetCurrent(reference.Table.Id);

@@ -15,10 +15,21 @@ internal static class Dependents
             Hint = "Use DROP ... CASCADE to drop the dependent objects too.",
         };
 
-    /// <summary>Returns the notice of CASCADE, from the lines that would be the detail of the error without it.</summary>
-    public static string DescribeCascade(IReadOnlyList<string> dependents) => "drop cascades to "
-        + (dependents is [var one] ? one[..one.LastIndexOf(" depends on ", StringComparison.Ordinal)]
-            : $"{dependents.Count} other objects");
+    /// <summary>Returns the dependent objects in the lines of that error's detail.</summary>
+    public static string[] NamesIn(IEnumerable<string> lines) =>
+        [.. lines.Select(static line => line[..line.LastIndexOf(" depends on ", StringComparison.Ordinal)])];
+
+    /// <summary>Sends the notice of CASCADE. As in PostgreSQL, it lists at most a hundred objects.</summary>
+    public static void NoteCascade(DdlContext context, IReadOnlyList<string> dropped)
+    {
+        const int ListedMax = 100;
+        string list = string.Join('\n', dropped.Take(ListedMax).Select(static each => $"drop cascades to {each}"))
+            + (dropped.Count > ListedMax ? $"\nand {dropped.Count - ListedMax} other objects" : "");
+        if (dropped.Count == 1)
+            context.Notice(list);
+        else if (dropped.Count > 1)
+            context.Notice($"drop cascades to {dropped.Count} other objects", detail: list);
+    }
 
     public static string Describe(Reference reference, EvaluationContext evaluation) =>
         $"constraint {reference.Key.Name} on table {SearchPaths.Qualify(reference.Table.Schema, reference.Table.Name, evaluation)}";

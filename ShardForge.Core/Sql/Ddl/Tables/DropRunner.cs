@@ -139,8 +139,8 @@ internal sealed class DropRunner(DdlContext context)
             throw Dependents.StillNeeded(what, dependents);
 
         // A step of another DROP skips the privilege checks, and that statement has sent the notice.
-        if (dependents.Count > 0 && !context.Evaluation.SkipsPrivilegeChecks)
-            context.Notice(Dependents.DescribeCascade(dependents));
+        if (!context.Evaluation.SkipsPrivilegeChecks)
+            Dependents.NoteCascade(context, Dependents.NamesIn(dependents));
         ConstraintAlterations constraints = new(context, new TableChange(context));
         foreach (Reference reference in references)
         {

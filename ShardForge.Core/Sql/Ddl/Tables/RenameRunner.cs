@@ -50,6 +50,7 @@ internal sealed class RenameRunner(DdlContext context)
         {
             new StoredTexts(context).ApplyRenames(new NewName(renamed.Oid, table.Schema, to.NewName));
             new RuleArbiters(context, table).Rename(renamed.Name, to.NewName);
+            new RoutineColumns(context, table.Id).FollowKey(renamed.Name, to.NewName);
         }
 
         table = context.Change.GetCurrent(table.Id);

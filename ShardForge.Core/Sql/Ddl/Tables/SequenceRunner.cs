@@ -22,7 +22,7 @@ internal sealed class SequenceRunner(DdlContext context)
             IsUnlogged = create.Persistence == TablePersistence.Unlogged,
         }, create.Options, isNew: true), create.Options);
 
-    /// <summary>Creates the sequence of an identity or serial column. Only the id and names of <paramref name="table"/> are used.</summary>
+    /// <summary>Creates the sequence of an identity or serial column. The <paramref name="table"/> need not have its columns.</summary>
     public long CreateFor(Table table, Column column, IReadOnlyList<SequenceOption> options)
     {
         string[] taken = [.. context.Change.ChangedSequences.Values.OfType<Sequence>().Where(each => each.Schema == table.Schema)
@@ -37,6 +37,7 @@ internal sealed class SequenceRunner(DdlContext context)
             Schema = table.Schema,
             Name = name,
             Type = column.Type,
+            IsUnlogged = table.IsUnlogged,
             OwnerTable = table.Id,
             OwnerColumn = column.Id,
         };

@@ -106,7 +106,15 @@ internal sealed class SettingAlterations(DdlContext context)
         if (others.FirstOrDefault(each => each.Table.Id != table.Id && each.Table.IsUnlogged != isUnlogged) is not { } other
             || table.IsUnlogged == isUnlogged)
         {
-            return table.IsUnlogged == isUnlogged ? table : IndexReadiness.AfterRewrite(table) with { IsUnlogged = isUnlogged };
+            if (table.IsUnlogged == isUnlogged)
+                return table;
+            foreach (Sequence owned in context.Catalog.SequencesOf(table.Id))
+            {
+                if (context.Change.ChangedSequences.GetValueOrDefault(owned.Id, owned) is { } current)
+                    context.Change.Put(current with { IsUnlogged = isUnlogged });
+            }
+
+            return IndexReadiness.AfterRewrite(table) with { IsUnlogged = isUnlogged };
         }
 
         throw new SqlException(SqlState.InvalidTableDefinition, $"could not change table \"{table.Name}\" to {WordOf(isUnlogged)} "

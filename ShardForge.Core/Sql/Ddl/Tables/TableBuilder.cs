@@ -34,8 +34,11 @@ internal sealed class TableBuilder
         _id = id;
     }
 
+    public required bool IsUnlogged { get; init; }
+
     /// <summary>The definition with the columns and indexes that have been added so far.</summary>
-    private Table SoFar => new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes };
+    private Table SoFar =>
+        new() { Id = _id, Schema = _schema, Name = _table, Columns = _columns, Indexes = _indexes, IsUnlogged = IsUnlogged };
 
     public Table Build(CreateTable create)
     {
@@ -69,7 +72,7 @@ internal sealed class TableBuilder
             Checks = _checks,
             NextPartId = _nextPartId,
             Options = StorageOptions.Read(create.Options),
-            IsUnlogged = create.Persistence == TablePersistence.Unlogged,
+            IsUnlogged = IsUnlogged,
             Catalog = _context.Catalog,
         };
         foreach ((ExclusionConstraint exclusion, int id) in _exclusions)

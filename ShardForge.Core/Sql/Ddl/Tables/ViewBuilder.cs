@@ -52,8 +52,7 @@ internal sealed class ViewBuilder(DdlContext context)
     /// <summary>Builds a view definition without an id. A view that reads a temporary object is itself temporary.</summary>
     public View Build(ObjectName name, IReadOnlyList<string> names, string text)
     {
-        // Privileges on the underlying relations are checked each time the view is read, not now.
-        PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator) with { OnlyDescribes = true });
+        PlanContext plan = CreatePlan();
         UsedNames bound = plan.Names = new UsedNames();
         QueryPlan query = plan.Queries.Plan((Query)SqlParser.Parse(text)[0].Statement, outer: null);
         foreach (string schema in plan.Relations.Select(static used => used.Schema)
@@ -79,6 +78,10 @@ internal sealed class ViewBuilder(DdlContext context)
             Reads = FindReads(plan, bound),
         };
     }
+
+    // Privileges on the underlying relations are checked each time the view is read, not now.
+    private PlanContext CreatePlan() =>
+        context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator) with { OnlyDescribes = true });
 
     /// <summary>Lists the columns of each relation and row type in the query, and marks those that the view uses.</summary>
     private ViewSource[] FindReads(PlanContext plan, UsedNames names)
@@ -112,19 +115,24 @@ internal sealed class ViewBuilder(DdlContext context)
             ? throw new SqlException(SqlState.DuplicateColumn, $"column \"{twice.Key}\" specified more than once")
             : columns;
 
-    private static void RequireSameColumns(View old, View view)
+    private void RequireSameColumns(View old, View view)
     {
         if (view.Columns.Count < old.Columns.Count)
             throw new SqlException(SqlState.InvalidTableDefinition, "cannot drop columns from view");
-        foreach ((ViewColumn before, ViewColumn after) in old.Columns.Zip(view.Columns))
+        foreach ((int i, (ViewColumn before, ViewColumn after)) in old.Columns.Zip(view.Columns).Index())
         {
             if (before.Name != after.Name)
                 throw new SqlException(SqlState.InvalidTableDefinition,
                     $"cannot change name of view column \"{before.Name}\" to \"{after.Name}\"");
-            if (before with { Default = null } != after)
+            if (before with { Default = null } != after && !HasUnrecordedDomain(old, i, after.TypeOid))
                 throw new SqlException(SqlState.InvalidTableDefinition, $"cannot change data type of view column \"{before.Name}\"");
         }
     }
+
+    /// <summary>Whether a view's query gives a column a domain, where a released build has stored the base type, as for a UNION.</summary>
+    private bool HasUnrecordedDomain(View view, int column, uint type) =>
+        context.Catalog.Types.Get(type) is { IsDomain: true } domain && domain.Base.Oid == view.Columns[column].TypeOid
+        && ViewExpander.Plan(CreatePlan(), view).Columns[column].Value.DeclaredType == domain;
 
     /// <summary>Applies view options. An option without a value gets <paramref name="missing"/>, or is removed if that is null.</summary>
     private static View WithOptions(View view, IReadOnlyList<OptionItem> options, string? missing)

@@ -57,9 +57,8 @@ internal static class ObjectRelations
             ["relreplident"] = static relation => Letter(relation is { Index: null, Table: { } table } ? (char)table.ReplicaIdentity : 'n'),
         }.With("reltuples", StatisticsRelations.CountRows).With("relpages", StatisticsRelations.CountPages)
             .With("relhastriggers", RowRuleRelations.HasTriggers).With("relrowsecurity", RowRuleRelations.HasRowSecurity)
-            .With("relpersistence", static (relation, context) => Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't'
-                : (relation.Sequence is not { } sequence ? relation.Table?.IsUnlogged == true
-                    : context.Server!.Catalog.FindTable(sequence.OwnerTable)?.IsUnlogged ?? sequence.IsUnlogged) ? 'u' : 'p'))
+            .With("relpersistence", static (relation, _) => Letter(SchemaNames.IsTemporary(relation.Schema.Name) ? 't'
+                : (relation.Sequence?.IsUnlogged ?? relation.Table?.IsUnlogged) == true ? 'u' : 'p'))
             .With("relhasrules", RewriteRelations.HasRules)
             .With("relforcerowsecurity",
                 static (relation, context) => Flag(RowRuleRelations.Has(relation, context, static rules => rules.ForcesRowSecurity))),

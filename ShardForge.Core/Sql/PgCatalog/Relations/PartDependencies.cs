@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Types.Cell;
 
@@ -14,7 +15,7 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 internal static class PartDependencies
 {
     private const uint ConstraintClass = 2_606, RuleClass = 2_618, RelationClass = ObjectRelations.ClassOid;
-    private const uint DefaultClass = 2_604, StatisticsClass = 3_381;
+    private const uint DefaultClass = 2_604, StatisticsClass = 3_381, RoutineClass = 1_255;
 
     private sealed record Edge(uint Class, uint Oid, uint NeededClass, uint Needed, int Column, char Kind);
 
@@ -24,6 +25,7 @@ internal static class PartDependencies
             server.Objects.Relations.SelectMany(OfIndex).Concat(server.Objects.Constraints.SelectMany(OfConstraint))
                 .Concat(server.Objects.ColumnsWithExpression.SelectMany(OfExpression))
                 .Concat(server.Objects.Relations.SelectMany(OfStatistics))
+                .Concat(server.Catalog.Defined.Routines.Values.SelectMany(each => OnKeys(each, server)))
                 .Concat(server.Objects.Relations.SelectMany(each => OnOwner(each, server.Catalog).Concat(OnKeys(each, server)))))
         {
             IsCached = true,
@@ -50,6 +52,11 @@ internal static class PartDependencies
         : new StoredTexts(DependencyRelations.ContextOf(server)).FindGroupedByKey(view)
             .SelectMany(id => server.Catalog.Objects.GetRelation(id).Constraints.Where(static each => each.Kind == 'p'))
             .Select(key => new Edge(RuleClass, relation.Oid, ConstraintClass, key.Oid, Column: 0, 'n'));
+
+    private static IEnumerable<Edge> OnKeys(Routine routine, ServerView server) => routine.BodyKind == RoutineBodyKind.Text ? []
+        : new StoredTexts(DependencyRelations.ContextOf(server)).Bind(routine).Names.Keys
+            .SelectMany(key => server.Catalog.Objects.GetRelation(key.Table).Constraints.Where(each => each.Name == key.Name))
+            .Select(key => new Edge(RoutineClass, routine.Oid, ConstraintClass, key.Oid, Column: 0, 'n')).Distinct();
 
     private static IEnumerable<Edge> OfIndex(RelationEntry relation)
     {

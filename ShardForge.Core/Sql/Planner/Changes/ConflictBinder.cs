@@ -95,6 +95,8 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
             TableIndex named = table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
                 ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for table \"{table.Name}\" does not exist",
                     clause.Position);
+            if (plan.View is null)
+                plan.Names?.Keys.Add(new UsedKey(table.Id, name, clause.Position));
 
             // A conflict tells that a key exists, so it needs SELECT on the key's columns, as when they are listed.
             for (int i = 0; i < table.Columns.Count; i++)

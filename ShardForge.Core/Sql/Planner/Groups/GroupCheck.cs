@@ -74,6 +74,8 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
                 .Any(group => group.Slot == owner.Names.Columns[owner.Table.IndexOfColumn(key.ColumnId)].UsedSlot));
         if (isDetermined)
             plan.GroupedByKey.Add(owner!.Table.Id);
+        if (isDetermined && plan.View is null)
+            plan.Names?.Keys.Add(new UsedKey(table!.Id, table.PrimaryKey.Name, Position: null));
         return isDetermined;
     }
 
