@@ -1,3 +1,5 @@
+using System.Globalization;
+using ShardForge.Tests.Sql.SchemaChanges;
 using static ShardForge.Tests.Sql.Wire.RawClient;
 
 namespace ShardForge.Tests.Sql.Wire;
@@ -78,6 +80,8 @@ public sealed class DriverConventionTests
     [TestCase("begin|savepoint s|[bind]|wrong|[next]|rollback to s|[next]", "BEGIN|SAVEPOINT|12|42601|25P02|ROLLBACK|34000")]
     [TestCase("begin|[bind]|savepoint s|[next]|rollback to s|[next]", "BEGIN|12|SAVEPOINT|1|ROLLBACK|2")]
     [TestCase("begin|[bind error]|savepoint s|move all p|rollback to s|[next]", "BEGIN|12|SAVEPOINT|22012|ROLLBACK|55000")]
+    [TestCase("begin|[bind many]|[next]|savepoint s|set statement_timeout = 50; do 'begin loop end loop; end'|rollback to s|move all p",
+        "BEGIN|12|1|SAVEPOINT|57014|ROLLBACK|MOVE 9999")]
     public async Task A_named_portal_behaves_like_a_cursor(string steps, string answers)
     {
         await using WireNode node = await WireNode.OpenAsync();
@@ -88,11 +92,12 @@ public sealed class DriverConventionTests
             string answer = await AskAsync(client, step switch
             {
                 "[bind]" => BindPortal("select generate_series(1, 3)") + Message("S", ""),
+                "[bind many]" => BindPortal("select generate_series(1, 10000)") + Message("S", ""),
                 "[bind error]" => BindPortal("select 1 / (2 - i) from generate_series(1, 3) i") + Message("S", ""),
                 "[next]" => Message("E", "p\0" + Number(1)) + Message("S", ""),
                 _ => Query(step),
             });
-            found.Add(answer.EndsWith("ZE", StringComparison.Ordinal) ? answer.Split('\0').First(static field => field is ['C', ..])[1..]
+            found.Add(answer.EndsWith("ZE", StringComparison.Ordinal) ? answer.Split('\0').Last(static field => field is ['C', ..])[1..]
                 : answer is ['D', .., char digit, 's', 'Z', 'T'] ? $"{digit}"
                 : ("\0" + answer[..^2]).Replace("\0C", " ").Trim('\0', ' '));
         }
@@ -108,6 +113,34 @@ public sealed class DriverConventionTests
 
         Assert.That(await AskAsync(client, BindPortal("select generate_series(1, 3)") + Query("move 2 p")), Is.EqualTo("12CMOVE 2\0ZI"));
         Assert.That(await AskAsync(client, Query("move 1 p")), Does.Contain("34000"));
+    }
+
+    [TestCase("insert into t values ($1)", "code", "", "23514")]
+    [TestCase("insert into t values ($1)", "code", "long", "22001")]
+    [TestCase("insert into t select c from (select $1) as s (c)", "code", "", "23514")]
+    [TestCase("insert into t select ($1).c", "t", "(\"\")", "23514")]
+    [TestCase("select $1", "code", "", "23514")]
+    public async Task A_parameter_with_a_declared_type_is_checked_against_its_domains(string text, string type, string value, string state)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create domain code as varchar(3) check (value <> ''); create table t (c code)");
+        int oid = int.Parse(await node.Cluster.RunAsync($"select '{type}'::regtype::oid::int"), CultureInfo.InvariantCulture);
+        using RawClient client = await LogInAsync(node.Cluster);
+
+        string answer = await AskAsync(client, Message("P", $"\0{text}\0\0\u0001{Number(oid)}")
+            + Message("B", $"\0\0\0\0\0\u0001{Number(value.Length)}{value}\0\0") + Message("E", "\0" + Number(0)) + Message("S", ""));
+
+        Assert.That(answer, Does.Contain($"\0C{state}\0"));
+    }
+
+    [Test]
+    public async Task Copy_checks_the_domains_in_a_composite_column()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create domain pos as int check (value > 0); create type pair as (n pos); create table t (p pair)");
+        using RawClient client = await LogInAsync(node.Cluster);
+
+        Assert.That(await AskAsync(client, Query("copy t from stdin") + Message("d", "(0)\n") + Message("c", "")), Does.Contain("23514"));
     }
 
     private static string BindPortal(string text) => Message("P", $"\0{text}\0\0\0") + Message("B", "p\0\0\0\0\0\0\0\0");

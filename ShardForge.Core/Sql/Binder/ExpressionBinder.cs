@@ -217,6 +217,12 @@ internal sealed class ExpressionBinder
         SqlType type = _plan.Parameters.TypeOf(number, position);
         if (type.IsUserDefined)
             _plan.Parameters.SetInferredType(number - 1, type = _plan.Catalog.Types.Get(type.Oid).WithOwn(type.OwnCollation));
+        if (_plan.Parameters.AreFromClient && type.IsUserDefined)
+        {
+            ParameterValue sent = new(type.Base, number - 1);
+            return Types.Domains.Constrain(Types.Assign(sent, type.Base, type.ModifierOr(TypeModifier.None), position), type);
+        }
+
         return _plan.Parameters.Variables is { AreInRow: true }
             ? new SlotValue(type, TypeModifier.None, number - 1) : new ParameterValue(type, number - 1);
     }
@@ -532,7 +538,7 @@ internal sealed class ExpressionBinder
         }
 
         branches.Add(results[0]);
-        return Types.Fold(new CaseValue(results[0].Type, CommonModifier(results), branches));
+        return Types.Fold(new CaseValue(DomainBinder.CommonTypeOf(results[0].Type, results), CommonModifier(results), branches));
     }
 
     private BoundExpression BindCoalesce(CoalesceExpression coalesce, Scope scope)
@@ -540,7 +546,7 @@ internal sealed class ExpressionBinder
         BoundExpression[] values =
             ToCommonType("COALESCE", new BranchGuards(_plan, scope).BindInTurn(coalesce.Arguments, argument => Bind(argument, scope),
             static value => new NullTestValue(value, isNegated: false)), coalesce.Position);
-        return Types.Fold(new CoalesceValue(values[0].Type, CommonModifier(values), values));
+        return Types.Fold(new CoalesceValue(DomainBinder.CommonTypeOf(values[0].Type, values), CommonModifier(values), values));
     }
 
     private BoundExpression BindNullIf(NullIfExpression nullIf, BoundExpression left, Scope scope)
@@ -560,7 +566,7 @@ internal sealed class ExpressionBinder
     {
         BoundExpression[] values = ToCommonType(extreme.IsGreatest
             ? "GREATEST" : "LEAST", BindAll(extreme.Arguments, scope), extreme.Position);
-        return Types.Fold(new GreatestLeastValue(values[0].Type, extreme.IsGreatest, values));
+        return Types.Fold(new GreatestLeastValue(DomainBinder.CommonTypeOf(values[0].Type, values), extreme.IsGreatest, values));
     }
 
     private BoundExpression BindArray(ArrayConstructor array, Scope scope)

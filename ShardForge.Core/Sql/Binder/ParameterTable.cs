@@ -17,6 +17,9 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
 
     public IReadOnlyList<SqlType> Types => _types;
 
+    /// <summary>Whether a client supplies the values, which have therefore not been checked against their domains.</summary>
+    public bool AreFromClient { get; init; }
+
     public VariableNames? Variables => names as VariableNames;
 
     /// <summary>Returns a parameter's type. <paramref name="number"/> is one-based.</summary>

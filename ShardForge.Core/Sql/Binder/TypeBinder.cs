@@ -14,6 +14,9 @@ internal sealed class TypeBinder(BindContext plan)
     /// <summary>Whether a literal such as 'today' was converted to a value, which makes the plan valid for this execution only.</summary>
     public bool HasReadClock { get; private set; }
 
+    /// <summary>Whether the statement's input has composite values that were parsed without their domains' checks, as in COPY.</summary>
+    public bool HasUncheckedRows { get; set; }
+
     private EvaluationContext ForLiterals => field ??=
         plan.Evaluation with { OnLiteralReadsClock = () => HasReadClock = true, TextSearch = plan.Catalog.Defined.TextSearch };
 
@@ -112,10 +115,14 @@ internal sealed class TypeBinder(BindContext plan)
         if (!type.IsUserDefined)
             return ConvertBase(operand, type, modifier, castContext, position);
 
-        // Any other value of the type must be checked, because a parameter or a NULL from an outer join has never passed the constraints.
-        if (operand.DeclaredType == type && operand is DomainValue)
+        // A value is checked when it enters a domain, and never again. So a NULL from an outer join passes a NOT NULL domain.
+        if (operand.DeclaredType == type && (operand is DomainValue || (type.IsDomain && operand is not ConstantValue)))
             return operand;
         BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
+
+        // The fields of a row have been converted one by one, or have their domains already.
+        if (type is { IsRow: true, Parent: null } && operand is { Type.Fields: not null } and not ConstantValue && !HasUncheckedRows)
+            return converted;
         return converted is null || (converted == operand && type.Parent is null && castContext == CastContext.Implicit)
             ? converted : Domains.Constrain(converted, type);
     }

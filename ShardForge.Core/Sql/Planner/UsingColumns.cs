@@ -78,14 +78,17 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
         return _widened[^1];
     }
 
-    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right, SqlType type) => Compute(left.Name, new CoalesceValue(type,
-        CommonModifier(left, right),
-        [plan.Types.CastImplicitly(left.Read(table: null), type), plan.Types.CastImplicitly(right.Read(table: null), type)]));
+    private ScopeColumn Coalesce(ScopeColumn left, ScopeColumn right, SqlType type)
+    {
+        BoundExpression[] sides =
+            [plan.Types.CastImplicitly(left.Read(table: null), type), plan.Types.CastImplicitly(right.Read(table: null), type)];
+        return Compute(left.Name, new CoalesceValue(DomainBinder.CommonTypeOf(type, sides), CommonModifier(left, right), sides));
+    }
 
     private ScopeColumn Compute(string name, BoundExpression value)
     {
         Values.Add(value);
-        _computed.Add(new ScopeColumn(plan.Layout, name, value.Type, value.Modifier));
+        _computed.Add(new ScopeColumn(plan.Layout, name, value.DeclaredType, value.Modifier));
         return _computed[^1];
     }
 

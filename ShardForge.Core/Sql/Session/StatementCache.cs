@@ -69,7 +69,8 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         CatalogDependencies lookups = new();
         StatementPlan plan;
         using (CatalogDependencies.Record(lookups))
-            plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation, new ParameterTable(types, ParameterNames));
+            plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation,
+                new ParameterTable(types, ParameterNames) { AreFromClient = true });
         if (!plan.IsReusable || evaluation.OnlyDescribes)
             return plan;
         lock (_plans)

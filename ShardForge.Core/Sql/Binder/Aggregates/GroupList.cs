@@ -67,7 +67,7 @@ internal sealed class GroupList
         if (Sets is null)
             return Pinned.Find(value) ?? value;
         int index = _values.FindIndex(other => other.Matches(value));
-        return index < 0 ? value : _values[index] as SlotValue ?? new SlotValue(value.Type, value.Modifier, _slots[index]);
+        return index < 0 ? value : _values[index] as SlotValue ?? new SlotValue(value.DeclaredType, value.Modifier, _slots[index]);
     }
 
     /// <summary>

@@ -41,7 +41,7 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
             plan.Catalog.Types.Get(routine.FindPart("stype")!.Oid), out SqlType state);
         BoundExpression[] row = [.. instance.Inputs.Prepend(state).Select(static (type, i) => new SlotValue(type, TypeModifier.None, i))];
         Functions functions = new(
-            routine.FindPart("initcond") is { } initial ? state.Format.Parse(initial.Text, plan.Evaluation) : SqlValue.Null,
+            routine.FindPart("initcond") is { } initial ? ParseState(plan, initial.Text, state) : SqlValue.Null,
             BindPart(plan, routine.FindPart("sfunc")!, row, state),
             routine.FindPart("finalfunc") is { } final
                 ? BindPart(plan, final, routine.FindPart("finalfunc_extra") is null ? row[..1] : row, instance.Result) : null,
@@ -68,6 +68,10 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
         };
         return new ResolvedFunction(function, instance.Inputs, function.Result);
     }
+
+    private static SqlValue ParseState(PlanContext plan, string text, SqlType type) => plan.Types.Domains
+        .Constrain(new ConstantValue(type.Base, type.Format.Parse(text, plan.Evaluation)), type)
+        .Evaluate([], EvaluationRun.Of(plan.Evaluation));
 
     private static Part BindPart(PlanContext plan, RoutinePart part, BoundExpression[] row, SqlType result)
     {

@@ -30,6 +30,7 @@ internal sealed class CopyLoader
     public CopyLoader(Copy copy, Table table, Column[] columns, CopyOptions options, PlanContext plan)
     {
         _columns = columns;
+        plan.Types.HasUncheckedRows = true;
         _refersToItself = plan.Catalog.TreeOf(table).Exists(each => each.ForeignKeys.Any(
             key => plan.Catalog.LineOf(each).Any(own => own.Id == key.ReferencedTable)));
         ScopeColumn[] names = [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))];

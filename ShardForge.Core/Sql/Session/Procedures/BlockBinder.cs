@@ -27,6 +27,9 @@ internal sealed record BlockBinding(CatalogImage Catalog, CatalogDependencies Lo
     /// <summary>A simple expression, over a row of <see cref="Width"/> slots that starts with the variables.</summary>
     public BoundExpression? Value { get; init; }
 
+    /// <summary>The type of <see cref="Value"/> in a <see cref="Datum"/>.</summary>
+    public SqlType Type { get; init; } = SqlTypes.Unknown;
+
     public int Width { get; init; }
 
     /// <summary>The calls of routines that come before <see cref="Value"/>.</summary>
@@ -112,6 +115,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         return Complete() with
         {
             Value = value,
+            Type = Datum.TypeFor(value.DeclaredType),
             Shape = RowShapes.Create(
                 [new TypeField(ColumnNames.Of(item), value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.DeclaredType)]),
             Width = plan.Layout.Count,

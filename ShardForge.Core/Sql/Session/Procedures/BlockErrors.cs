@@ -45,10 +45,19 @@ internal static class BlockErrors
 
     public static void ReportExtra(SqlSession? session, string check, string state, string message)
     {
-        if (Lists(session, "errors", check))
-            throw new SqlException(state, message);
-        if (Lists(session, "warnings", check))
-            session!.Notices.Add("WARNING", state, message);
+        bool isError = Lists(session, "errors", check);
+        if (!isError && !Lists(session, "warnings", check))
+            return;
+        (string? detail, string? hint) = check switch
+        {
+            "strict_multi_assignment" => ($"{check} check of extra_{(isError ? "errors" : "warnings")} is active.",
+                "Make sure the query returns the exact list of columns."),
+            "too_many_rows" => (null, "Make sure the query returns a single row, or use LIMIT 1."),
+            _ => (null, null),
+        };
+        if (isError)
+            throw new SqlException(state, message) { Detail = detail, Hint = hint };
+        session!.Notices.Add(new ShardForgeNotice("WARNING", state, message) { Detail = detail, Hint = hint });
     }
 
     private static bool Lists(SqlSession? session, string kind, string check) =>

@@ -71,6 +71,10 @@ internal readonly record struct Datum(SqlType Type, SqlValue Value)
 {
     public static Datum Null => new(SqlTypes.Unknown, SqlValue.Null);
 
+    /// <summary>Returns the type that a value carries. A scalar keeps its domain, so that it is not checked again.</summary>
+    public static SqlType TypeFor(SqlType declared) =>
+        declared is { Parent: null } or { IsRow: false, Base.IsArray: false } ? declared : declared.Base;
+
     public static Datum Of(string? text) => new(SqlTypes.Text, Cell.Text(text));
 }
 

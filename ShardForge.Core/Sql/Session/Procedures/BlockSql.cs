@@ -123,7 +123,7 @@ internal sealed class BlockSql
         }
 
         _context.Evaluation.Server?.FollowSettings();
-        Datum result = new(binding.Value!.Type, binding.Value.Evaluate(row, _context.Run));
+        Datum result = new(binding.Type, binding.Value!.Evaluate(row, _context.Run));
         _running = null;
         Synchronize();
         return new(result);

@@ -17,7 +17,7 @@ internal readonly struct BlockStatements(BlockRunner runner)
         return rows.Shape?.Fields is not [var only]
             ? throw new SqlException(SqlState.SyntaxError, $"query returned {rows.Shape?.Fields!.Count ?? 0} columns")
             : count > 1 ? throw new SqlException(SqlState.CardinalityViolation, "query returned more than one row")
-            : new Datum(only.Type.Base, first?[0] ?? SqlValue.Null);
+            : new Datum(Datum.TypeFor(only.Type), first?[0] ?? SqlValue.Null);
     }
 
     public async ValueTask PerformAsync(EmbeddedSql sql)

@@ -46,7 +46,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     public Datum Get(int slot)
     {
         Share([slot]);
-        return new Datum(Types[slot].Base, _values[slot]);
+        return new Datum(Datum.TypeFor(Types[slot]), _values[slot]);
     }
 
     /// <summary>Stores a value that is known to have the variable's type.</summary>
@@ -137,7 +137,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         if (row is not null && fields.Count != targets.Length)
             context.ReportUnevenAssignment();
         for (int i = 0; i < targets.Length; i++)
-            Assign(targets[i], row is not null && i < fields.Count ? new Datum(fields[i].Type.Base, row[i]) : Datum.Null, []);
+            Assign(targets[i], row is not null && i < fields.Count ? new Datum(Datum.TypeFor(fields[i].Type), row[i]) : Datum.Null, []);
     }
 
     /// <summary>Evaluates an expression that calls no routine as a step.</summary>
@@ -146,7 +146,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     {
         if (_texts is not null)
             Flush(binding.Slots, except: -1);
-        Datum result = new(binding.Value!.Type, binding.Value.Evaluate(_values, context.Run));
+        Datum result = new(binding.Type, binding.Value!.Evaluate(_values, context.Run));
         if (_owned is not null && result.Value.Reference is SqlArray or SqlRecord)
             Share(binding.Slots);
         return result;

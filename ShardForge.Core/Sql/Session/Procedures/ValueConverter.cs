@@ -32,6 +32,8 @@ internal readonly struct ValueConverter(BlockContext context)
 
     private SqlValue ConvertOther(Datum value, SqlType type, int modifier)
     {
+        if (value.Type.IsDomain)
+            return Convert(value.Type, value.Value, type, modifier);
         if (value.Value.IsNull && type.Parent is null)
             return SqlValue.Null;
         StackGuard.Check();
@@ -139,7 +141,7 @@ internal readonly struct ValueConverter(BlockContext context)
             isSlice |= part.IsSlice;
             lowers.Add(part.HasLower ? Convert(subscripts[0], SqlTypes.Int4) : part.IsSlice ? BoundOf(isUpper: false) : SqlValue.From(1L));
             subscripts = subscripts[(part.HasLower ? 1 : 0)..];
-            areNumbers.Add(type != SqlTypes.Jsonb || (part.HasUpper && subscripts[0].Type == SqlTypes.Int4));
+            areNumbers.Add(type != SqlTypes.Jsonb || (part.HasUpper && subscripts[0].Type.Base == SqlTypes.Int4));
             uppers.Add(part.HasUpper ? Convert(subscripts[0], areNumbers[^1] ? SqlTypes.Int4 : SqlTypes.Text) : BoundOf(isUpper: true));
             subscripts = subscripts[(part.HasUpper ? 1 : 0)..];
         }
