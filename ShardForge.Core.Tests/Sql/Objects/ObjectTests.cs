@@ -42,9 +42,9 @@ public sealed class ObjectTests
     [Test]
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
-            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "Enums", "Evaluation", "EventTriggers", "Functions",
-            "InternalTriggers", "Operators", "Plpgsql", "Rights", "Rules", "SettingOrder", "Temporary", "Triggers", "Values", "Views",
-            "VolatileBranches")]
+            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "DomainValues", "Enums", "Evaluation", "EventTriggers",
+            "Functions", "InternalTriggers", "Operators", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules", "SettingOrder",
+            "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
@@ -86,6 +86,25 @@ public sealed class ObjectTests
 
         insert.Parameters[2].Value = new Person { Age = -1 };
         Assert.That(Assert.ThrowsAsync<PostgresException>(() => insert.ExecuteNonQueryAsync())!.SqlState, Is.EqualTo("23514"));
+    }
+
+    [TestCase("drop table t cascade", "drop cascades to view a\ndrop cascades to view b")]
+    [TestCase("drop schema s cascade", "drop cascades to table s.a\ndrop cascades to table s.b")]
+    [TestCase("set plpgsql.extra_warnings = 'all'; do 'declare n int; begin select 1, 2 into n; end'",
+        "strict_multi_assignment check of extra_warnings is active.")]
+    public async Task A_notice_has_its_detail(string statement, string detail)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create table t (n int); create view a as table t; create view b as table t;"
+            + "create schema s; create table s.a (n int); create table s.b (n int)");
+        await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString().ToString());
+        await using NpgsqlConnection connection = await source.OpenConnectionAsync();
+        List<string?> details = [];
+        connection.Notice += (_, received) => details.Add(received.Notice.Detail);
+        await using NpgsqlCommand command = new(statement, connection);
+        await command.ExecuteNonQueryAsync();
+
+        Assert.That(details, Is.EqualTo([detail]));
     }
 
     [TestCase("update t set open = -1")]

@@ -130,8 +130,8 @@ internal abstract class BindContext
     }
 
     /// <summary>Whether each row must be done before the next is begun.</summary>
-    /// <remarks>A write that reads the numbers which it draws, or that changes settings, counts too.</remarks>
-    public bool CallsVolatileRoutine { get => field || (Targets.Count > 0 && (Sequences.ReadsWhatItDraws || ChangesSettings)); set; }
+    /// <remarks>A statement that reads the numbers which it draws counts too, and so does a write that changes settings.</remarks>
+    public bool CallsVolatileRoutine { get => field || Sequences.ReadsWhatItDraws || (Targets.Count > 0 && ChangesSettings); set; }
 
     /// <summary>Whether a step that has been bound so far calls <c>set_config</c>.</summary>
     public bool ChangesSettings { get; set; }

@@ -33,6 +33,8 @@ internal sealed class RowBinder(BindContext plan)
     public IEnumerable<OutputColumn> BindStar(Expression star, Scope scope)
     {
         RuleRow.NoteStar(plan, star, scope);
+        if (star is AllColumns)
+            plan.Names?.RowStars.Add(star.Position);
         return BindAllFields(plan.Expressions.Bind(star, scope), star.Position);
     }
 

@@ -7,4 +7,8 @@ internal sealed record UsedRelation(NamedTable Source, long Id, string Schema, s
     IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
 
 /// <summary>A table or view whose row type a statement uses, with the bound columns and their ids.</summary>
-internal sealed record UsedRowType(long Id, IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
+internal sealed record UsedRowType(long Id, IReadOnlyList<(int Id, ScopeColumn Column)> Columns)
+{
+    /// <summary>The number of leading columns that an alias has named.</summary>
+    public int AliasCount { get; init; }
+}

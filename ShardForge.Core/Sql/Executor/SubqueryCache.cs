@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor;
@@ -16,10 +17,20 @@ internal sealed class SubqueryCache(int[] places, int queryCount) : IEqualityCom
 
     private readonly SqlValue[] _key = new SqlValue[places.Length];
     private long _bytes, _hitCount, _missCount;
+    private SettingsView? _settings;
 
     private Dictionary<SqlValue[], SqlValue> Results => field ??= new(this);
 
     private bool IsIneffective => _missCount > MissesBeforeJudging + (MissesPerHitMax * _hitCount);
+
+    /// <summary>Forgets the results that were computed under other settings.</summary>
+    public void Follow(SettingsView settings)
+    {
+        if (ReferenceEquals(_settings, settings))
+            return;
+        (_settings, _bytes) = (settings, 0);
+        Results.Clear();
+    }
 
     /// <summary>Returns the cached result. On null, the caller runs the subquery and then calls <see cref="Keep"/>.</summary>
     public SqlValue? Find(SqlValue[] row)

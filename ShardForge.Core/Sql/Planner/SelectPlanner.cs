@@ -33,7 +33,10 @@ internal sealed class SelectPlanner(PlanContext plan)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
         plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
 
+        bool inputChangesSettings = plan.ChangesSettings;
         SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals);
+        if (inputChangesSettings && output is { Streams: true, Order: [_, ..] } && syntax.Locks.Count == 0)
+            output = output with { PrecedesSort = true };
         SizeLimits.CheckEntries(output.Columns.Count, "target lists", select.Position);
         if (output.IsGrouped)
         {
@@ -44,6 +47,14 @@ internal sealed class SelectPlanner(PlanContext plan)
         bool isDistinct = select.IsDistinct || output.DistinctOn.Count > 0;
         if (isDistinct)
             CheckDistinct(select, output.Columns, output.Order, output.DistinctOn, syntax);
+
+        // PostgreSQL has no other plan for DISTINCT ON than sorted input, so applications rely on that order.
+        foreach (BoundExpression key in syntax.WithTies || !output.Functions.IsEmpty ? [] : output.DistinctOn)
+        {
+            if (!output.Order.Exists(each => each.Value.Matches(key)))
+                output.Order.Add(SortKey.Ascending(key));
+        }
+
         if (ReferenceEquals(syntax, plan.CursorQuery) && output.Streams && !isDistinct && items is [TableItem only])
         {
             plan.CursorTable = only.Table;
@@ -81,7 +92,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         Begin();
         OrderedCalls.Begin(plan, scope, select);
         List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
-        if (scope.Subqueries.Count + scope.Tables.Count > 0 && OrderedCalls.Restart(plan, scope, select, first: 0,
+        if ((scope.Subqueries.Count + scope.Tables.Count > 0 || scope.IsCorrelated) && OrderedCalls.Restart(plan, scope, select, first: 0,
             isCompared: select is not { GroupBy: [], IsDistinct: false, DistinctOn: [] } || scope.Aggregates!.Calls.Count > 0))
         {
             Begin();
@@ -164,12 +175,21 @@ internal sealed class SelectPlanner(PlanContext plan)
             else if (item.Value is AllColumns)
                 columns.AddRange(new RowBinder(plan).BindStar(item.Value, scope));
             else if (item.Value is AllFields)
-                columns.AddRange(new RowBinder(plan).BindAllFields(Bind(item.Value), item.Position));
+                columns.AddRange(BindFields(item));
             else
                 columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)) { Position = item.Position });
         }
 
         return columns;
+
+        OutputColumn[] BindFields(SelectItem item)
+        {
+            BoundExpression row = Bind(item.Value);
+            OutputColumn[] fields = [.. new RowBinder(plan).BindAllFields(row, item.Position)];
+            plan.Names?.FieldStars[item.Tokens] = Array.ConvertAll(fields, field => (row is RowValue
+                ? row.Type.Fields![row.Operands.ToList().IndexOf(field.Value)].Name : ((FieldValue)field.Value).Name, field.Name));
+            return fields;
+        }
 
         BoundExpression Bind(Expression value) =>
             keepsLiterals && (value is StringLiteral or NullLiteral)

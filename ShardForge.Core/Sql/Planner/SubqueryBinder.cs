@@ -26,6 +26,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
         BoundExpression? bound = BindQuery(expression, scope, expressions);
         if (bound is not null && scope.InnerReferences.Count > firstReference)
             scope.Subqueries[^1] = scope.Subqueries[^1] with { References = scope.InnerReferences[firstReference..] };
+        if (bound is not null && plan.ChangesSettings && scope.Subqueries is [.., { Query: { HasSideEffects: true, IsCorrelated: true } }])
+            OrderedCalls.NoteChange(plan, scope);
         plan.RecursionForbiddenIn = forbidden;
         return bound;
     }
@@ -36,7 +38,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
         {
             case ScalarQuery scalar:
                 QueryPlan one = PlanSingle(scalar.Query, scope);
-                return Add(scope, SubqueryKind.Scalar, scalar.Query, one, one.Columns[0].Value.Type, one.Columns[0].Value.Modifier);
+                return Add(scope, SubqueryKind.Scalar, scalar.Query, one, one.Columns[0].Value.DeclaredType, one.Columns[0].Value.Modifier);
             case ExistsQuery exists:
                 return Add(scope, SubqueryKind.Exists, exists.Query, PlanExists(exists.Query, scope), SqlTypes.Boolean);
             case ArrayQuery array:
@@ -59,7 +61,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
     {
         QueryPlan inner = plan.Queries.Plan(query, scope);
         SlotValue row = Add(scope, SubqueryKind.Row, query, inner, SqlTypes.Record);
-        return [.. inner.Columns.Select((column, i) => new FieldValue(column.Value.Type, column.Value.Modifier, row, i))];
+        return [.. inner.Columns.Select((column, i) => new FieldValue(column.Value.DeclaredType, column.Value.Modifier, row, i))];
     }
 
     /// <summary>Plans an uncorrelated join under EXISTS for its first row. A correlated one is planned for repeated lookups.</summary>

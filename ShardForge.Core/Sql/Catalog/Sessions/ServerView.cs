@@ -9,7 +9,8 @@ namespace ShardForge.Sql.Catalog.Sessions;
 /// <summary>What a statement sees of the server: the catalog as of its snapshot, its session, and the role that it runs as.</summary>
 internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) : IEvaluationServer
 {
-    private bool _hasChangedSettings;
+    /// <summary>Whether a call in the running statement has changed a setting.</summary>
+    public bool HasChangedSettings { get; private set; }
 
     public CatalogImage Catalog { get; } = catalog;
 
@@ -49,9 +50,9 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
     /// <summary>What the system views have loaded for this statement. Only the PgCatalog stage knows its type.</summary>
     public object? LoadedState { get; set; }
 
-    IValueFormats? IEvaluationServer.ChangedFormats => _hasChangedSettings ? Session.Settings.View : null;
+    IValueFormats? IEvaluationServer.ChangedFormats => HasChangedSettings ? Session.Settings.View : null;
 
-    IReadOnlyList<string>? IEvaluationServer.ChangedPath => _hasChangedSettings ? Session.Settings.View.GetPath(Catalog) : null;
+    IReadOnlyList<string>? IEvaluationServer.ChangedPath => HasChangedSettings ? Session.Settings.View.GetPath(Catalog) : null;
 
     string IEvaluationServer.UserName => NameOf(User);
 
@@ -62,13 +63,13 @@ internal sealed class ServerView(CatalogImage catalog, ICatalogSession session) 
         where T : class, ICatalogSession => (T)Session;
 
     /// <summary>Lets the rest of the statement use the settings that a call may just have changed, such as the time zone.</summary>
-    public void FollowSettings() => _hasChangedSettings |= !ReferenceEquals(Settings, Session.Settings.View);
+    public void FollowSettings() => HasChangedSettings |= !ReferenceEquals(Settings, Session.Settings.View);
 
     public ServerView As(Role role) =>
-        new(Catalog, Session) { User = role, Settings = Settings, _hasChangedSettings = _hasChangedSettings };
+        new(Catalog, Session) { User = role, Settings = Settings, HasChangedSettings = HasChangedSettings };
 
     public ServerView With(CatalogImage other) =>
-        new(other, Session) { User = User, Settings = Settings, _hasChangedSettings = _hasChangedSettings };
+        new(other, Session) { User = User, Settings = Settings, HasChangedSettings = HasChangedSettings };
 
     /// <summary>See <see cref="CatalogObjects.LimitTo"/>.</summary>
     public ServerView LimitTo(IEnumerable<uint> oids) =>

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Pushdown;
@@ -27,8 +28,11 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     /// <summary>Whether the consumers only test for the existence of a row.</summary>
     private bool IgnoresOrder { get; init; }
 
+    /// <summary>Whether the inner rows may depend on a setting that the statement changes. Each change starts the rule anew.</summary>
+    public bool FollowsSettings { get; init; }
+
     public AdaptiveLookupNode WithDirect(PlanNode other, bool ignoresOrder) =>
-        new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder };
+        new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder, FollowsSettings = FollowsSettings };
 
     public override IEnumerable<BoundExpression?> Reads => [.. keys, .. all.Keys, .. conditions];
 
@@ -100,8 +104,11 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     {
         object owner = isInAnyOrder ? _unordered : this;
         State? state = run.FindResult<State>(owner);
-        if (state is null)
-            run.KeepResult(owner, state = new State(keys.Length) { Work = Shared.Sum(shared => shared.CostPaid(run)) });
+        SettingsView? settings = FollowsSettings ? run.Context.Server?.Session.Settings.View : null;
+        if (state is not null && ReferenceEquals(state.Settings, settings))
+            return state;
+        state?.Dispose();
+        run.KeepResult(owner, state = new State(keys.Length) { Settings = settings, Work = Shared.Sum(shared => shared.CostPaid(run)) });
         return state;
     }
 
@@ -153,6 +160,8 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     private sealed class State(int keyCount) : IDisposable
     {
         public SqlValue[] Key { get; } = new SqlValue[keyCount];
+
+        public SettingsView? Settings { get; init; }
 
         public double Work { get; set; }
 

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Pushdown;
 using ShardForge.Sql.Executor.Search;
@@ -12,6 +13,8 @@ namespace ShardForge.Sql.Executor.Joins;
 /// <remarks>If <paramref name="isOuter"/> is true, unmatched left rows are returned with NULLs on the right.</remarks>
 internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter) : PlanNode
 {
+    private bool? _drawsNumbers;
+
     /// <summary>Whether the left side returns at most one row, so that the join's rows are simply those of the right side.</summary>
     public bool RunsOnce { get; init; }
 
@@ -23,6 +26,8 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
 
     // A consumer that stops early must not cause calls for rows that it never sees, such as an advisory lock under a LIMIT.
     private int BatchRowsMin => field > 0 ? field : field = right.AndAllBelow().Any(static node => node.RunsRowByRow) ? 1 : BatchRowsMax;
+
+    private bool DrawsNumbers => _drawsNumbers ??= right.AndAllBelow().Any(static node => node is SequenceNode or NextValueNode);
 
     private TableScanNode? Batchable => (right is AdaptiveLookupNode ? right.Inputs[0] : right) is TableScanNode { CanBeBatched: true } scan
         && (scan.PushedLimit.Limit is null || Matched != MatchedRows.All) ? scan : null;
@@ -79,6 +84,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         IAsyncEnumerable<List<SqlValue[]>> outer, bool isInAnyOrder, StatementRun run)
     {
         LocalLookups? local = null;
+        int batchRowsMin = run.IsRowByRow && DrawsNumbers ? 1 : BatchRowsMin;
         await foreach (List<SqlValue[]> rows in outer.ConfigureAwait(false))
         {
             if (rows.Count >= LocalLookups.CountMin && Batchable is { } scan)
@@ -121,7 +127,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                         }
 
                         joined.AddRange(matches);
-                        if (joined.Count < BatchRowsMin)
+                        if (joined.Count < batchRowsMin)
                             continue;
                         yield return joined;
                         (joined, before) = ([], null);
@@ -132,7 +138,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                     joined.Add(row);
                 else if (Matched == MatchedRows.None)
                     joined.RemoveAt(joined.Count - 1);
-                if (joined.Count < BatchRowsMin)
+                if (joined.Count < batchRowsMin)
                     continue;
                 yield return joined;
                 joined = [];

@@ -19,7 +19,9 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     private const int RowsBeforeKeeping = 8;
 
     // A consumer that stops early must not cause calls for rows that it never sees, such as an advisory lock in WHERE under a LIMIT.
-    private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node.RunsRowByRow);
+    private readonly bool _isRowByRow = queries.Any(static query => query.Query.Node.RunsRowByRow
+        || (query.Query is { IsCorrelated: true, HasSideEffects: true }
+            && query.Query.Node.AndAllBelow().Any(static node => node.RunsRowByRow)));
 
     /// <summary>The sequences that each row calls, if those calls are all that the operator does.</summary>
     public uint[] NextValues { get; } = SequenceBatch.FindCalls(queries);
@@ -107,6 +109,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
                 return returned;
             }
 
+            if (run.Context.Server is { HasChangedSettings: true } server)
+                known?.Follow(server.Session.Settings.View);
             if (known?.Find(row) is { } before)
                 return before;
             SqlValue result = await ReduceAsync(query, node, row, run).ConfigureAwait(false);

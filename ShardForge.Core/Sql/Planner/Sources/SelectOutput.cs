@@ -12,6 +12,9 @@ internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Group
     /// <summary>The set-returning functions that run before grouping, as in <c>select unnest(tags), count(*) ... group by 1</c>.</summary>
     public required SetReturningCallList GroupedFunctions { get; init; }
 
+    /// <summary>Whether stable columns are computed before the sort, because each input row may have changed a setting.</summary>
+    public bool PrecedesSort { get; init; }
+
     public bool IsGrouped => Groups is not null || Having is not null || Aggregates.Calls.Count > 0;
 
     /// <summary>
@@ -33,7 +36,8 @@ internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Group
         int lastChange = Columns.FindLastIndex(static column => VolatilityCheck.MayChangeSettings(column.Value));
         for (int i = 0; i < Columns.Count; i++)
         {
-            if (VolatilityCheck.IsVolatile(Columns[i].Value) || (i < lastChange && Columns[i].Value is not (ConstantValue or SlotValue)))
+            if (VolatilityCheck.IsVolatile(Columns[i].Value) || (i < lastChange && Columns[i].Value is not (ConstantValue or SlotValue))
+                || (PrecedesSort && !VolatilityCheck.IsImmutable(Columns[i].Value)))
                 Columns[i] = Columns[i] with { Value = Pin(Columns[i].Value) };
         }
 

@@ -154,7 +154,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
     {
         List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
-        BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct];
+        BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct, .. Outputs.Where(PrecedesSort)];
         ILookup<bool, (BoundExpression Value, int Slot)> isEarly = _pinned.ToLookup(each => SlotFinder.All(keys).Contains(each.Slot));
         access = Pin(access, [.. isEarly[true]], pending).Compute(pending.Take(keys));
 
@@ -182,6 +182,17 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         access = access.Compute(pending.TakeRest(Outputs.Concat(_pinned.Select(static each => each.Value))));
         access = Pin(access, [.. isEarly[false]], pending);
         return skipsLast ? access.Then(new LimitNode(access.Node, limit: null, Limit!.Offset, tieKeys: [])) : access;
+    }
+
+    private bool PrecedesSort(BoundExpression column)
+    {
+        if (!output.PrecedesSort || queries.Any(static query => query.ChangesSettings))
+            return false;
+        BoundExpression value = _pinned.Find(each => each.Slot == (column as SlotValue)?.Slot).Value ?? column;
+
+        // Under a limit, PostgreSQL too leaves expensive columns until after the sort.
+        return !VolatilityCheck.MayDiffer(value)
+            && !new SubquerySet(queries).NeededBy([value]).Exists(step => step.IsVolatileCall || Limit is not null);
     }
 
     private AccessPath Deduplicate(AccessPath access, List<BoundExpression> values, bool isReadWhole) =>
