@@ -39,6 +39,48 @@ public sealed class ViewTextTests
     public async Task A_view_that_would_lose_something_is_shown_as_written(string query) =>
         Assert.That(await PrintAsync($"create view v as {query}", isPretty: false), Is.EqualTo($" {query};"));
 
+    [TestCase("select t.*, count(*) from t left join c using (a) group by t.a")]
+    [TestCase("select *, (a + b) * 2 as q from t where exists (select * from c) order by b")]
+    [TestCase("select public.t.* from public.t where exists (select)")]
+    [TestCase("select a, b c1, a + b as s from t x where exists (select) order by s, c1 limit 1")]
+    [TestCase("select * from t x (p) where exists (select)")]
+    [TestCase("select *, to_json(t)::text, row(t.*)::text from t where exists (select)")]
+    [TestCase("select * from all_rows() with ordinality")]
+    [TestCase("select a, b, m from all_rows() join c using (a) order by b")]
+    [TestCase("select (all_rows()).*, 5 as k")]
+    [TestCase("select (x).b, 5 as k from (select t as x from t) s")]
+    [TestCase("with q as (table t) select * from (table q)")]
+    [TestCase("select * from t natural join c")]
+    [TestCase("select b, m from (select * from t, c) s")]
+    public async Task The_text_gives_an_equal_view_after_columns_were_added_and_renamed(string query)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection connection = await node.OpenAsync($"""
+            create table t (a int primary key, b int); insert into t values (1, 2), (2, 1); create table c as select 1 as a, 7 as m;
+            create function all_rows() returns setof t language sql as 'select * from t';
+            create view plain as {query}; create view named (one, two) as {query}
+            """);
+        foreach (string change in (string[])["add m int default 9", "rename b to renamed", "add b int"])
+        {
+            await connection.RunAsync($"alter table t {change}");
+            foreach (string view in (string[])["plain", "named"])
+            {
+                string text = await connection.RunAsync($"select pg_get_viewdef('{view}')");
+                await connection.RunAsync($"create view restored as {text}");
+                Assert.That(await DescribeAsync("restored"), Is.EqualTo(await DescribeAsync(view)), text);
+                await connection.RunAsync("drop view restored");
+            }
+        }
+
+        Task<string> DescribeAsync(string view) => connection.RunAsync(
+            $"select json_agg(v order by v)::text || pg_relation_is_updatable('{view}', false) from {view} v");
+    }
+
+    [Test]
+    public async Task A_materialized_view_is_printed_with_its_renamed_columns() => Assert.That(
+        await PrintAsync("create materialized view v as select id from items; alter materialized view v rename id to n", isPretty: false),
+        Is.EqualTo(" SELECT id AS n/   FROM items;"));
+
     private static async Task<string> PrintAsync(string definition, bool isPretty)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

@@ -67,8 +67,9 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
         for (int i = 0, first = 0; i < functions.Length; first += functions[i++].Columns.Count)
         {
+            int aliasCount = Math.Max((source.Alias?.Columns.Count ?? 0) - first, 0);
             if (functions[i].Relation is var (id, ids))
-                plan.RowTypes.Add(new UsedRowType(id, [.. ids.Zip(table.Columns.Skip(first))]));
+                plan.RowTypes.Add(new UsedRowType(id, [.. ids.Zip(table.Columns.Skip(first))]) { AliasCount = aliasCount });
         }
 
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
@@ -176,6 +177,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         return WithColumns(asThen, [.. known.Select((each, i) => places[i] < 0
             ? new TypeField(each.Name, SqlTypes.Text, TypeModifier.None) : fields[places[i]] with { Name = each.Name })]) with
         {
+            Relation = (id, Array.ConvertAll(known, static each => each.Column)),
             WholeRow = type,
         };
 

@@ -146,10 +146,17 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         return isNegated ? Bracket($"NOT {test}") : test;
     }
 
+    private static string? NormalFormOf(BoundExpression form) =>
+        form is ConstantValue { Value.Reference: string name and ("nfc" or "nfd" or "nfkc" or "nfkd") } ? name.ToUpperInvariant() : null;
+
     /// <summary>Prints a call that the parser has made of the standard's syntax, or returns null for any other function.</summary>
     private string? PrintSqlSyntax(FunctionValue call) => (call.Function.Name, WrittenOperandsOf(call)) switch
     {
         ("timezone", [var zone, var time]) => $"({PrintOperand(time)} AT TIME ZONE {PrintOperand(zone)})",
+        ("normalize", [var text]) => $"NORMALIZE({Print(text)})",
+        ("normalize", [var text, var form]) when NormalFormOf(form) is { } word => $"NORMALIZE({Print(text)}, {word})",
+        ("is_normalized", [var text]) => $"({PrintOperand(text)} IS NORMALIZED)",
+        ("is_normalized", [var text, var form]) when NormalFormOf(form) is { } word => $"({PrintOperand(text)} IS {word} NORMALIZED)",
         ("position", [var whole, var part]) => $"POSITION(({Print(part)}) IN ({Print(whole)}))",
         ("substring", [var text, var start]) when start.Type == SqlTypes.Int4 => $"SUBSTRING({Print(text)} FROM {Print(start)})",
         ("substring", [var text, var start, var count]) when start.Type == SqlTypes.Int4 =>

@@ -79,11 +79,21 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
     /// <exception cref="SqlException">42P13: the last statement's result does not match the declared return type.</exception>
     public static RoutinePlan Create(RoutineInstance instance, CatalogImage catalog, EvaluationContext context)
     {
-        (string Text, StatementPlan? Plan)[] statements = [.. SqlParser.Parse(instance.Routine.Body).Select(parsed => (parsed.Text,
+        IReadOnlyList<ParsedStatement> body = SqlParser.Parse(instance.Routine.Body);
+        (string Text, StatementPlan? Plan)[] statements = [.. body.Select(parsed => (parsed.Text,
             parsed.Statement is Query or Insert or Update or Delete or Merge
                 ? StatementPlan.Create(parsed.Statement, catalog, context, CreateParameters(instance)) : null))];
+
+        // The result of a void function is NULL, unless PostgreSQL would inline its body, a single void call.
         if (instance.Result == SqlTypes.Void)
-            return new RoutinePlan(statements, Result: null);
+        {
+            bool passesOn = instance.Routine is { IsProcedure: false, ReturnsSet: false, IsSecurityDefiner: false, SearchPath: null }
+                && instance.Routine.Settings.Count == 0 && statements is [{ Plan.Rows.Columns: [var only] }]
+                && only.Value.Type == SqlTypes.Void
+                && body[0].Statement is Query { With: null, Body: SelectBody { From: [], Where: null } };
+            return new RoutinePlan(statements, passesOn ? new SlotValue(SqlTypes.Void, TypeModifier.None, 0) : null);
+        }
+
         if (statements is not [.., { Plan.Rows.Columns: { Count: > 0 } columns }])
             throw Mismatch(instance.Result, "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.");
         TypeBinder types = new PlanContext(catalog, context, CreateParameters(instance)).Types;

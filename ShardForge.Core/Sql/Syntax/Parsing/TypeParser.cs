@@ -66,6 +66,10 @@ internal sealed class TypeParser(Grammar grammar)
         // A keyword that starts a special expression cannot be a type name unless it is schema-qualified.
         string first = TokenReader.IsFunctionName(_tokens.Current) ? _tokens.Take().Text : throw _tokens.Unexpected();
         ObjectName name = _tokens.QualifiedName(position, first);
+
+        // Only types of other extensions take words, as geometry(Point, 4326) does. A block may name one in a branch that it skips.
+        if (_tokens.Is("(") && _tokens.Peek().Kind is TokenKind.String or TokenKind.Identifier)
+            throw SqlException.NotSupported("A type modifier that is not an integer", _tokens.Position);
         return new TypeReference(position, name, ParseModifiers(), 0) { IsStored = grammar.IsStored };
     }
 
