@@ -43,8 +43,8 @@ public sealed class ObjectTests
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
             "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "DomainValues", "Enums", "Evaluation", "EventTriggers",
-            "Functions", "InternalTriggers", "Operators", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules", "SettingOrder",
-            "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches")]
+            "Functions", "InternalTriggers", "Operators", "ParameterTypes", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules",
+            "SettingOrder", "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

@@ -134,6 +134,16 @@ public sealed class DriverConventionTests
     }
 
     [Test]
+    public async Task Describe_gives_the_parameters_of_create_table_as()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+        string describe = Message("P", "\0create table t as select $1 + 1 as n\0\0\0") + Message("D", "S\0") + Message("S", "");
+
+        Assert.That(await AskAsync(client, describe), Is.EqualTo($"1t\0\u0001{Number(Int4)}nZI"));
+    }
+
+    [Test]
     public async Task Copy_checks_the_domains_in_a_composite_column()
     {
         await using WireNode node = await WireNode.OpenAsync();

@@ -88,7 +88,12 @@ internal sealed class TypeBinder(BindContext plan)
 
     /// <summary>Resolves an expression that is still untyped to text.</summary>
     public BoundExpression ResolveUnknown(BoundExpression operand) =>
-        operand.Type == SqlTypes.Unknown ? CastImplicitly(operand, SqlTypes.Text) : operand;
+        WithInferredType(operand) is var typed && typed.Type == SqlTypes.Unknown ? CastImplicitly(typed, SqlTypes.Text) : typed;
+
+    /// <summary>Gives an untyped parameter the type that another use has inferred since it was bound, as in BETWEEN.</summary>
+    public BoundExpression WithInferredType(BoundExpression operand) =>
+        operand is ParameterValue { Index: int index } && operand.Type == SqlTypes.Unknown
+            && plan.Parameters.Types[index] is var type && type != SqlTypes.Unknown ? new ParameterValue(type, index) : operand;
 
     /// <summary>Casts a condition to boolean. <paramref name="clause"/>, such as <c>WHERE</c>, is used in the error message.</summary>
     public BoundExpression ToBoolean(BoundExpression operand, string clause, int position) =>
@@ -137,6 +142,14 @@ internal sealed class TypeBinder(BindContext plan)
         {
             if (operand is ConstantValue constant)
                 return ParseLiteral(constant, type, modifier, castContext == CastContext.Explicit, position);
+
+            // The value arrives with the type of its first use. A use that needs an unrelated type reads its text.
+            if (WithInferredType(operand) is var typed && typed.Type != SqlTypes.Unknown && typed.Type != type)
+            {
+                return ConvertBase(typed, type, modifier, castContext, position) ?? ConvertBase(
+                    Assign(typed, SqlTypes.Text, TypeModifier.None, position), type, modifier, CastContext.Explicit, position);
+            }
+
             if (operand is ParameterValue parameter)
             {
                 plan.Parameters.SetInferredType(parameter.Index, type.Plain);

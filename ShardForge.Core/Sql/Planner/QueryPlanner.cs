@@ -24,8 +24,8 @@ internal sealed class QueryPlanner(PlanContext plan)
 
     /// <summary>Plans a query. <paramref name="outer"/> is the scope of the enclosing query, or null at the top level.</summary>
     /// <remarks>
-    /// If <paramref name="keepsLiterals"/> is true, a string literal in the select list stays untyped, so that it can take the type of the
-    /// column that it is stored in. Otherwise it becomes text.
+    /// If <paramref name="keepsLiterals"/> is true, a string literal or a parameter in the select list stays untyped, so that it can take
+    /// the type of the column that it is stored in. Otherwise it becomes text.
     /// </remarks>
     public QueryPlan Plan(Query query, Scope? outer, bool keepsLiterals = false)
     {

@@ -8,6 +8,7 @@ using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Planner.Sources;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner;
 
@@ -89,14 +90,15 @@ internal sealed class SelectPlanner(PlanContext plan)
     {
         if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
             throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
+        keepsLiterals &= !select.IsDistinct || select.DistinctOn.Count > 0;
         Begin();
         OrderedCalls.Begin(plan, scope, select);
-        List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
+        List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals);
         if ((scope.Subqueries.Count + scope.Tables.Count > 0 || scope.IsCorrelated) && OrderedCalls.Restart(plan, scope, select, first: 0,
             isCompared: select is not { GroupBy: [], IsDistinct: false, DistinctOn: [] } || scope.Aggregates!.Calls.Count > 0))
         {
             Begin();
-            columns = BindItems(select.Items, scope, keepsLiterals && !select.IsDistinct);
+            columns = BindItems(select.Items, scope, keepsLiterals);
         }
 
         scope.SetFunctions!.IsComplete = true;
@@ -134,6 +136,14 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<BoundExpression> keys = [];
         List<SortKey> order = [.. syntax.OrderBy.Select(item => SortKeyBinder.Bind(item, BindKey(item.Value, "ORDER BY")))];
         List<BoundExpression> distinctOn = [.. select.DistinctOn.Select(value => BindKey(value, "SELECT DISTINCT ON"))];
+
+        // A parameter that is sorted or grouped by cannot wait for its type.
+        foreach (ParameterValue parameter in keys.Concat(groups?.Values ?? []).OfType<ParameterValue>())
+        {
+            if (parameter.Type == SqlTypes.Unknown && plan.Types.ResolveUnknown(parameter).Type != SqlTypes.Text)
+                throw new SqlException(SqlState.AmbiguousParameter, $"inconsistent types deduced for parameter ${parameter.Index + 1}");
+        }
+
         (SetReturningCallList early, SetReturningCallList late) = sets.SplitAt(groups?.Values ?? []);
         return new SelectOutput(columns, groups, having, order, distinctOn, aggregates, windows, late) { GroupedFunctions = early };
 
@@ -192,7 +202,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         }
 
         BoundExpression Bind(Expression value) =>
-            keepsLiterals && (value is StringLiteral or NullLiteral)
+            keepsLiterals && (value is StringLiteral or NullLiteral or ParameterReference or NamedParameter)
                 ? plan.Expressions.Bind(value, scope) : plan.Expressions.BindValue(value, scope);
     }
 

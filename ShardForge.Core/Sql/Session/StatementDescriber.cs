@@ -21,9 +21,10 @@ internal static class StatementDescriber
             return new StatementDescription(types, session.Cursors.Find(fetch.Cursor)?.Columns);
         if (statement is Execute execute && session.Prepared.Find(execute.Name) is { IsPlanned: true } prepared)
             return await prepared.DescribeAsync(session, cancellationToken).ConfigureAwait(false) with { ParameterTypes = types };
-        if (statement is DeclareCursor or Explain { Statement: Query or Insert or Update or Delete or Merge })
+        if (statement is DeclareCursor or Explain { Statement: Query or Insert or Update or Delete or Merge }
+            or CreateTableAs { IsMaterializedView: false, Source: Query })
         {
-            Statement inner = (statement as DeclareCursor)?.Query ?? ((Explain)statement).Statement;
+            Statement inner = (statement as DeclareCursor)?.Query ?? (statement as CreateTableAs)?.Source ?? ((Explain)statement).Statement;
             PreparedText planned = new([text.Statements[0] with { Statement = inner }], text.ParameterNames);
             types = (await DescribeAsync(session, planned, types, cancellationToken).ConfigureAwait(false)).ParameterTypes;
         }

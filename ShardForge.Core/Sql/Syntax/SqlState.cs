@@ -125,6 +125,7 @@ internal static class SqlState
     public const string DuplicatePrepared = "42P05";
     public const string DuplicateSchema = "42P06";
     public const string DuplicateTable = "42P07";
+    public const string AmbiguousParameter = "42P08";
     public const string InvalidColumnDefinition = "42611";
     public const string InvalidColumnReference = "42P10";
     public const string InvalidCursorDefinition = "42P11";
