@@ -16,8 +16,8 @@ internal sealed class DomainBinder(BindContext plan)
         GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
 
     /// <summary>Returns the type of a choice among values of one base type. It is a domain only if all of them have that domain.</summary>
-    public static SqlType CommonTypeOf(SqlType common, IEnumerable<BoundExpression> values) =>
-        values.First().DeclaredType is { IsDomain: true } domain && values.All(value => value.DeclaredType == domain)
+    public static SqlType CommonTypeOf(SqlType common, BoundExpression[] values) =>
+        values[0].DeclaredType is { IsDomain: true } domain && values.All(value => value.DeclaredType == domain)
             ? domain.WithCollation(common.Collation, common.IsCollationExplicit) : common;
 
     /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>

@@ -80,7 +80,7 @@ internal sealed class QueryPlanner(PlanContext plan)
                 (values.Rows[0].ElementAtOrDefault(i) ?? values.Rows[0][0]).Position);
             foreach (BoundExpression[] row in rows)
                 row[i] = plan.Types.CastImplicitly(row[i], type);
-            type = DomainBinder.CommonTypeOf(type, rows.Select(row => row[i]));
+            type = DomainBinder.CommonTypeOf(type, Array.ConvertAll(rows, row => row[i]));
             slots[i] = plan.Layout.Allocate();
             int modifier = rows.Select(row => row[i].Modifier).Distinct().Count() == 1 ? rows[0][i].Modifier : TypeModifier.None;
             columns[i] = new OutputColumn($"column{i + 1}", new SlotValue(type.AsColumn, modifier, slots[i]));

@@ -42,7 +42,7 @@ internal sealed class SetBuilder(PlanContext plan, QueryPlan first)
     {
         IReadOnlyList<OutputColumn> named = _branches[0].Columns;
         SlotValue[] values = [.. named.Select((column, i) => new SlotValue(
-            DomainBinder.CommonTypeOf(_types[i], _branches.Select(branch => branch.Columns[i].Value)),
+            DomainBinder.CommonTypeOf(_types[i], [.. _branches.Select(branch => branch.Columns[i].Value)]),
             _branches.TrueForAll(branch => branch.Columns[i].Value.Modifier == column.Value.Modifier)
                 ? column.Value.Modifier : TypeModifier.None,
             plan.Layout.Allocate()))];
