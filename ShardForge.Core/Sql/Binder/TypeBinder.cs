@@ -146,6 +146,7 @@ internal sealed class TypeBinder(BindContext plan)
             // The value arrives with the type of its first use. A use that needs an unrelated type reads its text.
             if (WithInferredType(operand) is var typed && typed.Type != SqlTypes.Unknown && typed.Type != type)
             {
+                StackGuard.Check();
                 return ConvertBase(typed, type, modifier, castContext, position) ?? ConvertBase(
                     Assign(typed, SqlTypes.Text, TypeModifier.None, position), type, modifier, CastContext.Explicit, position);
             }

@@ -78,6 +78,7 @@ internal static class ViewText
 
     private static string Edit(View view, PlanContext plan, string[] written, bool editsLists, EvaluationContext context)
     {
+        StackGuard.Check();
         (CatalogImage catalog, UsedNames bound) = (plan.Catalog, plan.Names!);
         TokenEdits edits = new(view.Text);
         List<Token> tokens = edits.Tokens;
