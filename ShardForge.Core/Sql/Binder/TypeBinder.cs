@@ -125,8 +125,9 @@ internal sealed class TypeBinder(BindContext plan)
             return operand;
         BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
 
-        // The fields of a row have been converted one by one, or have their domains already.
-        if (type is { IsRow: true, Parent: null } && operand is { Type.Fields: not null } and not ConstantValue && !HasUncheckedRows)
+        // The fields of a row have been converted one by one, or have their domains already. A cast from another type may parse them.
+        if (type is { IsRow: true, Parent: null } && operand is { Type.Fields: not null } and not ConstantValue && !HasUncheckedRows
+            && (operand.Type.IsPseudo || operand.Type == type))
             return converted;
         return converted is null || (converted == operand && type.Parent is null && castContext == CastContext.Implicit)
             ? converted : Domains.Constrain(converted, type);
