@@ -27,6 +27,9 @@ public sealed class SqlDirectoryTests
         create view shop.totals as select c.name, sum(p.total) total
             from shop.customer c join shop.purchase p on p.customer = c.id group by 1;
         create view shop.content as select id, name, mood from shop.customer where mood = 'fine' with check option;
+        create view shop.sizes as select array_agg(distinct pieces) as every from shop.purchase;
+        create view shop.steps as select id, lag(pieces, 1, '0') over (order by id) from shop.purchase;
+        create view shop.countdown as with recursive r (n) as (select 2::shop.positive union select n - 1 from r where n > 0) table r;
         create function shop.buy(who int, amount int) returns numeric volatile language sql as
             'insert into shop.purchase (customer, pieces, price) values (who, amount, 2.50) returning total';
         insert into shop.customer (name, tags, facts) select 'name ' || i, array['t' || i], jsonb_build_object('n', i)
@@ -54,6 +57,8 @@ public sealed class SqlDirectoryTests
         "select * from shop.totals order by name",
         "select * from shop.content order by id",
         "select * from shop.summary",
+        "select * from shop.steps order by id",
+        "select every::text, n from shop.sizes, shop.countdown order by n",
         "select id from shop.customer where upper(name) in (upper('name 7'), upper('Zoë')) order by id",
         "select price, pieces from shop.purchase where customer = 7 and price > 1 order by price desc, pieces",
         "select count(*) from shop.purchase where shop.twice(pieces) = 6",
@@ -78,6 +83,7 @@ public sealed class SqlDirectoryTests
         ("delete from shop.customer where id = 7; select count(*) from shop.purchase where customer = 7", "0"),
         ("refresh materialized view shop.summary; select * from shop.summary", "595"),
         ("alter table shop.purchase rename total to amount; select total from shop.totals where name = 'name 2'", "13.75"),
+        ("create or replace view shop.sizes as select array_agg(pieces) as every from shop.purchase; select 1", "1"),
         ("drop function shop.twice", "2BP01"),
         ("drop role auditors", "2BP01"),
     ];

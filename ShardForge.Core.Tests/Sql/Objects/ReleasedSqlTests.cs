@@ -24,6 +24,16 @@ public sealed class ReleasedSqlTests
         Assert.That(answer, Is.EqualTo(expected));
     }
 
+    [TestCase("select $1 from t where id = $1::int")]
+    [TestCase("select $1::text from t where id = $1")]
+    public async Task A_parameter_with_conflicting_uses_has_the_type_of_its_condition(string query)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection session = await node.OpenAsync($"create table t (id int); prepare q as {query}");
+
+        Assert.That(await session.RunAsync("select parameter_types::text from pg_prepared_statements"), Is.EqualTo("{integer}"));
+    }
+
     [Test]
     public async Task A_table_outside_the_search_path_references_itself_by_its_unqualified_name()
     {

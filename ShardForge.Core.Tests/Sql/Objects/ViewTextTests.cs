@@ -52,6 +52,15 @@ public sealed class ViewTextTests
     [TestCase("with q as (table t) select * from (table q)")]
     [TestCase("select * from t natural join c")]
     [TestCase("select b, m from (select * from t, c) s")]
+    [TestCase("select (t).b, 5 as k from t where exists (select)")]
+    [TestCase("select (t).*, 5 as k from t")]
+    [TestCase("select * from all_rows() x (a, b)")]
+    [TestCase("select * from all_rows() natural join t")]
+    [TestCase("select * from rows from (all_rows(), generate_series(1, 2)) with ordinality x (p)")]
+    [TestCase("select * from t full join c using (a), (select 1 as k) y where exists (select t.*)")]
+    [TestCase("select t.*, count(*) from t natural left join c group by t.a")]
+    [TestCase("select * from (all_rows() join c using (a)) j (p, q, r)")]
+    [TestCase("select row((all_rows()).*)::text as x, (a, b)::t::text as y, '(1,2)'::t::text as z from t where exists (select)")]
     public async Task The_text_gives_an_equal_view_after_columns_were_added_and_renamed(string query)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });

@@ -41,7 +41,8 @@ internal abstract class BindContext
 
     public EvaluationContext Evaluation { get; }
 
-    public ParameterTable Parameters { get; }
+    /// <summary>The statement's parameters, or those of an inlined function while its body is bound.</summary>
+    public ParameterTable Parameters { get; set; }
 
     public RowLayout Layout { get; } = new();
 

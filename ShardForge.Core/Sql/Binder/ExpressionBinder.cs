@@ -213,18 +213,18 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindParameter(int number, int position)
     {
-        // A prepared statement may know a user-defined type from an older catalog.
         SqlType type = _plan.Parameters.TypeOf(number, position);
+        if (_plan.Parameters.Arguments is { } arguments)
+            return arguments[number - 1];
+
+        // A prepared statement may know a user-defined type from an older catalog.
         if (type.IsUserDefined)
             _plan.Parameters.SetInferredType(number - 1, type = _plan.Catalog.Types.Get(type.Oid).WithOwn(type.OwnCollation));
-        if (_plan.Parameters.AreFromClient && type.IsUserDefined)
-        {
-            ParameterValue sent = new(type.Base, number - 1);
-            return Types.Domains.Constrain(Types.Assign(sent, type.Base, type.ModifierOr(TypeModifier.None), position), type);
-        }
+        return !_plan.Parameters.AreUnchecked || !type.IsUserDefined ? Read(type)
+            : Types.Domains.Constrain(Types.Assign(Read(type.Base), type.Base, type.ModifierOr(TypeModifier.None), position), type);
 
-        return _plan.Parameters.Variables is { AreInRow: true }
-            ? new SlotValue(type, TypeModifier.None, number - 1) : new ParameterValue(type, number - 1);
+        BoundExpression Read(SqlType given) => _plan.Parameters.Variables is { AreInRow: true }
+            ? new SlotValue(given, TypeModifier.None, number - 1) : new ParameterValue(given, number - 1);
     }
 
     private static ConstantValue BindNumber(NumberLiteral literal)
@@ -308,6 +308,7 @@ internal sealed class ExpressionBinder
 
     public BoundExpression Call(ResolvedFunction resolved, BoundExpression[] arguments, int position)
     {
+        resolved = DomainBinder.KeepDomain(resolved, arguments);
         BoundExpression[] cast = new BoundExpression[arguments.Length];
         for (int i = 0; i < cast.Length; i++)
             cast[i] = Types.CastImplicitly(arguments[i], resolved.Arguments[i], position);
@@ -575,7 +576,7 @@ internal sealed class ExpressionBinder
         if (array.Elements.Count == 0)
             return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
         BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
-        return Types.Fold(new ArrayValue(values[0].Type.IsArray ? values[0].Type : values[0].Type.Array, values));
+        return Types.Fold(new ArrayValue(DomainBinder.ArrayOf(DomainBinder.CommonTypeOf(values[0].Type, values)), values));
     }
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>

@@ -108,6 +108,11 @@ internal sealed class ObjectFinder(BindContext plan)
                 (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
             _ => (SqlState.UndefinedTable, "relation"),
         };
-        return new SqlException(state, $"{word} \"{name}\" does not exist");
+        if (state != SqlState.UndefinedFunction || name.Parameters is null)
+            return new SqlException(state, $"{word} \"{name}\" does not exist");
+        IEnumerable<string> types = name.Parameters.Where(static each => each.Mode != ParameterMode.Out).Select(each =>
+            (plan.Catalog.Types.Find(each.Type.Name, plan.SchemasOf(each.Type.Name))?.DisplayName ?? each.Type.Name.ToString())
+            + (each.Type.ArrayDimensions > 0 ? "[]" : ""));
+        return new SqlException(state, $"{word} {name}({string.Join(", ", types)}) does not exist");
     }
 }

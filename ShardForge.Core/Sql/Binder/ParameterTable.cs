@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -14,11 +15,25 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
     private const int CountMax = 65_535;
 
     private readonly List<SqlType> _types = [.. types];
+    private readonly List<int> _inferred = [];
+    private HashSet<int>? _premature;
 
     public IReadOnlyList<SqlType> Types => _types;
 
-    /// <summary>Whether a client supplies the values, which have therefore not been checked against their domains.</summary>
-    public bool AreFromClient { get; init; }
+    /// <summary>Whether the values have not been checked against their domains, as those from a client have not.</summary>
+    public bool AreUnchecked { get; init; }
+
+    /// <summary>The number of types that have been inferred so far, as a mark for <see cref="BindEarlier"/>.</summary>
+    public int InferredCount => _inferred.Count;
+
+    /// <summary>Whether a clause has met a parameter that would still have been untyped in PostgreSQL.</summary>
+    public bool IsOutOfOrder { get; private set; }
+
+    /// <summary>Whether such a clause infers the type anew. The clauses may then disagree, so the plan must not be run.</summary>
+    public bool IsTrial { get; private init; }
+
+    /// <summary>The expressions that replace the parameters of an inlined function, or null.</summary>
+    public IReadOnlyList<BoundExpression>? Arguments { get; init; }
 
     public VariableNames? Variables => names as VariableNames;
 
@@ -29,6 +44,7 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
             throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${number}", position);
         while (_types.Count < number)
             _types.Add(SqlTypes.Unknown);
+        IsOutOfOrder |= _premature?.Contains(number - 1) == true;
         return _types[number - 1];
     }
 
@@ -58,5 +74,39 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
     /// <summary>
     /// Records the type inferred for a parameter. The first use that needs a type decides. <paramref name="index"/> is zero-based.
     /// </summary>
-    public void SetInferredType(int index, SqlType type) => _types[index] = type;
+    public void SetInferredType(int index, SqlType type)
+    {
+        if (_types[index] == SqlTypes.Unknown)
+            _inferred.Add(index);
+        _types[index] = type;
+    }
+
+    /// <summary>Binds a clause that PostgreSQL binds before all that was bound since <paramref name="mark"/>.</summary>
+    /// <remarks>In <c>select $1::numeric from t where id &gt; $1</c>, WHERE is bound first here, but the select list decides.</remarks>
+    public T BindEarlier<T>(int mark, Func<T> bind)
+    {
+        if (mark == _inferred.Count)
+            return bind();
+        List<(int Index, SqlType Type)> later = _inferred[mark..].ConvertAll(index => (index, _types[index]));
+        HashSet<int>? outer = _premature;
+        _premature = [.. _inferred[mark..], .. outer ?? []];
+        if (IsTrial)
+            later.ForEach(each => _types[each.Index] = SqlTypes.Unknown);
+        T bound = bind();
+        foreach ((int index, SqlType type) in later.Where(each => _types[each.Index] == SqlTypes.Unknown))
+            _types[index] = type;
+        _premature = outer;
+        return bound;
+    }
+
+    /// <summary>Infers the types in PostgreSQL's order, and returns a table in which those that differ are given, or else null.</summary>
+    public ParameterTable? InferInOrder(Action<ParameterTable> bind)
+    {
+        SqlType[] given = [.. _types];
+        _inferred.ForEach(index => given[index] = SqlTypes.Unknown);
+        ParameterTable trial = new(given, names) { AreUnchecked = AreUnchecked, IsTrial = true };
+        bind(trial);
+        return trial._types.SequenceEqual(_types) ? null
+            : new([.. trial._types.Select((type, i) => type == _types[i] ? given[i] : type)], names) { AreUnchecked = AreUnchecked };
+    }
 }

@@ -17,7 +17,7 @@ internal sealed class RowBinder(BindContext plan)
         SizeLimits.CheckEntries(written.Length, "ROW expressions", row.Position);
         return new RowValue(Array.ConvertAll(written, field => field is ParameterValue && field.Type == SqlTypes.Unknown
             ? field : plan.Types.ResolveUnknown(field)))
-        { Written = written };
+        { Written = written, Tokens = row.Tokens };
     }
 
     /// <summary>Binds the fields of a row constructor. In <c>row(t.*, 1)</c> the star expands to the table's columns.</summary>
@@ -30,13 +30,51 @@ internal sealed class RowBinder(BindContext plan)
         ? BindStar(field, scope).Select(static column => column.Value) : [plan.Expressions.Bind(field, scope)])];
 
     /// <summary>Binds <c>t.*</c> or <c>(value).*</c> as an item of a list.</summary>
-    public IEnumerable<OutputColumn> BindStar(Expression star, Scope scope)
+    public OutputColumn[] BindStar(Expression star, Scope scope, bool isSelected = false)
     {
         RuleRow.NoteStar(plan, star, scope);
         if (star is AllColumns)
             plan.Names?.RowStars.Add(star.Position);
-        return BindAllFields(plan.Expressions.Bind(star, scope), star.Position);
+        if (FindAliased((star as AllFields)?.Operand ?? star, scope) is var (owner, table, name))
+        {
+            OutputColumn[] columns = [.. table.Columns.Where(static column => column.IsVisible)
+                .Select(column => new OutputColumn(column.Name, scope.Refer(owner, column.Read(table.Name, star.Position))))];
+            plan.Names?.Columns.Add(name);
+            if (star is AllFields { Tokens: var tokens })
+                plan.Names?.FieldStars[tokens] = Array.ConvertAll(columns, static each => (each.Name, (string?)null));
+            return columns;
+        }
+
+        BoundExpression row = plan.Expressions.Bind(star, scope);
+        OutputColumn[] fields = [.. BindAllFields(row, star.Position)];
+        if (star is AllFields all)
+            plan.Names?.FieldStars[all.Tokens] = Array.ConvertAll(fields, each => (NameOf(each.Value, row), isSelected ? each.Name : null));
+        return fields;
     }
+
+    /// <summary>Returns the table whose whole row a value is, if its columns may have other names than the fields of its type.</summary>
+    /// <remarks>As in PostgreSQL, <c>(x).b</c> then means <c>x.b</c>. In a view, the columns have the names that they once had.</remarks>
+    private (Scope Owner, ScopeTable Table, UsedColumn Name)? FindAliased(Expression value, Scope scope)
+    {
+        IReadOnlyList<string> name = value switch
+        {
+            AllColumns all => all.Qualifier,
+            ColumnReference { Parts: [var only] } when !scope.SeesColumn(only) => [only],
+            _ => [],
+        };
+        if (name.Count == 0 || scope.FindOwner(name) is not { } owner || owner.FindTable(name) is not { Substitute: null } table
+            || RowTypeOf(table)?.Fields is not { } fields)
+            return null;
+        return plan.View is { IsCondition: false } || !fields.Select(static field => field.Name)
+            .SequenceEqual(table.Columns.Where(static column => column.IsVisible).Select(static column => column.Name))
+            ? (owner, table, new UsedColumn(value.Position, name.Count, table, Column: null)) : null;
+    }
+
+    private SqlType? RowTypeOf(ScopeTable table) =>
+        table.RelationOid < Oids.FirstUserOid ? table.RowType : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
+
+    private static string NameOf(BoundExpression field, BoundExpression row) =>
+        row is RowValue ? row.Type.Fields![row.Operands.ToList().IndexOf(field)].Name : ((FieldValue)field).Name;
 
     /// <summary>Binds a whole-row reference, or returns null if no table in scope has that name.</summary>
     public BoundExpression? TryBindWhole(IReadOnlyList<string> name, int position, Scope scope, bool hasStar = false)
@@ -52,7 +90,7 @@ internal sealed class RowBinder(BindContext plan)
             return Read(columns[0]);
         if (table.WholeRow is { } whole)
             return Read(whole);
-        SqlType? named = table.RelationOid < Oids.FirstUserOid ? null : plan.Catalog.Types.Find(table.RelationOid | CatalogTypes.RowBit);
+        SqlType? named = RowTypeOf(table);
         SqlType type = named?.Fields!.Count == columns.Length
             ? named : SqlTypes.RecordOf([.. columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]);
         RowValue row = new([.. columns.Select(Read)], type);
@@ -69,6 +107,13 @@ internal sealed class RowBinder(BindContext plan)
     /// <summary>Binds <c>(value).name</c>, which selects a field or else calls a function.</summary>
     public BoundExpression BindSelection(FieldSelection selection, Scope scope)
     {
+        if (FindAliased(selection.Operand, scope) is var (owner, table, name)
+            && table.Columns.FirstOrDefault(each => each.IsVisible && each.Name == selection.Field) is { } column)
+        {
+            plan.Names?.Columns.Add(name);
+            return scope.Refer(owner, column.Read(table.Name, selection.Position));
+        }
+
         (int firstSubquery, int firstSet) = (scope.Subqueries.Count, scope.SetFunctions?.Count ?? 0);
         BoundExpression row = plan.Expressions.Bind(selection.Operand, scope);
         if (FindField(row, selection.Field) is not null || FindViewFields(row) is not null)
@@ -86,7 +131,10 @@ internal sealed class RowBinder(BindContext plan)
     public BoundExpression BindField(BoundExpression row, string name, int position, int offset)
     {
         BoundExpression field = FindViewFields(row)?.FirstOrDefault(each => each.Name == name)?.Value ?? GetField(row, name, position);
-        plan.Names?.Fields.Add(new UsedField(position, offset, row.Type, name));
+        plan.Names?.Fields.Add(new UsedField(position, offset, row.Type, name)
+        {
+            NewName = NameOf(field, row) is var now && now != name ? now : null,
+        });
         return field;
     }
 
@@ -178,8 +226,10 @@ internal sealed class RowBinder(BindContext plan)
         if (FindShapeOfView(type) is { } known && known.Length == given.Count)
         {
             IReadOnlyList<BoundExpression> then = given;
-            given = [.. fields.Select((field, i) => Array.IndexOf(known, i) is >= 0 and int at
-                ? then[at] : new ConstantValue(field.Type, SqlValue.Null))];
+            int[] places = [.. fields.Select((_, i) => Array.IndexOf(known, i))];
+            given = [.. fields.Zip(places, (field, at) => at >= 0 ? then[at] : new ConstantValue(field.Type, SqlValue.Null))];
+            if (row is RowValue { Tokens: { End.Value: > 0 } tokens })
+                plan.Names?.ReshapedRows[tokens] = places;
         }
 
         if (given.Count != fields.Count)

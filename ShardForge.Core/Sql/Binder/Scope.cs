@@ -214,6 +214,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     /// <summary>Whether this is a function that returns a scalar, so that the table's name refers to that value.</summary>
     public bool IsScalar { get; set; }
 
+    /// <summary>The named type of the rows that a function returns, or null.</summary>
+    public SqlType? RowType { get; set; }
+
     /// <summary>A hidden column that holds the whole row, or null if the whole row is assembled from the columns.</summary>
     public ScopeColumn? WholeRow { get; init; }
 
@@ -379,7 +382,7 @@ internal sealed class Scope(Scope? outer)
 
     public SlotValue ReadForWholeRow(Scope owner, ScopeTable table, ScopeColumn column, int position) => Refer(owner,
         column.Read(column.IsHidden ? null : table.Name, position, column is { IsHidden: true, IsNewerThanView: false },
-            isOfWholeRow: table.RelationOid != 0));
+            isOfWholeRow: table.RelationOid != 0 || table.RowType is not null));
 
     /// <summary>Records a reference from this query to a slot of <paramref name="owner"/>, which is this scope or an outer scope.</summary>
     public SlotValue Refer(Scope owner, SlotValue found)
@@ -436,6 +439,8 @@ internal sealed class Scope(Scope? outer)
 
     public bool HasColumn(string name) =>
         Tables.Exists(table => table.Columns.Any(column => column.Name == name && (!column.IsHidden || column.IsSystem)));
+
+    public bool SeesColumn(string name) => HasColumn(name) || (Outer is not null && StackGuard.Descend(Outer).SeesColumn(name));
 
     public ScopeTable? FindTable(IReadOnlyList<string> parts) =>
         Tables.Find(table => table.Name == parts[^1] && (parts.Count == 1 || table.Schema == parts[^2]));

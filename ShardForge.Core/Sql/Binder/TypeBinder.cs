@@ -121,7 +121,7 @@ internal sealed class TypeBinder(BindContext plan)
             return ConvertBase(operand, type, modifier, castContext, position);
 
         // A value is checked when it enters a domain, and never again. So a NULL from an outer join passes a NOT NULL domain.
-        if (operand.DeclaredType == type && (operand is DomainValue || (type.IsDomain && operand is not ConstantValue)))
+        if (operand.DeclaredType == type && (operand is DomainValue || (type.Parent is not null && operand is not ConstantValue)))
             return operand;
         BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
 
@@ -186,6 +186,7 @@ internal sealed class TypeBinder(BindContext plan)
             if (new RowBinder(plan).TryParseOfView(literal.Value.Text, type, ForLiterals) is { } reshaped)
             {
                 plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, literal.Position) { LiteralType = type });
+                plan.Names?.ReshapedLiterals[literal.Position] = type.Format.Format(reshaped, EvaluationContext.Default);
                 return new ConstantValue(type, reshaped, modifier);
             }
 

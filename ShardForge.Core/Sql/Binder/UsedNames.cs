@@ -1,3 +1,4 @@
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Binder;
@@ -22,7 +23,25 @@ internal sealed class UsedNames
     public Dictionary<int, (ScopeTable Table, ScopeColumn Column)[]> Stars { get; } = [];
 
     /// <summary>The same for each <c>(value).*</c>, by the range of its tokens. A field may have been renamed since.</summary>
-    public Dictionary<Range, (string Field, string Name)[]> FieldStars { get; } = [];
+    public Dictionary<Range, (string Field, string? Alias)[]> FieldStars { get; } = [];
+
+    /// <summary>The select items without an alias, by the range of their tokens.</summary>
+    public Dictionary<Range, SelectItem> UnnamedItems { get; } = [];
+
+    /// <summary>The functions in FROM that return a relation's rows, by the range of their tokens.</summary>
+    public Dictionary<Range, UsedFunctions> Functions { get; } = [];
+
+    /// <summary>Maps the position of each NATURAL to the index of the token after its join, and to the common columns.</summary>
+    public Dictionary<int, (int End, string[] Columns)> NaturalJoins { get; } = [];
+
+    /// <summary>The columns of joins whose alias names them by their places.</summary>
+    public HashSet<ScopeColumn> NumberedColumns { get; } = [];
+
+    /// <summary>For a view's row constructors whose type has changed: the place at which each field is written, or -1.</summary>
+    public Dictionary<Range, int[]> ReshapedRows { get; } = [];
+
+    /// <summary>For a view's literals of such a type: their text with today's fields, by position.</summary>
+    public Dictionary<int, string> ReshapedLiterals { get; } = [];
 
     /// <summary>The positions at which <c>t.*</c> lists the fields of a row constructor.</summary>
     public HashSet<int> RowStars { get; } = [];
@@ -51,4 +70,8 @@ internal sealed record UsedColumn(int Position, int Qualifiers, ScopeTable Table
 /// A reference to a field of a named row type. The field's name is <paramref name="Offset"/> tokens after <paramref name="Position"/>,
 /// which is 0 if the field comes from <c>(value).*</c>.
 /// </summary>
-internal sealed record UsedField(int Position, int Offset, SqlType Row, string Name);
+internal sealed record UsedField(int Position, int Offset, SqlType Row, string Name)
+{
+    /// <summary>The field's current name, if a view knows it by another.</summary>
+    public string? NewName { get; init; }
+}

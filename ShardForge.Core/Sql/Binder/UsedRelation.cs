@@ -7,8 +7,7 @@ internal sealed record UsedRelation(NamedTable Source, long Id, string Schema, s
     IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
 
 /// <summary>A table or view whose row type a statement uses, with the bound columns and their ids.</summary>
-internal sealed record UsedRowType(long Id, IReadOnlyList<(int Id, ScopeColumn Column)> Columns)
-{
-    /// <summary>The number of leading columns that an alias has named.</summary>
-    public int AliasCount { get; init; }
-}
+internal sealed record UsedRowType(long Id, IReadOnlyList<(int Id, ScopeColumn Column)> Columns);
+
+/// <summary>A function in FROM, or those of one ROWS FROM, with the row types among its columns.</summary>
+internal sealed record UsedFunctions(ScopeTable Table, TableAlias? Alias, List<UsedRowType> RowTypes);

@@ -37,7 +37,19 @@ internal sealed class UserOperators(BindContext plan)
     public ResolvedFunction Bind(Routine chosen, ResolvedFunction resolved, OperatorName name)
     {
         BoundExpression[] operands = [.. resolved.Arguments.Select(static (type, i) => new SlotValue(type, TypeModifier.None, i))];
-        return ((FunctionValue)Call(chosen, operands, name.Position)).Resolved;
+        ResolvedFunction call = ((FunctionValue)Call(chosen, operands, name.Position)).Resolved;
+        return plan.Written is null ? call : call with
+        {
+            Function = new SqlFunction
+            {
+                Name = chosen.Name,
+                Schema = chosen.Schema,
+                Arguments = call.Arguments,
+                Result = call.Result,
+                Bind = call.Function.Bind,
+                IsUserOperator = true,
+            },
+        };
     }
 
     private BoundExpression Call(Routine routine, BoundExpression[] arguments, int position)
@@ -59,6 +71,13 @@ internal sealed class UserOperators(BindContext plan)
     /// <summary>Applies a cast. The result is of its target type, or of a type that needs no conversion to that.</summary>
     public BoundExpression Cast(BoundExpression operand, Routine cast, SqlType target)
     {
+        if (plan.Written is not null)
+        {
+            return new CastValue(operand, new SqlCast(operand.Type, target, ContextOf(cast),
+                static (_, _) => throw new InvalidOperationException("The cast is only printed."), Volatility.Stable),
+                TypeModifier.None, isExplicit: true);
+        }
+
         if (cast.Parts[0] is not { Oid: 0, Text: "" })
             return Call(cast, [operand], position: 0);
 

@@ -108,6 +108,8 @@ internal sealed record ConstraintEntry(uint Oid, string Name, RelationEntry Rela
 
     public TableCheckConstraint? Check { get; init; }
 
+    public bool ChecksWholeRow => Check is { Condition: var text } && ExpressionColumns.HasWholeRow(text, Relation.Table!);
+
     public ForeignKey? ForeignKey { get; init; }
 
     public ConstraintTiming Timing => ForeignKey?.Timing ?? Index?.Index!.Timing ?? ConstraintTiming.Immediate;

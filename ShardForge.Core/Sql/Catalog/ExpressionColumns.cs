@@ -24,6 +24,9 @@ internal static class ExpressionColumns
 
     public static bool HasStar(string expression) => FindStars(expression).Any();
 
+    public static bool HasWholeRow(string expression, Table table) =>
+        HasStar(expression) || (table.Columns.All(column => column.Name != table.Name) && Mentions(expression, table.Name));
+
     private static IEnumerable<Token> FindStars(string expression)
     {
         List<Token> tokens = Lexer.Read(expression, null, out _);

@@ -47,7 +47,7 @@ internal sealed class FromBinder(PlanContext plan)
             case QueryTable query:
                 return [Add(BindQuery(query, scope), scope, source)];
             case FunctionTable function:
-                return [Add(new TableFunctionBinder(plan).Bind(function, scope), scope, source)];
+                return [Add(new TableFunctionBinder(plan).Bind(function, scope, mayInline: Locks.Count == 0), scope, source)];
             case Join { Alias: { } alias } join:
                 return [BindNamedJoin(join, alias, scope)];
             case Join join:
@@ -202,8 +202,10 @@ internal sealed class FromBinder(PlanContext plan)
         List<JoinItem> items = BindJoin(join, inner, conditions);
         ScopeColumn[] originals = [.. inner.ShownColumns];
         CheckAliases(alias, originals.Length, alias.Name);
+        if (alias.Columns.Count > 0)
+            plan.Names?.NumberedColumns.UnionWith(inner.Tables.SelectMany(static table => table.Columns));
         ScopeTable names = new(alias.Name, [.. originals.Select((column, i) => new ScopeColumn(
-            plan.Layout, i < alias.Columns.Count ? alias.Columns[i] : column.Name, column.Type, column.Modifier) { Original = column })]);
+            plan.Layout, alias.Columns.ElementAtOrDefault(i) ?? column.Name, column.DeclaredType, column.Modifier) { Original = column })]);
         if (scope.Tables.Exists(other => other.Name == names.Name))
             throw new SqlException(SqlState.DuplicateAlias, $"table name \"{names.Name}\" specified more than once", join.Position);
         scope.Tables.Add(names);

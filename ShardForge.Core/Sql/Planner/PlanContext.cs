@@ -28,6 +28,8 @@ internal sealed class PlanContext : BindContext
 
     public QueryPlanner Queries { get; }
 
+    public InlinedFunctions InlinedFunctions => field ??= new(this);
+
     public Estimates Estimates
     {
         get => field ??= Evaluation.Server?.SessionAs<IPlannerSession>() is { } session

@@ -187,7 +187,8 @@ internal sealed class QueryPlanner(PlanContext plan)
         if (syntax.Limit is null && syntax.Offset is null)
             return null;
         Scope scope = new(around);
-        return new RowLimit(BindCount(syntax.Limit, scope), BindCount(syntax.Offset, scope), syntax.WithTies, scope.Subqueries);
+        BoundExpression? offset = BindCount(syntax.Offset, scope);
+        return new RowLimit(BindCount(syntax.Limit, scope), offset, syntax.WithTies, scope.Subqueries);
     }
 
     private BoundExpression? BindCount(Expression? count, Scope scope)

@@ -30,12 +30,13 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<BoundExpression> conditions = [];
         int sideEffects = plan.SideEffects;
         List<JoinItem> items = new FromBinder(plan) { Locks = syntax.Locks, Branch = branch }.Bind(select.From, scope, conditions);
+        int inferred = plan.Parameters.InferredCount;
         if (select.Where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
         plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
 
         bool inputChangesSettings = plan.ChangesSettings;
-        SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals);
+        SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals, inferred);
         if (inputChangesSettings && output is { Streams: true, Order: [_, ..] } && syntax.Locks.Count == 0)
             output = output with { PrecedesSort = true };
         SizeLimits.CheckEntries(output.Columns.Count, "target lists", select.Position);
@@ -50,7 +51,7 @@ internal sealed class SelectPlanner(PlanContext plan)
             CheckDistinct(select, output.Columns, output.Order, output.DistinctOn, syntax);
 
         // PostgreSQL has no other plan for DISTINCT ON than sorted input, so applications rely on that order.
-        foreach (BoundExpression key in syntax.WithTies || !output.Functions.IsEmpty ? [] : output.DistinctOn)
+        foreach (BoundExpression key in output.DistinctOn)
         {
             if (!output.Order.Exists(each => each.Value.Matches(key)))
                 output.Order.Add(SortKey.Ascending(key));
@@ -86,14 +87,14 @@ internal sealed class SelectPlanner(PlanContext plan)
         return new QueryPlan(source, output.Columns, scope.IsCorrelated);
     }
 
-    private SelectOutput BindOutput(SelectBody select, Query syntax, Scope scope, bool keepsLiterals)
+    private SelectOutput BindOutput(SelectBody select, Query syntax, Scope scope, bool keepsLiterals, int inferredBeforeWhere)
     {
         if (select.Windows.CountBy(static window => window.Name).FirstOrDefault(static each => each.Value > 1).Key is { } twice)
             throw new SqlException(SqlState.WindowingError, $"window \"{twice}\" is already defined", select.Position);
         keepsLiterals &= !select.IsDistinct || select.DistinctOn.Count > 0;
         Begin();
         OrderedCalls.Begin(plan, scope, select);
-        List<OutputColumn> columns = BindItems(select.Items, scope, keepsLiterals);
+        List<OutputColumn> columns = plan.Parameters.BindEarlier(inferredBeforeWhere, () => BindItems(select.Items, scope, keepsLiterals));
         if ((scope.Subqueries.Count + scope.Tables.Count > 0 || scope.IsCorrelated) && OrderedCalls.Restart(plan, scope, select, first: 0,
             isCompared: select is not { GroupBy: [], IsDistinct: false, DistinctOn: [] } || scope.Aggregates!.Calls.Count > 0))
         {
@@ -102,6 +103,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         }
 
         scope.SetFunctions!.IsComplete = true;
+        int inferred = plan.Parameters.InferredCount;
         GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
         if (scope.AsksForGrouping || groups is { Sets: not null } or { Pinned.Values.Count: > 0 })
         {
@@ -131,7 +133,8 @@ internal sealed class SelectPlanner(PlanContext plan)
         SetReturningCallList sets = scope.SetFunctions!;
         ShareWindowKeys(windows.Pinned, columns, scope);
         (scope.Windows, scope.SetFunctions) = (null, null);
-        BoundExpression? having = select.Having is null ? null : plan.Expressions.BindCondition(select.Having, scope, "HAVING");
+        BoundExpression? having = select.Having is null ? null
+            : plan.Parameters.BindEarlier(inferred, () => plan.Expressions.BindCondition(select.Having, scope, "HAVING"));
         (scope.Windows, scope.SetFunctions) = (windows, sets);
         List<BoundExpression> keys = [];
         List<SortKey> order = [.. syntax.OrderBy.Select(item => SortKeyBinder.Bind(item, BindKey(item.Value, "ORDER BY")))];
@@ -180,29 +183,21 @@ internal sealed class SelectPlanner(PlanContext plan)
         {
             if (item is { Value: ColumnReference, Alias: null })
                 plan.Names?.OutputNames.Add(item.Value.Position);
+            if (item is { Value: not (AllColumns or AllFields), Alias: null })
+                plan.Names?.UnnamedItems[item.Tokens] = item;
             if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is { Substitute: null }))
                 columns.AddRange(Expand(all, scope));
-            else if (item.Value is AllColumns)
-                columns.AddRange(new RowBinder(plan).BindStar(item.Value, scope));
-            else if (item.Value is AllFields)
-                columns.AddRange(BindFields(item));
+            else if (item.Value is AllColumns or AllFields)
+                columns.AddRange(new RowBinder(plan).BindStar(item.Value, scope, isSelected: true));
             else
                 columns.Add(new OutputColumn(ColumnNames.Of(item), Bind(item.Value)) { Position = item.Position });
         }
 
         return columns;
 
-        OutputColumn[] BindFields(SelectItem item)
-        {
-            BoundExpression row = Bind(item.Value);
-            OutputColumn[] fields = [.. new RowBinder(plan).BindAllFields(row, item.Position)];
-            plan.Names?.FieldStars[item.Tokens] = Array.ConvertAll(fields, field => (row is RowValue
-                ? row.Type.Fields![row.Operands.ToList().IndexOf(field.Value)].Name : ((FieldValue)field.Value).Name, field.Name));
-            return fields;
-        }
-
-        BoundExpression Bind(Expression value) =>
-            keepsLiterals && (value is StringLiteral or NullLiteral or ParameterReference or NamedParameter)
+        // A parameter that is only shown has no say in its type.
+        BoundExpression Bind(Expression value) => (keepsLiterals && value is StringLiteral or NullLiteral)
+            || ((keepsLiterals || plan.Parameters.IsTrial) && value is ParameterReference or NamedParameter)
                 ? plan.Expressions.Bind(value, scope) : plan.Expressions.BindValue(value, scope);
     }
 

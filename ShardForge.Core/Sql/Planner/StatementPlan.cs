@@ -87,9 +87,21 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     public IReadOnlyList<long> Targets { get; private init; } = [];
 
     /// <summary>Plans a query or a data-modifying statement. Other statements have no plan.</summary>
-    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation,
-        ParameterTable parameters) =>
-        CreateToRun(statement, new PlanContext(catalog, evaluation, parameters));
+    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+    {
+        StatementPlan first = Plan(parameters);
+        try
+        {
+            return parameters.IsOutOfOrder && parameters.InferInOrder(trial => Plan(trial)) is { } other ? Plan(other) : first;
+        }
+        catch (SqlException error) when (error.SqlState.StartsWith("42", StringComparison.Ordinal))
+        {
+            // PostgreSQL refuses "select $1::text from t where id = $1", but programs for released versions may rely on it.
+            return first;
+        }
+
+        StatementPlan Plan(ParameterTable table) => CreateToRun(statement, new PlanContext(catalog, evaluation, table));
+    }
 
     public static StatementPlan CreateToRun(Statement statement, PlanContext plan)
     {

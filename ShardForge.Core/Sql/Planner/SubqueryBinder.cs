@@ -43,8 +43,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
                 return Add(scope, SubqueryKind.Exists, exists.Query, PlanExists(exists.Query, scope), SqlTypes.Boolean);
             case ArrayQuery array:
                 QueryPlan elements = PlanSingle(array.Query, scope);
-                SqlType element = elements.Columns[0].Value.Type;
-                return Add(scope, SubqueryKind.Array, array.Query, elements, element.IsArray ? element : element.Array);
+                SqlType element = elements.Columns[0].Value.DeclaredType;
+                return Add(scope, SubqueryKind.Array, array.Query, elements, DomainBinder.ArrayOf(element));
             case InQuery within:
                 BoundExpression found = BindComparison(
                     within.Operand, new OperatorName(within.Position, null, "="), isAll: false, within.Query, scope, expressions);

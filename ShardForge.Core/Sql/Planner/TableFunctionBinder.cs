@@ -34,11 +34,18 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         /// </summary>
         public SqlType? WholeRow { get; init; }
 
+        public SqlType? RowType { get; init; }
+
+        /// <summary>Set inside a view: the place of each column among the current fields, or -1.</summary>
+        public int[]? Places { get; init; }
+
+        public BoundRoutine? Routine { get; init; }
+
         /// <summary>The type modifiers of the columns.</summary>
         public IEnumerable<int> Modifiers { get; init; } = Columns.Select(static _ => TypeModifier.None);
     }
 
-    public FunctionItem Bind(FunctionTable source, Scope scope)
+    public JoinItem Bind(FunctionTable source, Scope scope, bool mayInline)
     {
         int firstInner = scope.Subqueries.Count;
         Bound[] functions = OrderedCalls.Bind<Bound[]>(plan, scope, source,
@@ -65,20 +72,33 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         }
 
         table.IsScalar = shown.Count == 1 && functions[0].IsScalar;
+        table.RowType = functions is [var single] && !source.WithOrdinality ? single.RowType : null;
+        int firstType = plan.RowTypes.Count;
         for (int i = 0, first = 0; i < functions.Length; first += functions[i++].Columns.Count)
         {
-            int aliasCount = Math.Max((source.Alias?.Columns.Count ?? 0) - first, 0);
             if (functions[i].Relation is var (id, ids))
-                plan.RowTypes.Add(new UsedRowType(id, [.. ids.Zip(table.Columns.Skip(first))]) { AliasCount = aliasCount });
+                plan.RowTypes.Add(new UsedRowType(id, [.. ids.Zip(table.Columns.Skip(first))]));
         }
 
+        if (plan.RowTypes.Count > firstType)
+            plan.Names?.Functions[source.Tokens] = new UsedFunctions(table, source.Alias, plan.RowTypes[firstType..]);
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
 
         // Subqueries and routine calls in the arguments run before the functions.
         List<Subquery> inner = scope.Subqueries[firstInner..];
         scope.Subqueries.RemoveRange(firstInner, inner.Count);
+        if (mayInline && !source.WithOrdinality && functions is [{ Routine: { } routine }]
+            && plan.InlinedFunctions.TryPlan(routine, scope) is { } body)
+            return new DerivedItem(body with { Columns = ColumnsOf(functions[0], body.Columns[0]) }, table);
         plan.SideEffects += inner.Count(static query => query.IsCall);
         return new FunctionItem(node, table, [.. functions.Select(static function => function.Call)], inner);
+    }
+
+    private static OutputColumn[] ColumnsOf(Bound function, OutputColumn result)
+    {
+        OutputColumn[] fields = function.IsScalar ? [result] : [.. RowBinder.Expand(result.Value, position: 0)];
+        OutputColumn dropped = new("", new ConstantValue(SqlTypes.Text, SqlValue.Null));
+        return function.Places is { } places ? [.. places.Select(place => place < 0 ? dropped : fields[place]), result] : fields;
     }
 
     /// <summary>Expands <c>unnest(a, b)</c> to one call for each array. The calls run in lockstep.</summary>
@@ -108,7 +128,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         {
             Bound rows = ToRows(routine, call.Name.Name);
             return call.IsProcedure && routine.Value.Type == SqlTypes.Void
-                ? new Bound(rows.Call with { ColumnCount = 0 }, []) : SpreadFields(rows, function);
+                ? new Bound(rows.Call with { ColumnCount = 0 }, []) : SpreadFields(rows, function) with { Routine = routine };
         }
 
         return shape is not null || (function.Call is FunctionCall { Name.Name: var name } && JsonRecords.Has(name))
@@ -149,7 +169,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         };
         return row.Type.Base is { IsUserDefined: true, Schema: not SystemRelation.InformationSchema }
             && plan.Catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Type.Base.Oid), out RelationEntry? relation)
-            ? WithColumnsOf(relation, spread, row.Type.Base) : WithColumns(spread, fields);
+            ? WithColumnsOf(relation, spread, row.Type.Base) with { RowType = row.Type.Base } : WithColumns(spread, fields);
     }
 
     private static Bound WithColumns(SetReturningCall call, IReadOnlyList<TypeField> fields) =>
@@ -179,6 +199,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         {
             Relation = (id, Array.ConvertAll(known, static each => each.Column)),
             WholeRow = type,
+            Places = places,
         };
 
         SqlValue[] ToOldColumns(SqlValue[] row) =>
@@ -225,6 +246,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             BoundExpression[] arguments = [.. function.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
             ResolvedFunction resolved = OverloadResolver.ResolveFunction(
                 FunctionCatalog.BuiltIn, name, Array.ConvertAll(arguments, static argument => argument.Type), function.Position);
+            resolved = DomainBinder.KeepDomain(resolved, arguments);
             arguments = [.. arguments.Select(
                 (argument, i) => plan.Types.CastImplicitly(argument, resolved.Arguments[i], function.Position))];
             if (name == TextSearchQueryNode.Statistics)
@@ -244,6 +266,6 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         // A function that does not return a set gives one row.
         BoundExpression value = plan.Expressions.BindValue(call, scope);
         string called = ColumnNames.Of(call);
-        return new Bound(SetReturningCall.OfOneRow(called, value), [(called, value.Type)]);
+        return new Bound(SetReturningCall.OfOneRow(called, value), [(called, value.DeclaredType)]);
     }
 }

@@ -37,6 +37,8 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
             (left.IsMerged, right.IsMerged) = (left != shown[^1], right != shown[^1]);
         }
 
+        if (join.IsNatural)
+            plan.Names?.NaturalJoins[join.Position] = (join.End, [.. NamesOf([.. shown])]);
         scope.Tables[firstLeft].Leading.InsertRange(0, shown);
         if (_computed.Count > 0)
             scope.Tables.Add(Computed);

@@ -69,8 +69,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         CatalogDependencies lookups = new();
         StatementPlan plan;
         using (CatalogDependencies.Record(lookups))
-            plan = StatementPlan.Create(Statements[index].Statement, catalog, evaluation,
-                new ParameterTable(types, ParameterNames) { AreFromClient = true });
+            plan = CreatePlan(index, catalog, evaluation, new ParameterTable(types, ParameterNames) { AreUnchecked = true });
         if (!plan.IsReusable || evaluation.OnlyDescribes)
             return plan;
         lock (_plans)
@@ -80,6 +79,22 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
         }
 
         return plan;
+    }
+
+    private StatementPlan CreatePlan(int index, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+    {
+        try
+        {
+            return StatementPlan.Create(Statements[index].Statement, catalog, evaluation, parameters);
+        }
+        catch (SqlException error) when (catalog.Snapshot is not null && error.SqlState == SqlState.UndefinedTable)
+        {
+            // The table may exist by now, so the client has to retry.
+            throw new SqlException(SqlState.SerializationFailure, "could not serialize access due to concurrent DDL")
+            {
+                Detail = $"A table that the transaction has read was changed, and in the schema of its snapshot {error.Message}.",
+            };
+        }
     }
 
     /// <summary>Returns a statement's most recent plan, which may be out of date.</summary>

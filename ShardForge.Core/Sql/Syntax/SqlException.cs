@@ -47,6 +47,8 @@ internal sealed class SqlException(string sqlState, string message, int position
     public SqlException Inside(string where) =>
         Copy(position: 0, Detail, Where is null ? where : Where.Length > 16_384 ? Where : $"{Where}\n{where}");
 
+    public SqlException WithoutPosition() => Copy(position: 0, Detail, Where);
+
     public SqlException WithoutDetail() => Copy(Position, detail: null, Where);
 
     private SqlException Copy(int position, string? detail, string? where) => new(SqlState, Message, position, InnerException)

@@ -39,7 +39,7 @@ internal sealed class SetReturningCallList(RowLayout layout)
             _entries.Add(entry);
         }
 
-        SlotValue[] values = [.. entry.Columns.Select(static column => new SlotValue(column.Type, column.Modifier, column.Slot))];
+        SlotValue[] values = [.. entry.Columns.Select(static column => new SlotValue(column.DeclaredType, column.Modifier, column.Slot))];
         return values.Length == 1
             ? values[0] : RowValue.Named(values, [.. columns.Select(static column => column.Name)]);
     }

@@ -8,7 +8,8 @@ namespace ShardForge.Sql.Binder.Expressions;
 internal sealed record ArrayBounds(BoundExpression? Lower, BoundExpression? Upper);
 
 /// <summary>An array slice, as in <c>a[2:3]</c>. The result's lower bounds are 1.</summary>
-internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<ArrayBounds> bounds) : BoundExpression(array.Type)
+internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<ArrayBounds> bounds)
+    : BoundExpression(array.DeclaredType.IsArray ? array.DeclaredType : array.Type)
 {
     private readonly IReadOnlyList<ArrayBounds> _bounds = bounds;
 

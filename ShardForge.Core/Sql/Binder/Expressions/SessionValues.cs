@@ -30,6 +30,9 @@ internal sealed class RowValue(IReadOnlyList<BoundExpression> fields, SqlType? t
     /// </summary>
     public IReadOnlyList<BoundExpression>? Written { get; init; }
 
+    /// <summary>The tokens of a row constructor, from one parenthesis to the other.</summary>
+    public Range Tokens { get; init; }
+
     public static RowValue Named(IReadOnlyList<BoundExpression> fields, IReadOnlyList<string> names) =>
         new(fields, ShapeOf(fields, i => names[i]));
 

@@ -1,5 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -49,7 +50,13 @@ internal sealed class SequenceRunner(DdlContext context)
     {
         if (new RenameRunner(context).FindSequence(alter.Name, alter.IfExists) is not { } sequence)
             return;
-        await AlterAsync(sequence, alter.Options).ConfigureAwait(false);
+        if (alter.IsUnlogged is not null && SchemaNames.IsTemporary(sequence.Schema))
+        {
+            throw new SqlException(
+                SqlState.InvalidTableDefinition, $"cannot change logged status of sequence \"{sequence.Name}\" because it is temporary");
+        }
+
+        await AlterAsync(sequence with { IsUnlogged = alter.IsUnlogged ?? sequence.IsUnlogged }, alter.Options).ConfigureAwait(false);
         context.Change.Finish();
     }
 

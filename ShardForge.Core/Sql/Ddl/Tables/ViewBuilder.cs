@@ -131,7 +131,7 @@ internal sealed class ViewBuilder(DdlContext context)
 
     /// <summary>Whether a view's query gives a column a domain, where a released build has stored the base type, as for a UNION.</summary>
     private bool HasUnrecordedDomain(View view, int column, uint type) =>
-        context.Catalog.Types.Get(type) is { IsDomain: true } domain && domain.Base.Oid == view.Columns[column].TypeOid
+        context.Catalog.Types.Get(type) is { Parent: not null } domain && domain.Base.Oid == view.Columns[column].TypeOid
         && ViewExpander.Plan(CreatePlan(), view).Columns[column].Value.DeclaredType == domain;
 
     /// <summary>Applies view options. An option without a value gets <paramref name="missing"/>, or is removed if that is null.</summary>

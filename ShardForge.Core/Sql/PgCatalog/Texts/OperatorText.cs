@@ -61,7 +61,7 @@ internal static class OperatorText
         {
             case BinaryOperation { Right: FunctionCall call } match when call.Position == match.Position:
                 // The parser has turned SIMILAR TO or ESCAPE into a call.
-                IEnumerable<string> arguments = Split(edits, right + (edits.Tokens[right].Is("to") ? 1 : 0), last, "escape");
+                IEnumerable<string> arguments = edits.Split(right + (edits.Tokens[right].Is("to") ? 1 : 0), last, "escape");
                 return Apply(match.Operator.Symbol, $"pg_catalog.{call.Name.Name}({string.Join(", ", arguments)})");
             case BinaryOperation binary:
                 return Apply(binary.Operator.Symbol, $"({edits.TextOf(right, last)})");
@@ -72,32 +72,14 @@ internal static class OperatorText
             case InQuery:
                 return $"{not}({Apply("=", $"ANY {edits.TextOf(right, last)}")})";
             case InList:
-                return $"{not}({string.Join(" OR ", Split(edits, right + 1, last - 1, ",").Select(each => Apply("=", $"({each})")))})";
+                return $"{not}({string.Join(" OR ", edits.Split(right + 1, last - 1, ",").Select(each => Apply("=", $"({each})")))})";
             case BetweenExpression { IsSymmetric: false } when !edits.Tokens[right].Is("asymmetric")
-                && Split(edits, right, last, "and") is [var low, var high]:
+                && edits.Split(right, last, "and") is [var low, var high]:
                 return $"{not}({Apply(">=", $"({low})")} AND {Apply("<=", $"({high})")})";
             default:
                 return null;
         }
 
         string Apply(string symbol, string operand) => $"{left} OPERATOR({schema}.{symbol}) {operand}";
-    }
-
-    /// <summary>Splits tokens at a separator that stands outside of all brackets.</summary>
-    private static List<string> Split(TokenEdits edits, int first, int last, string separator)
-    {
-        List<string> parts = [];
-        for (int at = first, depth = 0; at <= last; at++)
-        {
-            Token token = edits.Tokens[at];
-            depth += token.Is("(") || token.Is("[") || token.Is("case") ? 1 : token.Is(")") || token.Is("]") || token.Is("end") ? -1 : 0;
-            if (depth == 0 && token.Is(separator))
-            {
-                parts.Add(edits.TextOf(first, at - 1));
-                first = at + 1;
-            }
-        }
-
-        return [.. parts, edits.TextOf(first, last)];
     }
 }

@@ -36,6 +36,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         named.Security?.NoteReads(named, scope, update.Where, update.Assignments, update.Returning);
         named.Security?.Restrict(PolicyCommand.Update);
         PlanNode source = PlanSource(named, items, update.Where, conditions, scope);
+        int inferred = plan.Parameters.InferredCount;
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
         named.RequireStoredColumns();
         if (named.HasTriggersInstead)
@@ -53,7 +54,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             Policies = named.Security?.CheckNew(PolicyCommand.Update),
         };
         PlanNode node = TriggerPlanner.Around(new PartitionChangePlanner(plan, target).Update(found, change), triggers);
-        return AddReturning(named, node, hasNewRows: true, update.Returning, scope);
+        return plan.Parameters.BindEarlier(inferred, () => AddReturning(named, node, hasNewRows: true, update.Returning, scope));
     }
 
     public QueryPlan PlanDelete(Delete delete, Scope? around = null)

@@ -105,13 +105,11 @@ internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax,
         // Inside the recursive term, the CTE's name resolves to the working table.
         SearchCycleColumns traversal = new(binder.Plan, Syntax, first);
         first = traversal.AddTo(first, before: null);
-        WorkingTable working = new(binder.Plan, Syntax, first) { TraversalCount = traversal.Count };
-        Scope inside = new(around);
-        inside.Ctes.Add(Syntax.Name, working);
-        string? forbidden = binder.Plan.RecursionForbiddenIn;
-        binder.Plan.RecursionForbiddenIn = null;
-        QueryPlan next = queries.PlanBody(union.Right, inside);
-        binder.Plan.RecursionForbiddenIn = forbidden;
+        (WorkingTable working, Scope inside, QueryPlan next) = PlanRecursiveTerm(keepsDomains: true);
+
+        // PostgreSQL refuses such a query, but released versions have stored it in views.
+        if (working.LeavesDomain(next))
+            (working, inside, next) = binder.Plan.TryReplan() ? PlanRecursiveTerm(keepsDomains: false) : throw StackGuard.TooDeep();
         bool isCorrelated = first.IsCorrelated || around.IsCorrelated || inside.IsCorrelated;
         if (!working.IsUsed)
         {
@@ -123,6 +121,17 @@ internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax,
         traversal.Check(union.Right);
         (next, _isRecursive) = (traversal.AddTo(next, working.Traversal), true);
         return Share(working.Join(union, first, next) with { IsCorrelated = isCorrelated });
+
+        (WorkingTable, Scope, QueryPlan) PlanRecursiveTerm(bool keepsDomains)
+        {
+            WorkingTable table = new(binder.Plan, Syntax, first, keepsDomains) { TraversalCount = traversal.Count };
+            Scope own = new(around) { Ctes = { [Syntax.Name] = table } };
+            string? forbidden = binder.Plan.RecursionForbiddenIn;
+            binder.Plan.RecursionForbiddenIn = null;
+            QueryPlan term = queries.PlanBody(union.Right, own);
+            binder.Plan.RecursionForbiddenIn = forbidden;
+            return (table, own, term);
+        }
     }
 
     private static void CheckTail(Query query)

@@ -22,7 +22,7 @@ internal sealed class WorkingTable : CteEntry
     private readonly OutputColumn[] _columns;
     private readonly int[] _slots;
 
-    public WorkingTable(PlanContext plan, CommonTableExpression syntax, QueryPlan first) : base(syntax)
+    public WorkingTable(PlanContext plan, CommonTableExpression syntax, QueryPlan first, bool keepsDomains) : base(syntax)
     {
         _plan = plan;
         _node = new WorkTableScanNode(syntax.Name);
@@ -32,7 +32,7 @@ internal sealed class WorkingTable : CteEntry
         {
             _slots[i] = plan.Layout.Allocate();
             BoundExpression value = first.Columns[i].Value;
-            SqlType type = value.Type == SqlTypes.Unknown ? SqlTypes.Text : value.Type.AsColumn;
+            SqlType type = value.Type == SqlTypes.Unknown ? SqlTypes.Text : (keepsDomains ? value.DeclaredType : value.Type).AsColumn;
             _columns[i] = new OutputColumn(first.Columns[i].Name, new SlotValue(type, value.Modifier, _slots[i]));
         }
     }
@@ -64,6 +64,10 @@ internal sealed class WorkingTable : CteEntry
         Traversal = Array.ConvertAll(hidden, static column => column.Read(table: null));
         return new DerivedItem(rows, new ScopeTable(names.Name, [.. names.Columns.SkipLast(TraversalCount), .. hidden]));
     }
+
+    /// <summary>Whether the recursive term gives a column values that need not be in its domain.</summary>
+    public bool LeavesDomain(QueryPlan next) => IsUsed && _columns.Zip(next.Columns).Any(static pair =>
+        pair.First.Value.DeclaredType is { Parent: not null } domain && pair.Second.Value.DeclaredType != domain);
 
     public QueryPlan Join(SetOperation union, QueryPlan first, QueryPlan next)
     {

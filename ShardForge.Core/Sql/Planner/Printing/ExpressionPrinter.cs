@@ -82,6 +82,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
             SearchPaths.Qualify(schema, call.Function.Name, context)
             + PrintArguments(call, call.Operands, call.Function.EndsWithVariadicArray),
         FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
+        RowValue when IsWholeRow(expression) => $"{Identifiers.Quote(names.Name)}.*",
+        RowValue row when row.Operands.Any(IsWholeRow) => throw SqlException.NotSupported("The text of a row in a row"),
         RowValue { Written: null, Type.IsUserDefined: true, Operands: [SlotValue, ..] } =>
             throw SqlException.NotSupported("The text of a row"),
         RowValue row => $"ROW({PrintAll(row.Operands)}){(row.Type.IsUserDefined ? $"::{row.Type.NameIn(context)}" : "")}",
@@ -130,6 +132,9 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         (isDescending ? " DESC" : "") + (isNullsFirst == isDescending ? "" : isNullsFirst ? " NULLS FIRST" : " NULLS LAST");
 
     private Expression? SyntaxOf(BoundExpression value) => forms.Syntax.GetValueOrDefault(value);
+
+    private bool IsWholeRow(BoundExpression value) =>
+        NameOfRowPart is null && names.RelationOid != 0 && value is RowValue && SyntaxOf(value) is ColumnReference or AllColumns;
 
     // The binder adds the same cast again when it reads the text.
     private BoundExpression WithoutImplicitCast(BoundExpression value) => SyntaxOf(value) is not null ? value
@@ -243,8 +248,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
     private string Bracket(string text) => isPretty ? text : $"({text})";
 
     private static string? SymbolOf(BoundExpression expression) =>
-        expression is FunctionValue { Function: { IsNative: true, Name: var name } } && !char.IsLetter(name[0]) && name[0] != '_'
-            ? name : null;
+        expression is FunctionValue { Function: ({ IsNative: true } or { IsUserOperator: true }) and { Name: var name } }
+            && !char.IsLetter(name[0]) && name[0] != '_' ? name : null;
 
     private static bool IsBareNull(BoundExpression value) => value is ConstantValue { Value.IsNull: true } && value.Type == SqlTypes.Text;
 

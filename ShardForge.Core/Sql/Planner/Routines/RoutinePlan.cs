@@ -61,7 +61,8 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
         return plan.Statements.All(static statement => statement.Plan?.IsReusable != false) ? plans[key] = plan : plan;
     }
 
-    public static ParameterTable CreateParameters(RoutineInstance instance, bool areInRow = false)
+    public static ParameterTable CreateParameters(
+        RoutineInstance instance, bool areInRow = false, IReadOnlyList<BoundExpression>? arguments = null)
     {
         VariableNames names = new()
         {
@@ -71,7 +72,7 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
         };
         foreach ((int index, RoutineParameter parameter) in instance.Routine.Parameters.Where(static each => each.IsInput).Index())
             names[parameter.Name] = index + 1;
-        return new ParameterTable(instance.Inputs, names);
+        return new ParameterTable(instance.Inputs, names) { Arguments = arguments };
     }
 
     public static Statement[] Parse(Routine routine) => [.. SqlParser.Parse(routine.Body).Select(static parsed => parsed.Statement)];
@@ -96,15 +97,21 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
 
         if (statements is not [.., { Plan.Rows.Columns: { Count: > 0 } columns }])
             throw Mismatch(instance.Result, "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.");
+
+        // Only the first row is returned, so the others must not be locked, and their functions not be called.
+        if (!instance.Routine.ReturnsSet && statements[^1].Plan is { Writes: true } or { CallsVolatileRoutine: true } or { MayWait: true }
+            && body[^1].Statement is Query { IsCall: false, Body: not SelectBody { From: [] } } last
+            && (last with { Locks = [] }).OnlyReads())
+            statements[^1].Plan = StatementPlan.Create(last.Take(1), catalog, context, CreateParameters(instance));
         TypeBinder types = new PlanContext(catalog, context, CreateParameters(instance)).Types;
-        return new RoutinePlan(statements, BindResult(instance, columns, types));
+        return new RoutinePlan(statements, BindResult(instance, [.. columns.Select(static (column, i) =>
+            column with { Value = new SlotValue(column.Value.DeclaredType, column.Value.Modifier, i) })], types));
     }
 
-    private static BoundExpression BindResult(RoutineInstance instance, IReadOnlyList<OutputColumn> columns, TypeBinder types)
+    public static BoundExpression BindResult(RoutineInstance instance, IReadOnlyList<OutputColumn> columns, TypeBinder types)
     {
         SqlType result = instance.Result;
-        BoundExpression[] values =
-            [.. columns.Select(static (column, i) => new SlotValue(column.Value.DeclaredType, column.Value.Modifier, i))];
+        BoundExpression[] values = [.. columns.Select(static column => column.Value)];
         if (!result.Base.IsRow
             || (values is [{ Type.IsRow: true }] && !instance.Routine.IsProcedure && result.Base.Fields is not [{ Type.IsRow: true }]))
         {

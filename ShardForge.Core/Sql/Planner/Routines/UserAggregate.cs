@@ -69,7 +69,7 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
         return new ResolvedFunction(function, instance.Inputs, function.Result);
     }
 
-    private static SqlValue ParseState(PlanContext plan, string text, SqlType type) => plan.Types.Domains
+    public static SqlValue ParseState(PlanContext plan, string text, SqlType type) => plan.Types.Domains
         .Constrain(new ConstantValue(type.Base, type.Format.Parse(text, plan.Evaluation)), type)
         .Evaluate([], EvaluationRun.Of(plan.Evaluation));
 

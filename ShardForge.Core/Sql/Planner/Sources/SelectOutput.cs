@@ -15,6 +15,9 @@ internal sealed record SelectOutput(List<OutputColumn> Columns, GroupList? Group
     /// <summary>Whether stable columns are computed before the sort, because each input row may have changed a setting.</summary>
     public bool PrecedesSort { get; init; }
 
+    /// <summary>The number of keys in ORDER BY. Those of DISTINCT ON follow them in <see cref="Order"/>.</summary>
+    public int WrittenKeyCount { get; } = Order.Count;
+
     public bool IsGrouped => Groups is not null || Having is not null || Aggregates.Calls.Count > 0;
 
     /// <summary>

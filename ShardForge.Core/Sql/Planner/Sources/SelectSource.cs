@@ -51,7 +51,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     /// <summary>
     /// Whether set-returning functions run after DISTINCT ON. They do unless DISTINCT ON or the sort may need their results.
     /// </summary>
-    private bool GivesRowsLast => output is { DistinctOn: [_, ..], Order: [_, ..] }
+    private bool GivesRowsLast => output is { DistinctOn: [_, ..], WrittenKeyCount: > 0 }
         && !SlotFinder.All(output.Order.Select(static key => key.Value).Concat(output.DistinctOn)).Any(slot => output.Functions.Owns(slot)
             || queries.Any(query => query.Slot == slot) || IsPinned(slot));
 
@@ -178,7 +178,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         // As in PostgreSQL, volatile functions are called for the rows that OFFSET skips too.
         bool skipsLast = Limit is { Offset: { } offset, Queries: [] } && !VolatilityCheck.IsVolatile(offset)
             && (isEarly[false].Any() || queries.Any(query => query.IsVolatileCall && pending.Find(query.Slot) is not null));
-        access = Limit?.Apply(access, output.Order, givesSkipped: skipsLast) ?? access;
+        access = Limit?.Apply(access, [.. output.Order.Take(output.WrittenKeyCount)], givesSkipped: skipsLast) ?? access;
         access = access.Compute(pending.TakeRest(Outputs.Concat(_pinned.Select(static each => each.Value))));
         access = Pin(access, [.. isEarly[false]], pending);
         return skipsLast ? access.Then(new LimitNode(access.Node, limit: null, Limit!.Offset, tieKeys: [])) : access;
@@ -186,6 +186,9 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     private bool PrecedesSort(BoundExpression column)
     {
+        // Only ORDER BY postpones a volatile column until after DISTINCT ON.
+        if (IsVolatile && output is { DistinctOn: [_, ..], WrittenKeyCount: 0 })
+            return true;
         if (!output.PrecedesSort || queries.Any(static query => query.ChangesSettings))
             return false;
         BoundExpression value = _pinned.Find(each => each.Slot == (column as SlotValue)?.Slot).Value ?? column;

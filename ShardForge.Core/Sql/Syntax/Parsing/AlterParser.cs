@@ -53,6 +53,8 @@ internal sealed class AlterParser(Grammar grammar)
             return ParseAddLabel(position, name);
         if (kind == ObjectKind.Sequence && _grammar.Definitions.ParseSequenceOptions() is { Count: > 0 } options)
             return new AlterSequence(position, name, ifExists, options);
+        if (kind == ObjectKind.Sequence && (_tokens.Is("set", "logged") || _tokens.Is("set", "unlogged")) && _tokens.Accept("set"))
+            return new AlterSequence(position, name, ifExists, []) { IsUnlogged = _tokens.Take().Is("unlogged") };
         List<AlterAction> actions = kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Index
             ? _tokens.List(ParseTableAction)
             : [ParseCommonAction() ?? throw Unsupported()];

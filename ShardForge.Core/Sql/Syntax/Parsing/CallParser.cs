@@ -77,7 +77,8 @@ internal sealed class CallParser(Grammar grammar)
                 : ParseLiteralOf(new TypeReference(first.Position, name, [], 0) { IsStored = _grammar.IsStored });
         }
 
-        return _grammar.Expressions.ParseParts(new ColumnReference(first.Position, parts) { IsStored = _grammar.IsStored });
+        return _grammar.Expressions.ParseParts(
+            _tokens.Index - (2 * parts.Count) + 1, new ColumnReference(first.Position, parts) { IsStored = _grammar.IsStored });
     }
 
     private CastExpression ParseTypedLiteral(int position)

@@ -109,7 +109,8 @@ internal sealed class DmlParser(Grammar grammar)
     {
         int position = _tokens.Position;
         string column = _tokens.Name();
-        return new AssignmentTarget(position, column, _grammar.Expressions.ParseParts(new ColumnReference(position, [column])));
+        return new AssignmentTarget(position, column,
+            _grammar.Expressions.ParseParts(_tokens.Index - 1, new ColumnReference(position, [column])));
     }
 
     private Expression? ParseWhere() => _tokens.Accept("where") ? _grammar.Expressions.Parse() : null;

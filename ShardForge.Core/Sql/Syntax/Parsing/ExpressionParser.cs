@@ -324,12 +324,13 @@ internal sealed class ExpressionParser(Grammar grammar)
                 return new BitStringLiteral(token.Position, token.Text, token.Kind == TokenKind.HexString);
             case TokenKind.Parameter:
                 _tokens.Take();
-                return ParseParts(int.TryParse(token.Text, NumberStyles.None, CultureInfo.InvariantCulture, out int number)
+                return ParseParts(_tokens.Index - 1,
+                    int.TryParse(token.Text, NumberStyles.None, CultureInfo.InvariantCulture, out int number)
                     ? new ParameterReference(token.Position, number)
                     : throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${token.Text}", token.Position));
             case TokenKind.NamedParameter:
                 _tokens.Take();
-                return ParseParts(new NamedParameter(token.Position, token.Text));
+                return ParseParts(_tokens.Index - 1, new NamedParameter(token.Position, token.Text));
             case TokenKind.Keyword:
                 return ParseWord(token);
             case TokenKind.Symbol when token.Text == "(":
@@ -361,7 +362,7 @@ internal sealed class ExpressionParser(Grammar grammar)
             case "row" when _tokens.Peek().Is("("):
                 _tokens.Take();
                 _tokens.Expect("(");
-                return ParseOverlaps(ParseRow(token.Position, []) with { IsExplicit = true });
+                return ParseOverlaps(ParseRow(token.Position, _tokens.Index - 1, []) with { IsExplicit = true });
             default:
                 return _grammar.Calls.ParseNameOrCall();
         }
@@ -379,24 +380,25 @@ internal sealed class ExpressionParser(Grammar grammar)
 
     private Expression ParseBrackets(int position)
     {
+        int start = _tokens.Index;
         if (_tokens.IsQueryInBrackets())
-            return ParseParts(new ScalarQuery(position, _grammar.Queries.ParseInBrackets()));
+            return ParseParts(start, new ScalarQuery(position, _grammar.Queries.ParseInBrackets()));
 
         _tokens.Expect("(");
         Expression first = Parse();
         if (_tokens.Accept(")"))
-            return ParseParts(first);
+            return ParseParts(start, first);
         _tokens.Expect(",");
-        return ParseOverlaps(ParseRow(position, [first]));
+        return ParseOverlaps(ParseRow(position, start, [first]));
     }
 
     /// <summary>Parses a row's remaining fields and its closing parenthesis.</summary>
-    private RowConstructor ParseRow(int position, List<Expression> fields)
+    private RowConstructor ParseRow(int position, int start, List<Expression> fields)
     {
         if (fields.Count > 0 || !_tokens.Is(")"))
             fields.AddRange(_tokens.List(Parse));
         _tokens.Expect(")");
-        return new RowConstructor(position, fields);
+        return new RowConstructor(position, fields) { Tokens = start.._tokens.Index };
     }
 
     /// <summary>Parses <c>(a, b) overlaps (c, d)</c> as a call with four arguments.</summary>
@@ -407,7 +409,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         int position = _tokens.Take().Position;
         _tokens.Accept("row");
         int at = _tokens.Expect("(");
-        RowConstructor right = ParseRow(at, []);
+        RowConstructor right = ParseRow(at, _tokens.Index - 1, []);
         if (left.Fields.Count != 2)
             throw new SqlException(SqlState.SyntaxError, "wrong number of parameters on left side of OVERLAPS expression", left.Position);
         if (right.Fields.Count != 2)
@@ -416,7 +418,8 @@ internal sealed class ExpressionParser(Grammar grammar)
     }
 
     /// <summary>Parses the subscripts and field selections after a value: <c>[1]</c>, <c>[1:2]</c>, <c>.field</c> and <c>.*</c>.</summary>
-    public Expression ParseParts(Expression value)
+    /// <remarks><paramref name="start"/> is the index of the value's first token.</remarks>
+    public Expression ParseParts(int start, Expression value)
     {
         while (true)
         {
@@ -430,7 +433,7 @@ internal sealed class ExpressionParser(Grammar grammar)
             {
                 _grammar.Height.Raise(position);
                 if (_tokens.Accept("*"))
-                    return new AllFields(position, value);
+                    return new AllFields(position, value) { Tokens = start.._tokens.Index };
                 value = new FieldSelection(position, value, _tokens.Label());
             }
             else

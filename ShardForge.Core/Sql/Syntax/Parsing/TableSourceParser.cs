@@ -33,7 +33,7 @@ internal sealed class TableSourceParser(Grammar grammar)
         bool isNatural = _tokens.Accept("natural");
         JoinKind kind = ParseJoinKind();
         if (isNatural)
-            return new Join(position, kind, left, ParseOne()) { IsNatural = true };
+            return new Join(position, kind, left, ParseOne()) { IsNatural = true, End = _tokens.Index };
 
         // Joins can nest without parentheses: in "a join b join c on … on …" the first ON belongs to b and c.
         TableSource right = ParseOne();
@@ -173,6 +173,7 @@ internal sealed class TableSourceParser(Grammar grammar)
 
     private FunctionTable ParseFunction(int position, bool isLateral)
     {
+        int first = _tokens.Index - (isLateral ? 1 : 0);
         List<TableFunction> functions;
         if (_tokens.Accept("rows", "from"))
         {
@@ -188,8 +189,9 @@ internal sealed class TableSourceParser(Grammar grammar)
         }
 
         bool withOrdinality = _tokens.Accept("with", "ordinality");
+        Range tokens = first.._tokens.Index;
         TableAlias? alias = ParseFunctionAlias(functions);
-        return new FunctionTable(position, functions, isLateral) { WithOrdinality = withOrdinality, Alias = alias };
+        return new FunctionTable(position, functions, isLateral) { WithOrdinality = withOrdinality, Alias = alias, Tokens = tokens };
     }
 
     private TableFunction ParseCall()

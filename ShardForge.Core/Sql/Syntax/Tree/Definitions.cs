@@ -244,7 +244,11 @@ internal sealed record CreateSequence(int Position, ObjectName Name, TablePersis
     : Statement(Position);
 
 internal sealed record AlterSequence(int Position, ObjectName Name, bool IfExists, IReadOnlyList<SequenceOption> Options)
-    : Statement(Position);
+    : Statement(Position)
+{
+    /// <summary>What SET LOGGED or SET UNLOGGED asks for, or null.</summary>
+    public bool? IsUnlogged { get; init; }
+}
 
 /// <summary>
 /// A sequence option. <paramref name="Value"/> is null if the option takes no number, and for NO MINVALUE, NO MAXVALUE and a bare RESTART.

@@ -86,7 +86,11 @@ internal sealed record AllColumns(int Position, IReadOnlyList<string> Qualifier)
 internal sealed record FieldSelection(int Position, Expression Operand, string Field) : Expression(Position);
 
 /// <summary><c>(value).*</c>.</summary>
-internal sealed record AllFields(int Position, Expression Operand) : Expression(Position);
+internal sealed record AllFields(int Position, Expression Operand) : Expression(Position)
+{
+    /// <summary>The tokens of the value and the star, as indexes into those of the parsed text.</summary>
+    internal Range Tokens { get; init; }
+}
 
 internal sealed record ArrayElement(int Position, Expression Operand, Expression Index) : Expression(Position);
 
@@ -163,6 +167,9 @@ internal sealed record RowConstructor(int Position, IReadOnlyList<Expression> Fi
 {
     /// <summary>Whether the keyword ROW was written. Without it, a row has at least two fields.</summary>
     public bool IsExplicit { get; init; }
+
+    /// <summary>The tokens from one parenthesis to the other, as indexes into those of the parsed text.</summary>
+    internal Range Tokens { get; init; }
 }
 
 internal sealed record ScalarQuery(int Position, Query Query) : Expression(Position);

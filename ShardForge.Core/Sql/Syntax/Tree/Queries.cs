@@ -29,6 +29,14 @@ internal sealed record Query(int Position, QueryBody Body) : Statement(Position)
 
     /// <summary>Returns whether the query has no locking clause and no data-modifying CTE.</summary>
     public bool OnlyReads() => Locks.Count == 0 && (With is null || With.Tables.All(static table => table.Body is Query));
+
+    /// <summary>Returns the query with a limit of at most <paramref name="count"/> rows, unless its own cannot be combined.</summary>
+    public Query Take(int count)
+    {
+        NumberLiteral most = new(0, count.ToString(provider: null));
+        return WithTies || Limit is StringLiteral ? this
+            : this with { Limit = Limit is null ? most : new GreatestLeastExpression(0, IsGreatest: false, [Limit, most]) };
+    }
 }
 
 internal abstract record QueryBody(int Position) : SyntaxNode(Position);
@@ -190,6 +198,9 @@ internal sealed record QueryTable(int Position, Query Query, bool IsLateral) : T
 internal sealed record FunctionTable(int Position, IReadOnlyList<TableFunction> Functions, bool IsLateral) : TableSource(Position)
 {
     public bool WithOrdinality { get; init; }
+
+    /// <summary>The tokens before the alias, as indexes into those of the parsed text.</summary>
+    internal Range Tokens { get; init; }
 }
 
 /// <summary>One function call in FROM.</summary>
@@ -204,6 +215,9 @@ internal sealed record TypedColumn(int Position, string Name, TypeReference Type
 internal sealed record Join(int Position, JoinKind Kind, TableSource Left, TableSource Right) : TableSource(Position)
 {
     public bool IsNatural { get; init; }
+
+    /// <summary>For a natural join, the index of the token that follows it.</summary>
+    internal int End { get; init; }
 
     public IReadOnlyList<string> Using { get; init; } = [];
 

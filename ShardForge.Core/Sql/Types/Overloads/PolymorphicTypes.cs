@@ -10,6 +10,11 @@ internal static class PolymorphicTypes
     private static bool IsCompatible(SqlType type) => type == SqlTypes.AnyCompatible || type == SqlTypes.AnyCompatibleArray
         || type == SqlTypes.AnyCompatibleNonArray || type == SqlTypes.AnyCompatibleRange;
 
+    public static bool IsArray(SqlType type) => type == SqlTypes.AnyArray || type == SqlTypes.AnyCompatibleArray;
+
+    /// <summary>Returns whether a type is in the same family as a polymorphic type.</summary>
+    public static bool AreRelated(SqlType polymorphic, SqlType type) => Is(type) && IsCompatible(type) == IsCompatible(polymorphic);
+
     private static bool IsRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyCompatibleRange;
 
     private static bool IsExactRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyMultirange;
@@ -36,7 +41,7 @@ internal static class PolymorphicTypes
             return false;
         if (actual == SqlTypes.Unknown)
             return true;
-        if (declared == SqlTypes.AnyArray || declared == SqlTypes.AnyCompatibleArray)
+        if (IsArray(declared))
             return actual.IsArray;
         if (declared == SqlTypes.AnyMultirange)
             return actual.MemberRange is not null;
@@ -63,11 +68,10 @@ internal static class PolymorphicTypes
             hasPolymorphic = true;
             if (actual[i] == SqlTypes.Unknown)
                 continue;
-            bool isArray = declared[i] == SqlTypes.AnyArray || declared[i] == SqlTypes.AnyCompatibleArray;
             SqlType? ownRange = declared[i] == SqlTypes.AnyMultirange ? actual[i].MemberRange : IsRange(declared[i]) ? actual[i] : null;
             if (ownRange is not null && (IsCompatible(declared[i]) ? compatibleRange ??= ownRange : range ??= ownRange) != ownRange)
                 return null;
-            SqlType own = (isArray ? actual[i].Element : ownRange?.RangeElement) ?? actual[i];
+            SqlType own = (IsArray(declared[i]) ? actual[i].Element : ownRange?.RangeElement) ?? actual[i];
             if (IsCompatible(declared[i]))
                 compatible = compatible is null ? own : CommonType.Find([compatible, own]);
             else if (element is not null && element != own)

@@ -55,6 +55,9 @@ internal sealed class SqlFunction
 
     public FunctionKind Kind { get; init; }
 
+    /// <summary>Whether this stands for a user-defined operator in an expression that is only printed.</summary>
+    public bool IsUserOperator { get; init; }
+
     /// <summary>
     /// Creates the body of a scalar function for the actual argument types of a call, which a polymorphic function needs.
     /// </summary>
