@@ -1,9 +1,9 @@
 using System.Globalization;
 using ShardForge.Sql.Binder;
-using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -75,7 +75,7 @@ internal sealed class AggregateDefinitions(DdlContext context, IReadOnlyList<Def
         Add(new RoutinePart($"{prefix}stype", "", state.Oid));
         string? initial = Keep($"{prefix}initcond");
         if (initial is not null && !state.IsPseudo)
-            _plan.Types.Assign(new ConstantValue(SqlTypes.Unknown, SqlValue.From(initial)), state, TypeModifier.None, 0);
+            UserAggregate.ParseState(_plan, initial, state);
         NamedFunction transition = AddStep($"{prefix}sfunc", [state, .. inputs], state)!;
         if (transition.IsStrict && initial is null && (inputs.Length == 0 || !NamedFunction.IsCoercible(inputs[0], state)))
             throw Invalid(

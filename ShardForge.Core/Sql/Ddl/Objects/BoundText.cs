@@ -91,7 +91,12 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
                 .First(each => !edits.HasName(each));
         }
 
-        if (edits.Find(used.Source.Name.Position) is { } name)
+        // A relation that gets its old name back no longer needs the alias.
+        if (used.Source.Alias is { Columns: [] } given && given.Name == now.Name && now.Name != used.Name
+            && edits.Find(given.Position) is { } last && edits.TextOf(last - 1, last - 1) == "AS"
+            && edits.Find(used.Source.Name.Position) is { } first)
+            edits.Replace(first, last - first + 1, Join(now.Schema, now.Name));
+        else if (edits.Find(used.Source.Name.Position) is { } name)
             ReplaceRelation(edits, name, Join(now.Schema, now.Name), needsAlias ? alias : null);
         foreach (UsedColumn reference in references.Where(each => each.Qualifiers > 1 || alias != used.Name))
         {

@@ -30,7 +30,8 @@ internal sealed class CompositeDefinitions(DdlContext context)
         }
 
         DroppedFields dropped = new(old, [.. actions.OfType<DropColumn>().Select(static drop => drop.Column)]);
-        new StoredTexts(context).RewriteValues(type, actions[0] as RenameColumn, !actions.Any(static action => action is SetColumnType)
+        StoredTexts texts = new(context) { FollowRead = read => read.Relation == old.Id ? dropped.Follow(read) : read };
+        texts.RewriteValues(type, actions[0] as RenameColumn, !actions.Any(static action => action is SetColumnType)
             ? dropped.Convert
             : dropped.IsEmpty ? null : throw SqlException.NotSupported("DROP ATTRIBUTE and ALTER ATTRIBUTE in one statement"));
         context.Change.Put(type);
@@ -43,7 +44,9 @@ internal sealed class CompositeDefinitions(DdlContext context)
             (table, column));
 
     private View? FindReader(UserType type, string name) => context.Catalog.Views.FirstOrDefault(
-        view => new StoredTexts(context).Bind(view).Names.Fields.Exists(each => each.Row.Oid == type.Oid && each.Name == name));
+        view => view.Reads.Any(read => read.Relation == type.Id && read.IsUsed
+                && context.Catalog.Objects.GetRelation(type.Id).FindColumn(read.Column)?.Name == name)
+            || new StoredTexts(context).Bind(view).Names.Fields.Exists(each => each.Row.Oid == type.Oid && each.Name == name));
 
     private static SqlException Missing(UserType type, string name) =>
         new(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{type.Name}\" does not exist");
@@ -68,8 +71,14 @@ internal sealed class CompositeDefinitions(DdlContext context)
                 SqlState.FeatureNotSupported, $"cannot alter type \"{type.Name}\" because column \"{table.Name}.{column.Name}\" uses it");
         }
 
-        if (FindReader(type, set.Column) is not null)
-            throw new SqlException(SqlState.FeatureNotSupported, "cannot alter type of a column used by a view or rule");
+        if (FindReader(type, set.Column) is { } view)
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot alter type of a column used by a view or rule")
+            {
+                Detail = $"rule _RETURN on view {view.Name} depends on column \"{set.Column}\"",
+            };
+        }
+
         TypePart changed =
             Add(type with { Parts = [] }, new(set.Position, set.Column, set.Type, []) { Collation = set.Collation }).Parts[0];
         return type with { Parts = [.. type.Parts.Select(part => part == old ? changed : part)] };

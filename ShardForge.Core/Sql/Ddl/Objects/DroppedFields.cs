@@ -15,6 +15,9 @@ internal sealed class DroppedFields(UserType composite, string[] names)
 
     public bool IsEmpty => _kept.Length == composite.Parts.Count;
 
+    /// <summary>Renumbers a field that a view has recorded. A field's id is its place, and a dropped one gets 0.</summary>
+    public ViewSource Follow(ViewSource read) => read with { Column = Array.IndexOf(_kept, read.Column - 1) + 1 };
+
     /// <summary>Converts a value to <paramref name="type"/>, which is the new version of its type. Added fields are NULL.</summary>
     public SqlValue Convert(SqlValue value, SqlType type)
     {

@@ -70,6 +70,10 @@ internal sealed class ObjectDrops(DdlContext context)
         DependencyGraph graph = new(context);
         List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
 
+        // PostgreSQL would keep these objects, because it has stored their call of the cast's function.
+        if (targets is [{ Kind: ObjectKind.Cast }] && dependents is [var user, ..])
+            throw SqlException.NotSupported($"Dropping a cast that {user.Item.Description} uses");
+
         // A partition is a part of its table, and is not listed if both go.
         HashSet<uint> dropped = [.. dependents.Where(static each => each.Item.Removal is null).Select(static each => each.Item.Whole.Oid)];
         (Dependent Item, string Source)[] listed = [.. dependents.Where(each => each.Item.Whole.Extension is null
@@ -96,6 +100,8 @@ internal sealed class ObjectDrops(DdlContext context)
         DdlContext current = await context.ReloadAsync().ConfigureAwait(false);
         foreach (SchemaObject defined in wholes.Select(static each => each.Definition).OfType<SchemaObject>())
             current.Change.Delete(defined);
+        OperatorDefinitions.Unlink(
+            current, [.. wholes.Where(static each => each.Kind == ObjectKind.Operator).Select(static each => (Routine)each.Definition!)]);
         current.Change.Finish();
         await RunAsync([.. DropsOf(ObjectKind.Sequence), .. DropsOf(ObjectKind.Schema)]).ConfigureAwait(false);
 

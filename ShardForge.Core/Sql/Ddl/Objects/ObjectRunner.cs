@@ -167,6 +167,9 @@ internal sealed class ObjectRunner(DdlContext context)
     {
         if (alter.IfExists && context.Finder.Find(alter.Kind, alter.Name) is null)
             return;
+        if (alter is { Kind: ObjectKind.Type, Actions: [AddColumn or RenameColumn or DropColumn or SetColumnType, ..] }
+            && context.Finder.Find(alter.Kind, alter.Name) is null)
+            throw context.Finder.Missing(ObjectKind.Table, alter.Name);
         NamedObject target = context.Finder.GetOwn(alter.Kind, alter.Name);
         await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         switch (target.Definition, alter.Actions[0])

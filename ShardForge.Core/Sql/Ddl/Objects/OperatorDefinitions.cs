@@ -54,6 +54,19 @@ internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine crea
         };
     }
 
+    /// <summary>Removes the commutators and negators that name dropped operators.</summary>
+    public static void Unlink(DdlContext context, Routine[] dropped)
+    {
+        foreach (Routine kept in dropped.Length == 0 ? [] : context.Catalog.Defined.All.OfType<Routine>())
+        {
+            RoutinePart[] parts = [.. kept.Parts.Where(part => part.Role is not ("commutator" or "negator") || !dropped.Any(each =>
+                each.Name == part.Text.Split('.')[^1]
+                && each.InputTypes.SequenceEqual(part.Role == "negator" ? kept.InputTypes : kept.InputTypes.Reverse())))];
+            if (parts.Length < kept.Parts.Count && dropped.All(each => each.Id != kept.Id))
+                context.Change.Put(kept with { Parts = parts });
+        }
+    }
+
     private static SqlException CastExists(SqlType source, SqlType target) =>
         new(SqlState.DuplicateObject, $"cast from type {source} to type {target} already exists");
 

@@ -103,7 +103,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
             RoutinePlan.Parse(routine);
             if (inputs is not null)
                 RoutinePlan.Create(RoutineInstance.Create(routine, after.Catalog, inputs), after.Catalog,
-                    RoutinePlan.Enter(routine, after.Evaluation).As(Role.Administrator));
+                    RoutinePlan.Enter(routine, after.Evaluation).As(Role.Administrator) with { OnlyDescribes = true });
         }
         catch (SqlException error) when (error.Message == ConflictBinder.NoArbiterMessage)
         {

@@ -53,6 +53,9 @@ internal sealed class StoredTexts(DdlContext context)
         return Bind(text, [new Column { Id = 1, Name = "value", Type = type }], isDefault ? type : null);
     }
 
+    /// <summary>How a rewrite changes the columns that views have recorded.</summary>
+    public Func<ViewSource, ViewSource> FollowRead { get; init; } = static read => read;
+
     public BoundText Bind(View view)
     {
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
@@ -255,9 +258,10 @@ internal sealed class StoredTexts(DdlContext context)
         {
             ViewColumn[] columns = [.. view.Columns.Select(column => column.Default is null
                 ? column : column with { Default = change(Bind(column.Default, [], _catalog.Types.Find(column.TypeOid))) })];
-            if (change(Bind(view)) is var text
-                && (text != view.Text || view.Schema == _renamed.Old || !columns.SequenceEqual(view.Columns)))
-                context.Change.Put(view with { Text = text, Schema = Move(view.Schema), Columns = columns });
+            ViewSource[] reads = [.. view.Reads.Select(FollowRead)];
+            if (change(Bind(view)) is var text && (text != view.Text || view.Schema == _renamed.Old || !columns.SequenceEqual(view.Columns)
+                || !reads.SequenceEqual(view.Reads)))
+                context.Change.Put(view with { Text = text, Schema = Move(view.Schema), Columns = columns, Reads = reads });
         }
 
         foreach (SchemaObject old in objects.Select(id => _catalog.Defined.Find(Oids.Of(id))).OfType<SchemaObject>())

@@ -136,6 +136,8 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
             };
         }
 
+        if (key.Name is not null && key.Name != indexName)
+            context.Notice($"ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{indexName}\" to \"{key.Name}\"");
         if (key.IsPrimary || key.IsDeferrable)
         {
             // Primary keys and deferrable constraints are stored differently, so the index is dropped and a new one is built.

@@ -107,6 +107,24 @@ internal sealed class TableBuilder
     /// </summary>
     public static void Verify(DdlContext context, Table table)
     {
+        try
+        {
+            BindTexts(context, table);
+        }
+        catch (SqlException error) when (error.SqlState == SqlState.CannotCoerce && context.Catalog.FindTable(table.Id) is { } old
+            && old.Checks.Any(check => ExpressionColumns.HasWholeRow(check.Condition, old)))
+        {
+            throw SqlException.NotSupported($"This change of \"{table.Name}\", whose whole row a check passes to a function,");
+        }
+        catch (SqlException error) when (error.Position != 0)
+        {
+            // The position is in a stored text, which the client did not send.
+            throw error.WithoutPosition();
+        }
+    }
+
+    private static void BindTexts(DdlContext context, Table table)
+    {
         PlanContext plan = context.CreatePlan();
         ModifyPlanner changes = new(plan);
         foreach (Column column in table.Columns)
@@ -424,7 +442,7 @@ internal sealed class TableBuilder
     /// </summary>
     public static string[] NameOfCheck(Table table, string condition) =>
         table.Columns.Where(column => ExpressionColumns.Mentions(condition, column.Name)).ToArray() is [var only]
-            ? [table.Name, only.Name, "check"] : [table.Name, "check"];
+            && !ExpressionColumns.HasWholeRow(condition, table) ? [table.Name, only.Name, "check"] : [table.Name, "check"];
 
     private void RequireNoPrimaryKey(int position)
     {

@@ -83,7 +83,8 @@ internal static class DefinitionFunctions
         ColumnEntry column = table.Columns.FirstOrDefault(column => column.Name == arguments[1].Text)
             ?? throw new SqlException(SqlState.UndefinedColumn,
                 $"column \"{arguments[1].Text}\" of relation \"{table.Name}\" does not exist");
-        return Text(column.Sequence is { } sequence ? DefinitionText.NameOf(sequence) : null);
+        return Text(column.Sequence is null ? null : DefinitionText.NameOf(server.Catalog.Objects.GetRelation(
+            server.Catalog.SequencesOf(table.Table!.Id).Where(each => each.OwnerColumn == column.Id).Min(static each => each.Id))));
     }
 
     private static void AddProperties(FunctionCatalog catalog)

@@ -33,6 +33,9 @@ internal sealed record BuiltInOperator(long Oid, SqlFunction Function)
 
     public static SqlFunction? Find(uint oid) => System.Array.Find(All, each => each.Oid == oid)?.Function;
 
+    public static long? FindOid(string symbol, uint[] operands) => System.Array.Find(All,
+        each => each.Function.Name == symbol && each.Function.Arguments.Select(static type => type.Oid).SequenceEqual(operands))?.Oid;
+
     /// <summary>Returns <c>conexclop</c>, the operators of an exclusion constraint.</summary>
     public static SqlValue OidsOf(ConstraintEntry constraint) => constraint is { Kind: 'x', Index: { } index }
         ? Cell.Array(SqlTypes.Oid, index.Index!.Operators.Zip(index.Columns, static (symbol, column) => OidOf(symbol, column.Type.Base)))

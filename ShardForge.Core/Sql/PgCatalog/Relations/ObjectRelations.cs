@@ -160,7 +160,8 @@ internal static class ObjectRelations
             ["conparentid"] = static constraint => Number(PartitionRelations.ParentOf(constraint)),
             ["connoinherit"] = static constraint => Flag(constraint.Check?.IsNoInherit
                 ?? (!PartitionRelations.IsInherited(constraint) && constraint is not { Kind: 'f', Relation.Table.IsPartitioned: true })),
-            ["conkey"] = static constraint => Cell.Array(SqlTypes.Int2, constraint.Columns.Select(static number => Number(number))),
+            ["conkey"] = static constraint => constraint.Columns.Concat(constraint.ChecksWholeRow ? [0] : []).ToArray() is [_, ..] numbers
+                ? Cell.Array(SqlTypes.Int2, numbers.Select(static number => Number(number))) : SqlValue.Null,
             ["confdelsetcols"] = static constraint => constraint.ForeignKey is { OnDeleteColumns: [_, ..] ids }
                 ? Cell.Array(SqlTypes.Int2, ids.Select(id => Number(constraint.Relation.FindColumn(id)!.Number))) : SqlValue.Null,
             ["conexclop"] = BuiltInOperator.OidsOf,
