@@ -42,9 +42,10 @@ public sealed class ObjectTests
     [Test]
     public async Task Schema_objects_match_PostgreSQL(
         [Values(
-            "Aggregates", "BatchedInserts", "Blocks", "ColumnNotation", "Domains", "DomainValues", "Enums", "Evaluation", "EventTriggers",
-            "Functions", "InternalTriggers", "Operators", "ParameterTypes", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules",
-            "SettingOrder", "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches")]
+            "Aggregates", "BatchedInserts", "Blocks", "ChangedRowTypes", "ClauseOrder", "ColumnNotation", "DerivedDomains", "Domains",
+            "DomainValues", "DumpedDefinitions", "Enums", "Evaluation", "EventTriggers", "Functions", "InlinedFunctions",
+            "InternalTriggers", "Operators", "ParameterTypes", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules", "SettingOrder",
+            "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

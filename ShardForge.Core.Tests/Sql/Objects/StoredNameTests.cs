@@ -23,6 +23,18 @@ public sealed class StoredNameTests
     [OneTimeTearDown]
     public async Task StopAsync() => await _node.DisposeAsync();
 
+    [TestCase("create cast (c as int) with function f; create index on t ((x::int)); drop cast (c as int) cascade")]
+    [TestCase("create function ok(t) returns bool return true; alter table t add check (ok(t)); alter table t alter n type numeric")]
+    [TestCase("do $$ declare x c := (1, 2); begin alter type c drop attribute b, add attribute z int; end $$")]
+    public async Task A_change_that_a_definition_or_variable_cannot_follow_is_refused(string statements)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync(
+            "create type c as (a int, b int); create table t (x c, n int); create function f(c) returns int immutable return 1");
+
+        Assert.That(await node.RunAsync(statements).StateAsync(), Is.EqualTo("0A000"));
+    }
+
     [TestCase("select 's.t'::regclass", "42501")]
     [TestCase("select 's.t'::text::regclass", "42501")]
     [TestCase("select to_regclass('s.missing')", "42501")]

@@ -84,6 +84,9 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
 
     public VariableNames CreateNames(bool areInRow) => new() { Block = this, AreInRow = areInRow };
 
+    private ParameterTable CreateParameters(bool areInRow) =>
+        new(_types, CreateNames(areInRow)) { AreUnchecked = runner.Context.HasUncheckedVariables };
+
     public BlockBinding BindValue()
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(runner.Context.Cancellation);
@@ -92,7 +95,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
             || query.Body is not SelectBody { Items: [var item], From: [], Where: null, Having: null, GroupBy: [], IsDistinct: false }
             || item.Value is AllColumns or AllFields)
             return Complete();
-        PlanContext plan = new(runner.Context.Catalog, runner.Context.Evaluation, new ParameterTable(_types, CreateNames(areInRow: true)));
+        PlanContext plan = new(runner.Context.Catalog, runner.Context.Evaluation, CreateParameters(areInRow: true));
         Scope scope = new(outer: null);
         BoundExpression value;
         try
@@ -144,11 +147,10 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
     {
         Statement statement = sql.CurrentOf is not (_, Range place) ? sql.Parsed.Statement
             : EmbeddedSql.Parse(sql.Text[..place.Start] + Identifiers.Quote(cursor!) + sql.Text[place.End..]).Statement;
-        if (sql.RowsWanted > 0 && statement is Query { Locks: [_, ..], Limit: null } locking)
-            statement = locking with { Limit = new NumberLiteral(0, sql.RowsWanted == 1 ? "1" : "2") };
+        if (sql.RowsWanted > 0 && statement is Query { Locks: [_, ..] } locking)
+            statement = locking.Take(sql.RowsWanted == 1 ? 1 : 2);
         using CatalogDependencies.Scope recording = CatalogDependencies.Record(_lookups);
-        PlanContext planning =
-            CreatePlan(statement, new ParameterTable(_types, CreateNames(areInRow: false)), sql.IsOfCursor, runner.Context);
+        PlanContext planning = CreatePlan(statement, CreateParameters(areInRow: false), sql.IsOfCursor, runner.Context);
         StatementPlan plan = StatementPlan.CreateToRun(statement, planning);
         BlockTarget[] outputs = statement is Query { IsCall: true, Body: SelectBody { From: [FunctionTable { Functions: [var call] }] } }
             ? FindOutputs((FunctionCall)call.Call, planning.CalledRoutines.FindLast(static routine => routine.IsProcedure)!) : [];
@@ -163,7 +165,8 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
     /// <summary>Plans the text of an EXECUTE, which sees no variables.</summary>
     public static BlockBinding BindDynamic(Statement statement, SqlType[] types, bool isOfCursor, BlockContext context)
     {
-        PlanContext planning = CreatePlan(statement, new ParameterTable(types, names: null), isOfCursor, context);
+        PlanContext planning = CreatePlan(
+            statement, new ParameterTable(types, names: null) { AreUnchecked = context.HasUncheckedVariables }, isOfCursor, context);
         StatementPlan plan = StatementPlan.CreateToRun(statement, planning);
         return plan.ParameterTypes.Length > types.Length
             ? throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${plan.ParameterTypes.Length}")

@@ -22,7 +22,7 @@ internal sealed class BlockContext
         Evaluation = evaluation;
         if (!HasCurrentSettings)
             Evaluation = Session!.Renew(evaluation, catalog);
-        (Run, Plans) = (EvaluationRun.Of(Evaluation), program.Plans.Get(program, inputs, trigger, Evaluation));
+        (Run, Plans) = (EvaluationRun.Of(Evaluation), GetPlans());
     }
 
     /// <summary>The session, or null in an index expression.</summary>
@@ -40,6 +40,10 @@ internal sealed class BlockContext
 
     public BlockPlans Plans { get; private set; }
 
+    /// <summary>Whether another session has tightened the domain of a variable during this call, so that each use checks it.</summary>
+    /// <remarks>An assignment reads no catalog, so it may have stored a value that the new constraint had already forbidden.</remarks>
+    public bool HasUncheckedVariables { get; set; }
+
     /// <summary>A row of one slot for conversions.</summary>
     public SqlValue[] Scratch => field ??= new SqlValue[1];
 
@@ -49,8 +53,10 @@ internal sealed class BlockContext
     public void Renew(EvaluationContext evaluation, CatalogImage catalog)
     {
         (Catalog, Evaluation) = (catalog, Session!.Renew(evaluation, catalog));
-        (Run, Plans) = (EvaluationRun.Of(Evaluation), _program.Plans.Get(_program, _inputs, _trigger, Evaluation));
+        (Run, Plans) = (EvaluationRun.Of(Evaluation), GetPlans());
     }
+
+    private BlockPlans GetPlans() => _program.Plans.Get(_program, _inputs, _trigger, Evaluation, HasUncheckedVariables);
 
     /// <summary>Runs the next steps, and the routines that they call, under another cancellation token.</summary>
     public void Follow(CancellationToken cancellation)

@@ -18,11 +18,12 @@ internal sealed class BlockPlanCache
     private ConcurrentDictionary<Key, BlockPlans>? _variants;
     private Tuple<Key, BlockPlans>? _last;
 
-    public BlockPlans Get(BlockProgram program, IReadOnlyList<SqlType> inputs, TriggerCall? trigger, EvaluationContext evaluation)
+    public BlockPlans Get(
+        BlockProgram program, IReadOnlyList<SqlType> inputs, TriggerCall? trigger, EvaluationContext evaluation, bool checksVariables)
     {
         SettingsView? settings = evaluation.Server?.Settings;
         Key key = new(trigger?.TriggerId ?? 0, trigger?.RelationOid ?? 0, evaluation.Server?.User.Oid ?? 0, settings?.Key,
-            settings?.VariableConflict, evaluation.SearchPath, inputs, evaluation.IsReferentialAction);
+            settings?.VariableConflict, evaluation.SearchPath, inputs, evaluation.IsReferentialAction, checksVariables);
         Tuple<Key, BlockPlans>? last = _last;
         if (last is not null && last.Item1.Equals(key))
         {
@@ -46,11 +47,11 @@ internal sealed class BlockPlanCache
     }
 
     private readonly record struct Key(long Trigger, uint Relation, uint User, string? Settings, string? Conflict,
-        IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs, bool IsReferentialAction)
+        IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs, bool IsReferentialAction, bool ChecksVariables)
     {
         public bool Equals(Key other) =>
             Trigger == other.Trigger && Relation == other.Relation && User == other.User && Settings == other.Settings
-            && Conflict == other.Conflict && IsReferentialAction == other.IsReferentialAction
+            && Conflict == other.Conflict && IsReferentialAction == other.IsReferentialAction && ChecksVariables == other.ChecksVariables
             && AreSame(Path, other.Path, static (left, right) => left == right)
             && AreSame(Inputs, other.Inputs, static (left, right) => left == right && left.Collation == right.Collation);
 

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Text;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -16,6 +17,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     private const int BuiltLengthMin = 256;
 
     private readonly SqlValue[] _values = new SqlValue[declared.Types.Length];
+    private CatalogImage _catalog = declared.Catalog;
 
     // The arrays that were copied for an assignment, and that nothing but their variable can refer to.
     private Dictionary<int, SqlArray>? _owned;
@@ -132,6 +134,25 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         Store(only.Slot, new Datum(shape, RowShapes.CreateRow(shape, row ?? new SqlValue[shape.Fields!.Count])));
     }
 
+    /// <summary>Assigns a row of a loop whose query began under the catalog <paramref name="then"/>, before DDL.</summary>
+    /// <remarks>Its columns belong to the fields that a <c>%rowtype</c> variable had then, and its rows have their old fields.</remarks>
+    public void AssignOlderRow(BlockTarget[] targets, SqlType shape, SqlValue[] row, CatalogImage then)
+    {
+        if (targets is [{ Path: [], Slot: int slot }] && !IsOpen(slot) && Types[slot] is { IsRow: true, IsUserDefined: true } type
+            && then.Types.Find(type.Oid) is { } old)
+        {
+            SqlValue value = Converter.Convert(new Datum(shape, RowShapes.CreateRow(shape, row)), old);
+            Store(slot, new Datum(type.Base, Converter.Follow(value, old, type, then)));
+            return;
+        }
+
+        TypeField[] fields = [.. shape.Fields!.Select(field => (field.Type.Element ?? field.Type) is { IsRow: true, IsUserDefined: true }
+            && context.Catalog.Types.Find(field.Type.Oid) is { } now ? field with { Type = now } : field)];
+        bool isSame = fields.Zip(shape.Fields!).All(static pair => ReferenceEquals(pair.First.Type, pair.Second.Type));
+        AssignRow(targets, isSame ? shape : RowShapes.Create(fields),
+            [.. fields.Select((field, i) => Converter.Follow(row[i], shape.Fields![i].Type, field.Type, then))]);
+    }
+
     public void AssignEach(BlockTarget[] targets, IReadOnlyList<TypeField> fields, SqlValue[]? row)
     {
         if (row is not null && fields.Count != targets.Length)
@@ -217,13 +238,19 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         }
     }
 
+    public bool HaveStricterDomainIn(CatalogImage catalog) => catalog != context.Catalog && Array.Exists(Types, type => type.IsUserDefined
+        && type.Contains(part => part is { IsDomain: true, Definition: { } old } && catalog.Types.Find(part.Oid)?.Definition is { } now
+            && ((now.IsNotNull && !old.IsNotNull) || now.Checks.Any(check => check.IsValidated && !old.Checks.Contains(check)))));
+
     /// <summary>Moves the variables of user-defined types to the current catalog, in which DDL may have changed a row type.</summary>
     public void FollowCatalog()
     {
         for (int slot = 0; slot < Types.Length; slot++)
         {
             if (Types[slot].IsUserDefined && context.Catalog.Types.Find(Types[slot].Oid) is { } type)
-                (_values[slot], Types[slot]) = (Converter.Follow(_values[slot], Types[slot], type), type);
+                (_values[slot], Types[slot]) = (Converter.Follow(_values[slot], Types[slot], type, _catalog), type);
         }
+
+        _catalog = context.Catalog;
     }
 }

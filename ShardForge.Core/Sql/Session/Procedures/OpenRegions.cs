@@ -190,7 +190,10 @@ internal sealed class QueryLoop(BlockRunner runner, BlockRegion region, BlockTar
     {
         if (_next == _batch.Count)
             return false;
-        variables.AssignRow(targets, source.Shape!, _batch[_next++]);
+        if (source.Binding?.Catalog is { } then && then != runner.Context.Catalog)
+            variables.AssignOlderRow(targets, source.Shape!, _batch[_next++], then);
+        else
+            variables.AssignRow(targets, source.Shape!, _batch[_next++]);
         return true;
     }
 

@@ -75,31 +75,56 @@ internal readonly struct ValueConverter(BlockContext context)
         return RowShapes.CreateRow(type, values);
     }
 
-    /// <summary>Carries a value over to the type that DDL has made of its type. A field is found by its name, or else is NULL.</summary>
-    public SqlValue Follow(SqlValue value, SqlType old, SqlType type)
+    /// <summary>Carries a value over to the type that DDL has made of its type. New fields are NULL.</summary>
+    /// <remarks><paramref name="then"/> is the catalog of the old type.</remarks>
+    public SqlValue Follow(SqlValue value, SqlType old, SqlType type, CatalogImage then)
     {
-        if (value.IsNull || RowShapes.AreSame(old, type))
+        if (value.IsNull || ReferenceEquals(old, type) || (old.Base.Element ?? old).Base.Fields is null)
             return value;
         StackGuard.Check();
         if (old.Base.Element is { } element)
         {
             SqlValue[] elements = value.Array.AsSpan().ToArray();
             for (int i = 0; i < elements.Length; i++)
-                elements[i] = Follow(elements[i], element, type.Base.Element!);
+                elements[i] = Follow(elements[i], element, type.Base.Element!, then);
             return SqlValue.From(value.Array with { ElementType = type.Base.Element!, Elements = elements });
         }
 
         (IReadOnlyList<TypeField> before, IReadOnlyList<TypeField> after) = (old.Base.Fields!, type.Base.Fields!);
+        int[] places = IdsOf(old, then) is { } ids && IdsOf(type, context.Catalog) is { } now
+            ? Array.ConvertAll(now, id => Array.IndexOf(ids, id)) : MatchByName(old, type, value.Record.Values);
         SqlValue[] values = new SqlValue[after.Count];
         for (int i = 0; i < values.Length; i++)
         {
-            int at = before.Count == after.Count && RowShapes.IndexOf(type, before[i].Name) < 0 ? i : RowShapes.IndexOf(old, after[i].Name);
+            int at = places[i];
             values[i] = at < 0 ? SqlValue.Null
-                : before[at].Type == after[i].Type ? Follow(value.Record.Values[at], before[at].Type, after[i].Type)
+                : before[at].Type == after[i].Type ? Follow(value.Record.Values[at], before[at].Type, after[i].Type, then)
                 : Convert(new Datum(before[at].Type.Base, value.Record.Values[at]), after[i].Type, after[i].Modifier);
         }
 
         return RowShapes.CreateRow(type.Base, values);
+    }
+
+    private static int[]? IdsOf(SqlType row, CatalogImage catalog) =>
+        catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Base.Oid), out RelationEntry? relation) && relation.Kind != 'c'
+        && relation.Columns.Select(static column => column.Name).SequenceEqual(row.Base.Fields!.Select(static field => field.Name))
+            ? [.. relation.Columns.Select(static column => column.Id)] : null;
+
+    // The attributes of a composite type have no ids. A new one comes last, so only there can it be mistaken for a renamed one.
+    private static int[] MatchByName(SqlType old, SqlType type, SqlValue[] values)
+    {
+        int[] places = [.. type.Base.Fields!.Select(field => RowShapes.IndexOf(old, field.Name))];
+        int lastKept = Array.FindLastIndex(places, static place => place >= 0);
+        for (int i = 0; i < places.Length; i++)
+        {
+            int next = i == 0 ? 0 : places[i - 1] + 1;
+            if (places[i] >= 0 || next >= values.Length || places.Contains(next) || (i > 0 && places[i - 1] < 0))
+                continue;
+            places[i] = i < lastKept || values[next].IsNull ? next
+                : throw SqlException.NotSupported($"Renaming or replacing the last attribute of {type} while a variable has a value in it");
+        }
+
+        return places;
     }
 
     /// <summary>Returns a value with one field, element or slice replaced.</summary>
