@@ -55,6 +55,8 @@ internal static class StatementDescriber
         SqlSession session, PreparedText text, IReadOnlyList<SqlType> types, TransactionStore store, CancellationToken cancellationToken)
     {
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        if (!store.Snapshot.IsZero && text.Statements[0].Statement is Query query && query.OnlyReads())
+            catalog = store.SnapshotCatalog.FindForQuery(catalog) ?? catalog;
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
         StatementPlan plan = Authorization.PlanToDescribe(session.CreateContext(catalog).WithCancellation(cancellationToken),
             evaluation => text.GetPlan(0, catalog, parameters, evaluation, session.Settings.View.Key));

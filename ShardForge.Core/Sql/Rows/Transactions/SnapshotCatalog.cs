@@ -19,6 +19,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofStatement = null)
 {
     private readonly Dictionary<long, Table> _read = [];
+    private readonly Dictionary<long, CatalogImage> _readTrees = [];     // the catalog under which a partitioned table was first read
     private HashSet<long>? _aheadOfSnapshot;        // own storages whose rows were copied from a later state
     private CatalogImage? _first;
     private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden, KeyRange[] Refreshed)? _last;
@@ -56,19 +57,21 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
         (_hidden, _refreshed) = ([], []);
         if (present.Version == first.Version)
             return present;
-        if (onlyReads && store.Schema is null && _read.Values.Any(table => HasChanged(table.Id, first, present)
-                && !(present.FindTable(table.Id) is { } now && CatalogRows.AreEqual(table, now)))
-            && store.Tables?.Fences.Exists(written => HasChanged(written.Storage.Table.Id, first, present)) != true
-            && _read.Keys.All(id => first.FindTable(id) is not null))
-        {
-            return first.WithPrivilegesOf(present);
-        }
-
+        if (onlyReads && FindForQuery(present) is { } earlier)
+            return earlier;
         if (_last?.Present != present)
             _last = Compare(first, present);
         (_hidden, _refreshed) = (_last!.Value.Hidden, _last.Value.Refreshed);
         return _last.Value.Seen;
     }
+
+    /// <summary>Returns the snapshot's catalog if a plain SELECT has to use it, because a table that was read has changed.</summary>
+    public CatalogImage? FindForQuery(CatalogImage present) =>
+        _first is { } first && present.Version != first.Version && store.Schema is null
+        && _read.Values.Any(table => HasLostPartition(table.Id, present)
+            || (HasChanged(table.Id, first, present) && !(present.FindTable(table.Id) is { } now && CatalogRows.AreEqual(table, now))))
+        && store.Tables?.Fences.Exists(written => HasChanged(written.Storage.Table.Id, first, present)) != true
+        && _read.Keys.All(id => first.FindTable(id) is not null) ? first.WithPrivilegesOf(present) : null;
 
     private (CatalogImage, CatalogImage, KeyRange[], KeyRange[]) Compare(CatalogImage first, CatalogImage present)
     {
@@ -99,6 +102,12 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
 
     private static bool HasChanged(long table, CatalogImage first, CatalogImage present) => first.FindTable(table) is { } old
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
+
+    // The transaction need not have read that partition. In PostgreSQL, its lock on the parent would have kept the partition attached.
+    private bool HasLostPartition(long table, CatalogImage present) =>
+        _readTrees.TryGetValue(table, out CatalogImage? then) && then.Version != present.Version && then.TreeOf(then.GetTable(table))
+            .Exists(each => each.Id != table && _first?.FindTable(each.Id)?.Parent == each.Parent
+                && present.FindTable(each.Id)?.Parent != each.Parent);
 
     private static bool HasOtherKey(Table old, Table table) => old.StorageId != table.StorageId
         && old.PrimaryKey.Oid != table.PrimaryKey.Oid;
@@ -133,6 +142,14 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
             }
 
             if (!isOwn && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
+                throw Changed(table);
+
+            // A new table under the name of one that was read would appear empty.
+            if (store.Schema is null && _first is { } first && first.FindTable(table.Id) is null
+                && _read.Values.Any(read => read.Id != table.Id && (read.Schema, read.Name) == (table.Schema, table.Name)))
+                throw Changed(table);
+            if (table.IsPartitioned && store.Schema is null && !_readTrees.TryAdd(table.Id, plan.Catalog)
+                && HasLostPartition(table.Id, plan.Catalog))
                 throw Changed(table);
         }
     }

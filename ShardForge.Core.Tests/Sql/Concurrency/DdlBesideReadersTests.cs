@@ -1,0 +1,85 @@
+using Npgsql;
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Sql.Concurrency;
+
+/// <summary>DDL does not wait for a snapshot or a running routine, and must not make either skip a row or store a wrong value.</summary>
+public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
+    create table p (id int primary key, n int default 0) partition by list (id);
+    create table p1 partition of p for values in (1); create table p2 partition of p for values in (2); insert into p values (1), (2);
+    create domain d as int; create table t (id int primary key, a int, v d); insert into t values (1, 7, 1), (2, 7, 2)
+    """)
+{
+    [TestCase("p", "drop table p2")]
+    [TestCase("p", "alter table p detach partition p2; create table p3 partition of p default; insert into p table p2")]
+    [TestCase("t", "create table u as table t; drop table t; alter table u rename to t")]
+    public async Task A_snapshot_keeps_the_rows_of_a_replaced_table_and_cannot_write_to_it(string table, string change)
+    {
+        await using ShardForgeConnection reader =
+            await OpenAsync(1, $"begin isolation level repeatable read; select from {table} where id = 1");
+        await using ShardForgeConnection migration = await OpenAsync(2, change);
+
+        Assert.That(await reader.RunAsync($"select id from {table} order by id"), Is.EqualTo("1 2"));
+        Assert.That(await reader.RunAsync($"delete from {table} where id = 2").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task A_snapshot_that_keeps_its_schema_has_to_retry_for_a_newer_table()
+    {
+        await using ShardForgeConnection reader = await OpenAsync(1, "begin isolation level repeatable read; table p");
+        await using ShardForgeConnection migration = await OpenAsync(2, "drop table p2; create table newer ()");
+
+        Assert.That(await reader.RunAsync("table newer").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task A_snapshot_describes_a_query_with_the_columns_that_it_will_return()
+    {
+        await using NpgsqlConnection reader = new(Cluster[1].ConnectionString + $";Pooling=false;Search Path={Schema}");
+        await reader.OpenAsync();
+        await using NpgsqlCommand first = new("begin isolation level repeatable read; select id from t", reader);
+        await first.ExecuteNonQueryAsync();
+        await using ShardForgeConnection migration = await OpenAsync(2, "alter table t add z int");
+
+        await using NpgsqlCommand second = new("select * from t", reader);
+        await second.PrepareAsync();
+        await using NpgsqlDataReader rows = await second.ExecuteReaderAsync();
+
+        Assert.That(rows.FieldCount, Is.EqualTo(3));
+    }
+
+    [TestCase("add check (value > 0)", "x := -1; insert into t (id, v) values (3, x)", "23514")]
+    [TestCase("add check (value > 0)", "x := -1; execute 'update t set v = $1' using x", "23514")]
+    [TestCase("add check (value > 0)", "r := row(3, 3, -1); insert into t select r.*", "23514")]
+    [TestCase("set not null", "x := null; update t set v = x", "23502")]
+    [TestCase("set not null", "x := 5; update t set v = x", "done")]
+    public async Task A_running_routine_obeys_a_new_constraint_of_a_domain(string change, string steps, string state)
+    {
+        await using ShardForgeConnection migration =
+            await OpenAsync(1, $"begin; select pg_advisory_xact_lock(1); alter domain d {change}");
+        string block = $"do $$ declare x d; r t; begin perform pg_advisory_xact_lock(1); {steps}; end $$";
+
+        Assert.That(await RunAfterAsync(migration, block).StateAsync(), Is.EqualTo(state));
+    }
+
+    [Test]
+    public async Task A_loop_keeps_its_columns_apart_when_another_node_drops_one()
+    {
+        await using ShardForgeConnection migration = await OpenAsync(1, "begin; select pg_advisory_xact_lock(1); alter table t drop a");
+
+        await RunAfterAsync(migration, """
+            do $$ declare r t%rowtype; begin
+                for r in select * from t order by id loop
+                    perform pg_advisory_xact_lock(1);
+                    update p set n = r.v where id = r.id;
+                end loop;
+            end $$
+            """);
+
+        Assert.That(await migration.RunAsync("select n from p order by id"), Is.EqualTo("1 2"));
+    }
+
+    private Task<string> RunAfterAsync(ShardForgeConnection holder, string block) =>
+        Cluster[2].RunAfterCommitOfAsync(holder, $"set search_path = {Schema}; {block}");
+}
