@@ -23,24 +23,23 @@ internal sealed class DomainBinder(BindContext plan)
     /// <summary>Returns the type of an array of values. Arrays are stacked, and lose a domain that is over the array itself.</summary>
     public static SqlType ArrayOf(SqlType value) => !value.Base.IsArray ? value.Array : value.IsArray ? value : value.Base;
 
-    /// <summary>Returns the domain, or array of it, that a polymorphic type stands for if all related arguments have that domain.</summary>
-    public static SqlType? FindDomain(SqlType polymorphic, IReadOnlyList<SqlType> declared, BoundExpression[] arguments)
+    /// <summary>Gives the result of a built-in call such as <c>lag(v)</c> the domain that all its polymorphic arguments have.</summary>
+    /// <remarks>Such a function only passes values on. A user's routine may compute new ones, and so gets the base type.</remarks>
+    public static ResolvedFunction KeepDomain(ResolvedFunction resolved, BoundExpression[] arguments)
     {
-        if (Array.TrueForAll(arguments, static each => each.DeclaredType.Parent is null) || !PolymorphicTypes.Is(polymorphic)
-            || declared.Contains(SqlTypes.AnyEnum))
-            return null;
-        SqlType?[] given = [.. declared.Zip(arguments).Where(each => PolymorphicTypes.AreRelated(polymorphic, each.First))
+        SqlType result = resolved.Function.Result;
+
+        // PostgreSQL declares min and max for each base type.
+        if (Array.TrueForAll(arguments, static each => each.DeclaredType.Parent is null) || !PolymorphicTypes.Is(result)
+            || resolved.Function.Name is "min" or "max" || resolved.Function.Arguments.Contains(SqlTypes.AnyEnum))
+            return resolved;
+        SqlType?[] given = [.. resolved.Function.Arguments.Zip(arguments).Where(each => PolymorphicTypes.AreRelated(result, each.First))
             .Select(static each => PolymorphicTypes.IsArray(each.First) ? each.Second.DeclaredType.Element : each.Second.DeclaredType)
             .Distinct()];
-        return given is not [{ Parent: not null, Base: { RangeElement: null, MemberRange: null } } domain] ? null
-            : PolymorphicTypes.IsArray(polymorphic) ? ArrayOf(domain) : domain;
+        return given is [{ Parent: not null, Base: { RangeElement: null, MemberRange: null } } domain]
+            && (PolymorphicTypes.IsArray(result) ? ArrayOf(domain) : domain) is var type && type.Base == resolved.Result
+            ? resolved with { Result = type } : resolved;
     }
-
-    /// <summary>Gives the result of a built-in call such as <c>lag(v)</c> the domain of the values that it passes on.</summary>
-    /// <remarks>PostgreSQL declares <c>min</c> and <c>max</c> for each base type.</remarks>
-    public static ResolvedFunction KeepDomain(ResolvedFunction resolved, BoundExpression[] arguments) =>
-        FindDomain(resolved.Function.Result, resolved.Function.Arguments, arguments) is { } type && type.Base == resolved.Result
-        && resolved.Function.Name is not ("min" or "max") ? resolved with { Result = type } : resolved;
 
     /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
     public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)

@@ -114,11 +114,9 @@ internal sealed class FunctionValue : BoundExpression
     public static bool HasFixedSize(SqlType type) => type.Category is TypeCategory.Boolean or TypeCategory.DateTime
         || (type.Category == TypeCategory.Numeric && type != SqlTypes.Numeric);
 
-    // A result that is rounded to a domain's precision is not the one that an index on the same call has stored.
     protected override bool HasSameData(BoundExpression other) =>
         ((FunctionValue)other).Function is var theirs && Function.Schema is null
-            ? theirs == Function
-            : theirs.Schema == Function.Schema && theirs.Name == Function.Name && (Modifier == other.Modifier || Type.IsCollatable);
+            ? theirs == Function : theirs.Schema == Function.Schema && theirs.Name == Function.Name;
 }
 
 /// <summary>A cast to another type, or a length coercion to another type modifier.</summary>

@@ -17,20 +17,6 @@ internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> I
     /// <summary>The compiled body, which the interpreter of PL/pgSQL keeps here after the first call.</summary>
     public object? Program { get; set; }
 
-    /// <summary>Resolves polymorphic types from the arguments of a call, with their domain if they share one.</summary>
-    /// <remarks>
-    /// Indexes have been built with base types, and must agree with queries. So an immutable function sees a domain only if it returns
-    /// it, which adds a check or a rounding that <see cref="FunctionValue"/> accounts for.
-    /// </remarks>
-    public static RoutineInstance ForCall(Routine routine, CatalogImage catalog, BoundExpression[] inputs)
-    {
-        SqlType[] declared = [.. routine.InputTypes.Select(catalog.Types.Get)];
-        bool keepsDomains = routine.Extension is null
-            && (routine.Volatility != Volatility.Immutable || PolymorphicTypes.Is(catalog.Types.Get(routine.Result)));
-        return Create(routine, catalog, [.. inputs.Zip(declared, (input, type) =>
-            keepsDomains && DomainBinder.FindDomain(type, declared, inputs) is not null ? input.DeclaredType : input.Type)]);
-    }
-
     /// <summary>
     /// Resolves polymorphic types such as <c>anyelement</c> from the <paramref name="actual"/> types of the input arguments.
     /// </summary>
@@ -96,7 +82,8 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         }
 
         BoundExpression[] inputs = [.. BindInputs(chosen, best, scope)];
-        RoutineInstance instance = RoutineInstance.ForCall(chosen.Routine, plan.Catalog, inputs);
+        RoutineInstance instance =
+            RoutineInstance.Create(chosen.Routine, plan.Catalog, Array.ConvertAll(inputs, static input => input.Type));
         return (instance, [.. inputs.Select((input, i) => plan.Types.Assign(input, instance.Inputs[i], TypeModifier.None, call.Position))]);
 
         bool IsNotHidden(SqlFunction function) => !visible.Exists(other => other.Arguments.SequenceEqual(function.Arguments));
@@ -168,8 +155,8 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
                 .Select(i => plan.Types.CastImplicitly(arguments[i], resolved.Arguments[i], call.Arguments[i].Position))];
             yield return given.Length == 0
                 ? plan.BindStoredText(() => plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope))
-                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic
-                    ? new ArrayValue(DomainBinder.CommonTypeOf(given[0].Type, given).Array, given) : given[0];
+                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic ? new ArrayValue(given[0].Type.Array, given)
+                : given[0];
         }
     }
 }
