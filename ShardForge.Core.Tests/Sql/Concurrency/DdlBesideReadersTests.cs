@@ -8,12 +8,41 @@ namespace ShardForge.Tests.Sql.Concurrency;
 public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
     create table p (id int primary key, n int default 0) partition by list (id);
     create table p1 partition of p for values in (1); create table p2 partition of p for values in (2); insert into p values (1), (2);
-    create domain d as int; create table t (id int primary key, a int, v d); insert into t values (1, 7, 1), (2, 7, 2)
+    create domain d as int; create table t (id int primary key, a int, v d); insert into t values (1, 7, 1), (2, 7, 2);
+    create table base as select 1 as id; create table heir () inherits (base); insert into heir values (2); create view v as table base
     """)
 {
-    [TestCase("p", "drop table p2")]
-    [TestCase("p", "alter table p detach partition p2; create table p3 partition of p default; insert into p table p2")]
-    [TestCase("t", "create table u as table t; drop table t; alter table u rename to t")]
+    private static readonly string[][] s_replacements =
+    [
+        ["p", "drop table p2"],
+        ["p", "alter table p detach partition p2; create table p3 partition of p default; insert into p table p2"],
+        ["t", "create table u as table t; drop table t; alter table u rename to t"],
+        ["t", "create table u as table t; alter table t rename to former; alter table u rename to t"],
+        ["base", "alter table heir no inherit base"],
+        ["base", "drop table heir"],
+        ["v", "create table u as table v; create or replace view v as table u"],
+        ["v", "create table u as table v; drop view v; create view v as table u"],
+    ];
+
+    [TestCaseSource(nameof(s_replacements))]
+    public async Task A_snapshot_with_DDL_of_its_own_cannot_write_to_a_replaced_table(string table, string change)
+    {
+        await using ShardForgeConnection reader =
+            await OpenAsync(1, $"begin isolation level repeatable read; create temp table own (); table {table}");
+        await using ShardForgeConnection migration = await OpenAsync(2, change);
+
+        Assert.That(await reader.RunAsync($"delete from {table} where id = 2").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [TestCaseSource(nameof(s_replacements))]
+    public async Task A_snapshot_can_write_to_a_table_that_it_has_replaced_itself(string table, string change)
+    {
+        await using ShardForgeConnection session = await OpenAsync(1, $"begin isolation level repeatable read; table {table}; {change}");
+
+        Assert.That(await session.RunAsync($"delete from {table} where id = 1 returning id; commit"), Is.EqualTo("1"));
+    }
+
+    [TestCaseSource(nameof(s_replacements))]
     public async Task A_snapshot_keeps_the_rows_of_a_replaced_table_and_cannot_write_to_it(string table, string change)
     {
         await using ShardForgeConnection reader =

@@ -19,7 +19,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofStatement = null)
 {
     private readonly Dictionary<long, Table> _read = [];
-    private readonly Dictionary<long, CatalogImage> _readTrees = [];     // the catalog under which a partitioned table was first read
+    private ReadRelations? _relations;
     private HashSet<long>? _aheadOfSnapshot;        // own storages whose rows were copied from a later state
     private CatalogImage? _first;
     private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden, KeyRange[] Refreshed)? _last;
@@ -68,8 +68,8 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
     /// <summary>Returns the snapshot's catalog if a plain SELECT has to use it, because a table that was read has changed.</summary>
     public CatalogImage? FindForQuery(CatalogImage present) =>
         _first is { } first && present.Version != first.Version && store.Schema is null
-        && _read.Values.Any(table => HasLostPartition(table.Id, present)
-            || (HasChanged(table.Id, first, present) && !(present.FindTable(table.Id) is { } now && CatalogRows.AreEqual(table, now))))
+        && (_relations?.HaveOtherRowsIn(present) == true || _read.Values.Any(table => HasChanged(table.Id, first, present)
+            && !(present.FindTable(table.Id) is { } now && CatalogRows.AreEqual(table, now))))
         && store.Tables?.Fences.Exists(written => HasChanged(written.Storage.Table.Id, first, present)) != true
         && _read.Keys.All(id => first.FindTable(id) is not null) ? first.WithPrivilegesOf(present) : null;
 
@@ -103,12 +103,6 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
     private static bool HasChanged(long table, CatalogImage first, CatalogImage present) => first.FindTable(table) is { } old
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
 
-    // The transaction need not have read that partition. In PostgreSQL, its lock on the parent would have kept the partition attached.
-    private bool HasLostPartition(long table, CatalogImage present) =>
-        _readTrees.TryGetValue(table, out CatalogImage? then) && then.Version != present.Version && then.TreeOf(then.GetTable(table))
-            .Exists(each => each.Id != table && _first?.FindTable(each.Id)?.Parent == each.Parent
-                && present.FindTable(each.Id)?.Parent != each.Parent);
-
     private static bool HasOtherKey(Table old, Table table) => old.StorageId != table.StorageId
         && old.PrimaryKey.Oid != table.PrimaryKey.Oid;
 
@@ -131,6 +125,8 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
     {
         foreach (TableLock each in plan.TableLocks)
         {
+            if (_first is not null)
+                (_relations ??= new ReadRelations(store, _first)).Note(each.Id, plan.Catalog);
             if (plan.Catalog.FindTable(each.Id) is not { } table)
                 continue;
             bool isOwn = store.Schema?.IsPrivate(table) == true;
@@ -142,14 +138,6 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
             }
 
             if (!isOwn && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
-                throw Changed(table);
-
-            // A new table under the name of one that was read would appear empty.
-            if (store.Schema is null && _first is { } first && first.FindTable(table.Id) is null
-                && _read.Values.Any(read => read.Id != table.Id && (read.Schema, read.Name) == (table.Schema, table.Name)))
-                throw Changed(table);
-            if (table.IsPartitioned && store.Schema is null && !_readTrees.TryAdd(table.Id, plan.Catalog)
-                && HasLostPartition(table.Id, plan.Catalog))
                 throw Changed(table);
         }
     }
