@@ -82,7 +82,7 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
             if (!value.Type.IsRow)
                 throw new SqlException(
                     SqlState.DatatypeMismatch, "cannot return non-composite value from function returning composite type");
-            if (wanted.Base.Fields is { } fields)
+            if (wanted.Base.Fields is { } fields && !(wanted.IsUserDefined && value.Type == wanted))
                 RequireSame(RowShapes.Of(value).Fields!, fields, mismatch);
         }
 

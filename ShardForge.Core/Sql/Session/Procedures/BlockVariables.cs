@@ -17,7 +17,6 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     private const int BuiltLengthMin = 256;
 
     private readonly SqlValue[] _values = new SqlValue[declared.Types.Length];
-    private CatalogImage _catalog = declared.Catalog;
 
     // The arrays that were copied for an assignment, and that nothing but their variable can refer to.
     private Dictionary<int, SqlArray>? _owned;
@@ -27,6 +26,9 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
 
     /// <summary>The current type of each variable, which for a record is that of its value.</summary>
     public SqlType[] Types { get; } = declared.Types.AsSpan().ToArray();
+
+    /// <summary>The catalog that <see cref="Types"/> are from.</summary>
+    public CatalogImage Catalog { get; private set; } = declared.Catalog;
 
     public ValueConverter Converter => new(context);
 
@@ -146,11 +148,8 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
             return;
         }
 
-        TypeField[] fields = [.. shape.Fields!.Select(field => (field.Type.Element ?? field.Type) is { IsRow: true, IsUserDefined: true }
-            && context.Catalog.Types.Find(field.Type.Oid) is { } now ? field with { Type = now } : field)];
-        bool isSame = fields.Zip(shape.Fields!).All(static pair => ReferenceEquals(pair.First.Type, pair.Second.Type));
-        AssignRow(targets, isSame ? shape : RowShapes.Create(fields),
-            [.. fields.Select((field, i) => Converter.Follow(row[i], shape.Fields![i].Type, field.Type, then))]);
+        Datum now = Converter.Follow(new Datum(shape, RowShapes.CreateRow(shape, row)), then);
+        AssignRow(targets, now.Type, now.Value.Record.Values);
     }
 
     public void AssignEach(BlockTarget[] targets, IReadOnlyList<TypeField> fields, SqlValue[]? row)
@@ -247,10 +246,10 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     {
         for (int slot = 0; slot < Types.Length; slot++)
         {
-            if (Types[slot].IsUserDefined && context.Catalog.Types.Find(Types[slot].Oid) is { } type)
-                (_values[slot], Types[slot]) = (Converter.Follow(_values[slot], Types[slot], type, _catalog), type);
+            Datum now = Converter.Follow(new Datum(Types[slot], _values[slot]), Catalog);
+            (Types[slot], _values[slot]) = (now.Type, now.Value);
         }
 
-        _catalog = context.Catalog;
+        Catalog = context.Catalog;
     }
 }

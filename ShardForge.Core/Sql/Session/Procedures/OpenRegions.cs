@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Session.Clients;
@@ -113,13 +114,14 @@ internal sealed class ArrayLoop : BlockLoop
     private readonly BlockTarget[] _targets;
     private readonly SqlType _type;
     private readonly SqlArray _array;
+    private readonly CatalogImage _catalog;
     private readonly int _slice, _size = 1;
     private int _next;
 
     public ArrayLoop(BlockRegion region, BlockTarget[] targets, Datum array, int slice, BlockVariables variables)
         : base(region)
     {
-        (_targets, _type, _slice) = (targets, array.Type, slice);
+        (_targets, _type, _slice, _catalog) = (targets, array.Type, slice, variables.Catalog);
         _array = array.Value.IsNull ? throw new SqlException(SqlState.NullNotAllowed, "FOREACH expression must not be null")
             : array.Type.IsArray ? array.Value.Array
             : throw Mismatch($"FOREACH expression must yield an array, not type {(_type == SqlTypes.Unknown ? SqlTypes.Text : _type)}");
@@ -150,6 +152,7 @@ internal sealed class ArrayLoop : BlockLoop
         _next += _size;
         Datum value = _slice == 0 ? new Datum(_type.Element!.Base, part[0]) : new Datum(_type,
             SqlValue.From(new SqlArray(_array.ElementType, _array.Lengths[^_slice..], _array.LowerBounds[^_slice..], part.ToArray())));
+        value = variables.Converter.Follow(value, _catalog);
         if (_targets is [var only])
             variables.Assign(only, value, []);
         else if (value.Value.IsNull)

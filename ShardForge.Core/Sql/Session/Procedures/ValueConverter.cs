@@ -62,6 +62,8 @@ internal readonly struct ValueConverter(BlockContext context)
         if (row.Value.IsNull || type.Fields is not { } fields)
             return row.Value;
         StackGuard.Check();
+        if (type.IsUserDefined && row.Type == type && !RowShapes.AreSame(row.Type, type))
+            return Follow(row.Value, row.Type, type, context.Catalog);
         IReadOnlyList<TypeField> given = RowShapes.Of(row).Fields!;
         if (given.Count != fields.Count)
             context.ReportUnevenAssignment();
@@ -73,6 +75,21 @@ internal readonly struct ValueConverter(BlockContext context)
         }
 
         return RowShapes.CreateRow(type, values);
+    }
+
+    /// <summary>Carries a value from the catalog <paramref name="then"/> over to the current one.</summary>
+    public Datum Follow(Datum value, CatalogImage then) => then == context.Catalog ? value
+        : CurrentOf(value.Type, context.Catalog) is var type && ReferenceEquals(type, value.Type) ? value
+        : new Datum(type, Follow(value.Value, value.Type, type, then));
+
+    private static SqlType CurrentOf(SqlType type, CatalogImage catalog)
+    {
+        StackGuard.Check();
+        if (type.IsUserDefined || type.Fields is null)
+            return (type.IsUserDefined ? catalog.Types.Find(type.Oid)?.WithOwn(type.OwnCollation) : null) ?? type;
+        TypeField[] fields = [.. type.Fields.Select(field => field with { Type = CurrentOf(field.Type, catalog) })];
+        return fields.Zip(type.Fields).All(static pair => ReferenceEquals(pair.First.Type, pair.Second.Type))
+            ? type : RowShapes.Create(fields);
     }
 
     /// <summary>Carries a value over to the type that DDL has made of its type. New fields are NULL.</summary>
@@ -91,8 +108,9 @@ internal readonly struct ValueConverter(BlockContext context)
         }
 
         (IReadOnlyList<TypeField> before, IReadOnlyList<TypeField> after) = (old.Base.Fields!, type.Base.Fields!);
-        int[] places = IdsOf(old, then) is { } ids && IdsOf(type, context.Catalog) is { } now
-            ? Array.ConvertAll(now, id => Array.IndexOf(ids, id)) : MatchByName(old, type, value.Record.Values);
+        int[] places = type.IsPseudo ? [.. Enumerable.Range(0, after.Count)]
+            : IdsOf(old, then) is { } ids && IdsOf(type, context.Catalog) is { } now
+                ? Array.ConvertAll(now, id => Array.IndexOf(ids, id)) : MatchByName(old, type, value.Record.Values);
         SqlValue[] values = new SqlValue[after.Count];
         for (int i = 0; i < values.Length; i++)
         {
