@@ -8,12 +8,14 @@ namespace ShardForge.Tests.Sql.Objects;
 public sealed class RoutineWorkTests() : SchemaPerTestFixture("""
     create table t (id int primary key, n int); insert into t select i, -i from generate_series(1, 1000) i; analyze t;
     create function above(low int) returns setof t stable language sql as 'select * from t where id > low';
+    create function whole() returns setof t stable language sql as 'select json_populate_record(t, ''{}'') from t';
     create function total(int) returns bigint stable language plpgsql as 'begin return (select count(*) from t); end'
     """)
 {
     [TestCase("select n from above(1) where id = 5", @"Scan .*on t .*rows=1 loops=1\)")]
     [TestCase("select count(*) from above(length(current_user))", @"Call above[^>]* loops=1\)")]
     [TestCase("select (select count(*) from above(990) a where a.n > t.n) from t", @"Call above[^>]* loops=1\)")]
+    [TestCase("select * from whole()", @"Call whole[^>]* loops=1\)")]
     [TestCase("select total(id) from t, set_config('a.b', '1', true) order by n limit 3", @"Call total[^>]* loops=3\)")]
     [TestCase("select count(*) from t a cross join set_config('a.b', a.id::text, true) s left join t b on b.n = s::int",
         @"^(?!.*Seq Scan on t b[^>]* loops=\d\d).*Seq Scan on t b")]

@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Planner.Routines;
 internal sealed class InlinedFunctions(PlanContext plan)
 {
     // Functions that each call another twice double the plan with each level. Beyond these limits they are called instead.
-    private const int DepthMax = 8, CountMax = 256;
+    private const int DepthMax = 4, CountMax = 16;
 
     // Under grouping sets, a constant argument would be taken for any equal constant, and be set to NULL with it.
     private static readonly string[] s_groupingWords = ["rollup", "cube", "grouping"];
@@ -78,9 +78,11 @@ internal sealed class InlinedFunctions(PlanContext plan)
     {
         try
         {
+            // A row that the body gives as one value would be computed again for each field.
             return !Array.Exists(s_groupingWords, word => instance.Routine.Body.Contains(word, StringComparison.OrdinalIgnoreCase))
-                && RoutinePlan.Create(instance, plan.Catalog, plan.Evaluation with { OnlyDescribes = true }).Statements
-                    is [{ Plan: { Tag: "SELECT", Writes: false, CallsVolatileRoutine: false } }]
+                && RoutinePlan.Create(instance, plan.Catalog, plan.Evaluation with { OnlyDescribes = true }) is var body
+                && (!instance.Result.IsRow || body.Result is RowValue)
+                && body.Statements is [{ Plan: { Tag: "SELECT", Writes: false, CallsVolatileRoutine: false } }]
                 ? (Query)RoutinePlan.Parse(instance.Routine)[0] : null;
         }
         catch (SqlException)

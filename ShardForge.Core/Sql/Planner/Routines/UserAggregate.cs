@@ -70,7 +70,8 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
     }
 
     public static SqlValue ParseState(PlanContext plan, string text, SqlType type) => plan.Types.Domains
-        .Constrain(new ConstantValue(type.Base, type.Format.Parse(text, plan.Evaluation)), type)
+        .Constrain(new ConstantValue(type.Base, TypeModifier.Apply(
+            type.Base, type.Format.Parse(text, plan.Evaluation), type.ModifierOr(TypeModifier.None), isExplicit: false)), type)
         .Evaluate([], EvaluationRun.Of(plan.Evaluation));
 
     private static Part BindPart(PlanContext plan, RoutinePart part, BoundExpression[] row, SqlType result)
