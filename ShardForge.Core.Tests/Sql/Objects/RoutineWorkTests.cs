@@ -17,7 +17,7 @@ public sealed class RoutineWorkTests() : SchemaPerTestFixture("""
     [TestCase("select (select count(*) from above(990) a where a.n > t.n) from t", @"Call above[^>]* loops=1\)")]
     [TestCase("select * from whole()", @"Call whole[^>]* loops=1\)")]
     [TestCase("select total(id) from t, set_config('a.b', '1', true) order by n limit 3", @"Call total[^>]* loops=3\)")]
-    [TestCase("select count(*) from t a cross join set_config('a.b', a.id::text, true) s left join t b on b.n = s::int",
+    [TestCase("select (select count(*) from t b where b.n = a.id) from t a, set_config('a.b', a.id::text, true)",
         @"^(?!.*Seq Scan on t b[^>]* loops=\d\d).*Seq Scan on t b")]
     public async Task The_plan_repeats_no_work_for_each_row(string query, string pattern)
     {

@@ -98,7 +98,8 @@ internal sealed class RowBinder(BindContext plan)
             return row;
 
         // In a row that an outer join null-extended, the whole-row value is NULL, and not a row of NULLs.
-        BoundExpression isMissing = new NullTestValue(table.NeverNull is { } marker ? Read(marker) : row, isNegated: false);
+        BoundExpression isMissing =
+            new NullTestValue(table.RequestNeverNull(plan.Layout) is { } marker ? Read(marker) : row, isNegated: false);
         return new CaseValue(type, TypeModifier.None, [isMissing, new ConstantValue(type, SqlValue.Null), row]);
 
         BoundExpression Read(ScopeColumn column) => scope.ReadForWholeRow(owner, table, column, position);

@@ -224,12 +224,22 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     public bool IsNullable { get; set; }
 
     /// <summary>A column that is NULL only in null-extended rows, or null if no such column is known.</summary>
-    public ScopeColumn? NeverNull { get; init; }
+    public ScopeColumn? NeverNull { get; set; }
 
-    public IReadOnlyList<ScopeColumn> Columns { get; } = columns;
+    /// <summary>Whether the relation's scan can fill a hidden last column with true, to serve as <see cref="NeverNull"/>.</summary>
+    public bool CanMarkRows { get; set; }
+
+    public IReadOnlyList<ScopeColumn> Columns { get; private set; } = columns;
 
     /// <summary>The USING columns of the joins that start with this table. <c>*</c> lists them before the table's own columns.</summary>
     public List<ScopeColumn> Leading { get; } = [];
+
+    public ScopeColumn? RequestNeverNull(RowLayout layout)
+    {
+        if (NeverNull is null && CanMarkRows)
+            Columns = [.. Columns, NeverNull = new ScopeColumn(layout, "", SqlTypes.Boolean, TypeModifier.None) { IsHidden = true }];
+        return NeverNull;
+    }
 
     /// <summary>Returns the index of the column that has a slot, or -1 if there is none.</summary>
     public int FindSlot(int slot)

@@ -65,6 +65,7 @@ internal sealed class FromBinder(PlanContext plan)
         {
             if (scope.Tables.Exists(other => other.Name == table.Name && other.Schema == table.Schema))
                 throw new SqlException(SqlState.DuplicateAlias, $"table name \"{table.Name}\" specified more than once", source.Position);
+            table.CanMarkRows = item is DerivedItem or FunctionItem;
             scope.Tables.Add(table);
         }
 

@@ -66,8 +66,10 @@ internal sealed class FunctionScanNode(IReadOnlyList<SetReturningCall> calls, Sc
             }
         }
 
-        if (row is not null && hasOrdinality && names.Columns[^1].UsedSlot is >= 0 and int last)
+        if (row is not null && hasOrdinality && names.Columns[column].UsedSlot is >= 0 and int last)
             row[last] = SqlValue.From(number);
+        if (row is not null && names.NeverNull?.UsedSlot is >= 0 and int marker)
+            row[marker] = SqlValue.From(true);
         return row;
     }
 }

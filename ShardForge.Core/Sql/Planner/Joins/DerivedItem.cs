@@ -4,6 +4,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Joins;
 
@@ -14,12 +15,19 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 {
     private readonly List<(IReadOnlyList<BoundExpression> Conditions, AccessPath Access)> _planned = [];
     private readonly Dictionary<int, ColumnEstimate> _estimates = [];
-    private QueryPlan _query = query;
+
+    // A whole-row reference may add a marker to the columns after this item was created.
+    private QueryPlan Query
+    {
+        get => names is not { CanMarkRows: true, NeverNull: not null } || field.Columns.Count >= names.Columns.Count ? field
+            : field = field with { Columns = [.. field.Columns, new("", new ConstantValue(SqlTypes.Boolean, SqlValue.From(true)))] };
+        set;
+    } = query;
 
     /// <summary>Whether this is a recursive CTE's reference to itself (the working table).</summary>
-    public bool IsRecursion => _query.Node is WorkTableScanNode;
+    public bool IsRecursion => Query.Node is WorkTableScanNode;
 
-    public bool FiltersOneTable => _query.Source?.FiltersOneTable == true;
+    public bool FiltersOneTable => Query.Source?.FiltersOneTable == true;
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
 
@@ -27,9 +35,9 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
 
     public override IEnumerable<int> References => LateralSlots;
 
-    public override bool IsCorrelated => _query.IsCorrelated;
+    public override bool IsCorrelated => Query.IsCorrelated;
 
-    public override bool HasSideEffects => _query.HasSideEffects;
+    public override bool HasSideEffects => Query.HasSideEffects;
 
     /// <summary>
     /// Prunes the subquery columns that are never read. Call this after the enclosing query has bound all its column references.
@@ -39,20 +47,20 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
         foreach (JoinItem item in items)
         {
             if (item is DerivedItem derived)
-                derived._query = derived._query.KeepOnly(plan, i => derived.Tables[0].Columns[i].UsedSlot >= 0);
+                derived.Query = derived.Query.KeepOnly(plan, i => derived.Tables[0].Columns[i].UsedSlot >= 0);
             DropUnread(plan, item.Parts);
         }
     }
 
-    public override bool IsKnownEmpty(ConstantFoldingEffects constants) => _query.Source?.IsKnownEmpty(constants) == true;
+    public override bool IsKnownEmpty(ConstantFoldingEffects constants) => Query.Source?.IsKnownEmpty(constants) == true;
 
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (goal.IsAll && _planned.Find(each => AreSame(each.Conditions, conditions)).Access is { } known)
             return known;
         (AccessPath inner, List<BoundExpression> rest) =
-            _query.PushDown(plan, conditions, goal, slot => _query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value);
-        BoundExpression[] values = [.. _query.Columns.Select(static column => column.Value)];
+            Query.PushDown(plan, conditions, goal, slot => Query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value);
+        BoundExpression[] values = [.. Query.Columns.Select(static column => column.Value)];
         AccessPath access = inner.Then(new SubqueryScanNode(inner.Node, values, names), inner.Rows * CostModel.OutputRow)
             .Filter(rest, new Selectivity(plan, [this]).Of(rest));
         if (goal.IsAll)
@@ -69,8 +77,8 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
         // time.
         if (_estimates.TryGetValue(slot, out ColumnEstimate? known))
             return known;
-        double rows = _query.Access.Rows;
-        return _estimates[slot] = _query.Source?.Describe(_query.Columns[names.FindSlot(slot)].Value)
+        double rows = Query.Access.Rows;
+        return _estimates[slot] = Query.Source?.Describe(Query.Columns[names.FindSlot(slot)].Value)
             ?? new ColumnEstimate(Math.Min(rows, ColumnEstimate.DistinctDefault), rows);
     }
 }
