@@ -81,6 +81,7 @@ public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
     [TestCase("add check (value > 0)", "x := -1; insert into t (id, v) values (3, x)", "23514")]
     [TestCase("add check (value > 0)", "x := -1; execute 'update t set v = $1' using x", "23514")]
     [TestCase("add check (value > 0)", "r := row(3, 3, -1); insert into t select r.*", "23514")]
+    [TestCase("add check (value > 0)", "x := -1; create table own (); update t set v = x", "23514")]
     [TestCase("set not null", "x := null; update t set v = x", "23502")]
     [TestCase("set not null", "x := 5; update t set v = x", "done")]
     public async Task A_running_routine_obeys_a_new_constraint_of_a_domain(string change, string steps, string state)

@@ -107,6 +107,9 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
         ParameterTable trial = new(given, names) { AreUnchecked = AreUnchecked, IsTrial = true };
         bind(trial);
         return trial._types.SequenceEqual(_types) ? null
-            : new([.. trial._types.Select((type, i) => type == _types[i] ? given[i] : type)], names) { AreUnchecked = AreUnchecked };
+            : new([.. _types.Select((type, i) => type == trial._types[i] ? given[i] : trial._types[i])], names)
+            {
+                AreUnchecked = AreUnchecked,
+            };
     }
 }

@@ -89,15 +89,31 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>Plans a query or a data-modifying statement. Other statements have no plan.</summary>
     public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
     {
-        StatementPlan first = Plan(parameters);
+        StatementPlan first;
         try
         {
-            return parameters.IsOutOfOrder && parameters.InferInOrder(trial => Plan(trial)) is { } other ? Plan(other) : first;
+            first = Plan(parameters);
         }
-        catch (SqlException error) when (error.SqlState.StartsWith("42", StringComparison.Ordinal))
+        catch (SqlException) when (parameters.IsOutOfOrder)
         {
-            // PostgreSQL refuses "select $1::text from t where id = $1", but programs for released versions may rely on it.
-            return first;
+            if (TryInOrder() is { } second)
+                return second;
+            throw;
+        }
+
+        return parameters.IsOutOfOrder ? TryInOrder() ?? first : first;
+
+        StatementPlan? TryInOrder()
+        {
+            try
+            {
+                return parameters.InferInOrder(trial => Plan(trial)) is { } other ? Plan(other) : null;
+            }
+            catch (SqlException error) when (error.SqlState.StartsWith("42", StringComparison.Ordinal))
+            {
+                // PostgreSQL refuses "select $1::text from t where id = $1", but programs for released versions may rely on it.
+                return null;
+            }
         }
 
         StatementPlan Plan(ParameterTable table) => CreateToRun(statement, new PlanContext(catalog, evaluation, table));

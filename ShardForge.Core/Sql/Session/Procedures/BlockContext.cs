@@ -40,7 +40,7 @@ internal sealed class BlockContext
 
     public BlockPlans Plans { get; private set; }
 
-    /// <summary>Whether another session has tightened the domain of a variable during this call, so that each use checks it.</summary>
+    /// <summary>Whether DDL has tightened the domain of a variable during this call, so that each use checks it.</summary>
     /// <remarks>An assignment reads no catalog, so it may have stored a value that the new constraint had already forbidden.</remarks>
     public bool HasUncheckedVariables { get; set; }
 

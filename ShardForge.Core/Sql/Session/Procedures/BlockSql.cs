@@ -321,7 +321,7 @@ internal sealed class BlockSql
         CatalogImage catalog = _store?.Catalog ?? _context.Catalog;
         if (catalog == _context.Catalog && _context.HasCurrentSettings)
             return;
-        _context.HasUncheckedVariables |= _store is { HasChangedCatalog: false } && _runner.Variables.HaveStricterDomainIn(catalog);
+        _context.HasUncheckedVariables |= _runner.Variables.HaveStricterDomainIn(catalog);
         _context.Renew(_context.Evaluation, catalog);
         _runner.Variables.FollowCatalog();
     }

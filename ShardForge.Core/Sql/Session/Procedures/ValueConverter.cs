@@ -96,7 +96,9 @@ internal readonly struct ValueConverter(BlockContext context)
     /// <remarks><paramref name="then"/> is the catalog of the old type.</remarks>
     public SqlValue Follow(SqlValue value, SqlType old, SqlType type, CatalogImage then)
     {
-        if (value.IsNull || ReferenceEquals(old, type) || (old.Base.Element ?? old).Base.Fields is null)
+        // A column that was dropped and added again has the same name, but another id.
+        if (value.IsNull || (RowShapes.AreSame(old, type)
+            && (IdsOf(old.Element ?? old, then) ?? []).SequenceEqual(IdsOf(type.Element ?? type, context.Catalog) ?? [])))
             return value;
         StackGuard.Check();
         if (old.Base.Element is { } element)
@@ -123,8 +125,8 @@ internal readonly struct ValueConverter(BlockContext context)
         return RowShapes.CreateRow(type.Base, values);
     }
 
-    private static int[]? IdsOf(SqlType row, CatalogImage catalog) =>
-        catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Base.Oid), out RelationEntry? relation) && relation.Kind != 'c'
+    private static int[]? IdsOf(SqlType row, CatalogImage catalog) => row.Base is { IsUserDefined: true, Fields: not null }
+        && catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Base.Oid), out RelationEntry? relation) && relation.Kind != 'c'
         && relation.Columns.Select(static column => column.Name).SequenceEqual(row.Base.Fields!.Select(static field => field.Name))
             ? [.. relation.Columns.Select(static column => column.Id)] : null;
 
