@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
     create table p (id int primary key, n int default 0) partition by list (id);
     create table p1 partition of p for values in (1); create table p2 partition of p for values in (2); insert into p values (1), (2);
+    drop schema if exists away cascade; create schema away;
     create domain d as int; create table t (id int primary key, a int, v d); insert into t values (1, 7, 1), (2, 7, 2);
     create table base as select 1 as id; create table heir () inherits (base); insert into heir values (2); create view v as table base
     """)
@@ -22,7 +23,20 @@ public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
         ["base", "drop table heir"],
         ["v", "create table u as table v; create or replace view v as table u"],
         ["v", "create table u as table v; drop view v; create view v as table u"],
+        ["v", "create or replace view v as select * from base where id = 1"],
+        ["t", "create table u as table t; alter table t set schema away; alter table u rename to t"],
     ];
+
+    [Test]
+    public async Task A_snapshot_cannot_write_to_a_newer_view_that_was_replaced_after_it_was_read()
+    {
+        await using ShardForgeConnection reader = await OpenAsync(1, "begin isolation level repeatable read; select 1");
+        await using ShardForgeConnection migration = await OpenAsync(2, "create view w as table t");
+        await reader.RunAsync("table w");
+        await migration.RunAsync("create table u as table t; create or replace view w as table u");
+
+        Assert.That(await reader.RunAsync("delete from w").StateAsync(), Is.EqualTo("40001"));
+    }
 
     [TestCaseSource(nameof(s_replacements))]
     public async Task A_snapshot_with_DDL_of_its_own_cannot_write_to_a_replaced_table(string table, string change)
@@ -31,7 +45,7 @@ public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
             await OpenAsync(1, $"begin isolation level repeatable read; create temp table own (); table {table}");
         await using ShardForgeConnection migration = await OpenAsync(2, change);
 
-        Assert.That(await reader.RunAsync($"delete from {table} where id = 2").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await reader.RunAsync($"lock {table}; delete from {table} where id = 2").StateAsync(), Is.EqualTo("40001"));
     }
 
     [TestCaseSource(nameof(s_replacements))]

@@ -5,33 +5,33 @@ namespace ShardForge.Sql.Rows.Transactions;
 
 /// <summary>Remembers which tables were behind the names that a transaction with one snapshot has read.</summary>
 /// <remarks>
-/// Another session may detach a partition, point a view at a copy, or rename a copy into place. The snapshot sees no rows in the copy, so
+/// Another session may detach a partition, redefine a view, or rename a copy into place. The snapshot sees no rows in the copy, so
 /// an UPDATE would skip rows that the transaction has read. In PostgreSQL, that DDL would have waited.
+/// <para>Only committed catalogs are compared, so the transaction's own DDL does not count.</para>
 /// </remarks>
-internal sealed class ReadRelations(TransactionStore store, CatalogImage first)
+internal sealed class ReadRelations(CatalogImage first)
 {
     private readonly Dictionary<(string Schema, string Name), (long Id, CatalogImage Catalog)> _read = [];
 
-    public bool HaveOtherRowsIn(CatalogImage present) => _read.Values.Any(read => HasLostSource(read.Id, read.Catalog, present));
+    /// <summary>Whether a relation of the snapshot's catalog that was read has changed in this way.</summary>
+    public bool HaveOtherRowsIn(CatalogImage present) =>
+        _read.Values.Any(read => HasOtherRows(read.Id, read.Catalog, present) && NameOf(read.Id, first) is not null);
 
+    /// <summary>Notes a relation that a statement has found in <paramref name="seen"/>, which has the transaction's own DDL.</summary>
     /// <exception cref="TransactionConflictException">The relation's name no longer reaches the rows that it did.</exception>
-    public void Note(long id, CatalogImage present)
+    public void Note(long id, CatalogImage seen, CatalogImage committed)
     {
-        if (NameOf(id, present) is not { } name || SchemaNames.IsTemporary(name.Schema))
+        if (NameOf(id, seen) is not { } name || SchemaNames.IsTemporary(name.Schema))
             return;
-        if (!_read.TryGetValue(name, out (long Id, CatalogImage Catalog) read))
-        {
-            if (NameOf(id, first) == name && !IsOwn(id))
-                _read[name] = (id, present);
-        }
-        else if (read.Id == id ? HasLostSource(id, read.Catalog, present) : !IsOwn(read.Id) && !MayHaveMoved(read.Id))
+        if (_read.TryGetValue(name, out (long Id, CatalogImage Catalog) read)
+            && (read.Id == id ? HasOtherRows(id, read.Catalog, committed) : NameOf(read.Id, read.Catalog) != NameOf(read.Id, committed)))
         {
             throw new TransactionConflictException(
                 $"\"{name.Name}\", which the transaction has read, was replaced or lost a table meanwhile. Nothing was written.");
         }
 
-        // Renaming a schema does not lock its tables.
-        bool MayHaveMoved(long old) => store.Schema is not null && NameOf(old, present) is { } now && now.Schema != name.Schema;
+        if (read.Id != id && NameOf(id, committed) is not null)
+            _read[name] = (id, committed);
     }
 
     private static (string Schema, string Name)? NameOf(long id, CatalogImage catalog) =>
@@ -41,13 +41,12 @@ internal sealed class ReadRelations(TransactionStore store, CatalogImage first)
     private static bool HasParentsOf(Table old, Table? table) =>
         table is not null && table.Parent == old.Parent && old.Inherits.All(table.Inherits.Contains);
 
-    /// <summary>Whether the transaction's own DDL may have changed a relation.</summary>
-    private bool IsOwn(long id) => store.Schema is not null && store.Tables!.KeepsWritersOutOf(id);
-
-    // The transaction need not have read that partition itself.
-    private bool HasLostSource(long id, CatalogImage then, CatalogImage present) =>
+    // The transaction need not have read the lost partition itself.
+    private bool HasOtherRows(long id, CatalogImage then, CatalogImage present) =>
         then.Version != present.Version && (then.FindTable(id) is { } table
-            ? then.FamilyOf(table).Any(each => each.Id != id && !SchemaNames.IsTemporary(each.Schema) && !IsOwn(each.Id)
+            ? then.FamilyOf(table).Any(each => each.Id != id && !SchemaNames.IsTemporary(each.Schema)
                 && HasParentsOf(each, first.FindTable(each.Id)) && !HasParentsOf(each, present.FindTable(each.Id)))
-            : !IsOwn(id) && then.FindView(id)!.Sources.Except(present.FindView(id)?.Sources ?? []).Any());
+            : !AreSame(then.FindView(id)!, present.FindView(id)));
+
+    private static bool AreSame(View old, View? view) => view?.Text == old.Text && view.Sources.SequenceEqual(old.Sources);
 }

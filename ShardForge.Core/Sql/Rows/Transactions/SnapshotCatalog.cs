@@ -21,7 +21,7 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
     private readonly Dictionary<long, Table> _read = [];
     private ReadRelations? _relations;
     private HashSet<long>? _aheadOfSnapshot;        // own storages whose rows were copied from a later state
-    private CatalogImage? _first;
+    private CatalogImage? _first, _committed;
     private (CatalogImage Present, CatalogImage Seen, KeyRange[] Hidden, KeyRange[] Refreshed)? _last;
     private KeyRange[] _hidden = [], _refreshed = [];
 
@@ -54,6 +54,8 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
         Timestamp snapshot = ofStatement ?? store.Snapshot;
         CatalogImage first = _first ??= store.CatalogAt == snapshot && !store.HasChangedCatalog ? present
             : await catalogs.ReadAsync(store.At(snapshot, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
+        _committed = !store.HasChangedCatalog ? present
+            : await catalogs.ReadAsync(store.At(store.CatalogAt, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
         (_hidden, _refreshed) = ([], []);
         if (present.Version == first.Version)
             return present;
@@ -126,7 +128,7 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
         foreach (TableLock each in plan.TableLocks)
         {
             if (_first is not null)
-                (_relations ??= new ReadRelations(store, _first)).Note(each.Id, plan.Catalog);
+                (_relations ??= new ReadRelations(_first)).Note(each.Id, plan.Catalog, store.Schema is null ? plan.Catalog : _committed!);
             if (plan.Catalog.FindTable(each.Id) is not { } table)
                 continue;
             bool isOwn = store.Schema?.IsPrivate(table) == true;
