@@ -19,6 +19,9 @@ internal interface IRunnablePlan : IStatementAccess
 
     bool CallsVolatileRoutine { get; }
 
+    /// <summary>Whether a step of the plan may change a setting for each row.</summary>
+    bool ChangesSettings { get; }
+
     /// <summary>Whether the plan may be cached, because nothing in it depends on when it was made.</summary>
     bool IsReusable { get; }
 }

@@ -38,6 +38,11 @@ internal abstract class PlanNode
         return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
 
+    /// <summary>Reads the rows that values are computed from, one at a time if they <see cref="StatementRun.FollowsSettings"/>.</summary>
+    public IAsyncEnumerable<List<SqlValue[]>> ReadForAsync(IReadOnlyList<BoundExpression> values, StatementRun run, SqlValue[] seed) =>
+        run.FollowsSettings(values)
+            ? ReadAsync(run, seed).SelectMany(static rows => rows.Select(static List<SqlValue[]> (row) => [row])) : ReadAsync(run, seed);
+
     /// <summary>The planner's estimate for one execution, or null if it made none.</summary>
     public (double Rows, double Cost)? Estimate { get; private set; }
 

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Changes;
@@ -44,6 +45,10 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     /// Whether the statement calls a volatile function, which must see each row's change before the next row is computed.
     /// </summary>
     public bool IsRowByRow { get; init; }
+
+    /// <summary>Whether the values may read a setting that the consumer of one row changes for the next.</summary>
+    public bool FollowsSettings(IReadOnlyList<BoundExpression> values) =>
+        Access is IRunnablePlan { ChangesSettings: true } && !values.All(VolatilityCheck.IsImmutable);
 
     /// <summary>The store as a transaction's view. Valid only in a statement that writes or locks.</summary>
     public StoreView View => (StoreView)Store;

@@ -61,6 +61,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// </summary>
     public bool ReadsWhileWriting { get; private init; }
 
+    public bool ChangesSettings { get; private init; }
+
     public bool FiresTriggers { get; private init; }
 
     /// <summary>
@@ -185,6 +187,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ReadsWhileWriting = plan.ReadsWhileWriting || plan.ModifyingCtes.Count > 0 || plan.CallsVolatileRoutine,
             InsertOutputMayFail = plan.InsertOutputMayFail && plan.Sequences.Draws,
+            ChangesSettings = plan.ChangesSettings,
             MayWait = plan.HasWaitingCall || plan.ReadsSystemRelation,
             FiresTriggers = plan.FiresTriggers,
             KeepsSnapshot = plan.KeepsSnapshot && query.Node is not IRowChange { IsSingleRow: true, NeedsNoSnapshot: true },

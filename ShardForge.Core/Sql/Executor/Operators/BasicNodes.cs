@@ -106,7 +106,7 @@ internal sealed class FilterNode(PlanNode input, IReadOnlyList<BoundExpression> 
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in input.ReadForAsync(conditions, run, seed).ConfigureAwait(false))
         {
             rows.RemoveAll(row => !Holds(conditions, row, run));
             if (rows.Count > 0)
@@ -150,7 +150,7 @@ internal sealed class ProjectNode(PlanNode input, IReadOnlyList<BoundExpression>
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in input.ReadForAsync(values, run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {

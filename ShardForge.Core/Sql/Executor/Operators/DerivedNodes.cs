@@ -28,7 +28,7 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         (BoundExpression[] used, int[] slots) = (Used, Slots);
-        await foreach (List<SqlValue[]> rows in input.ReadAsync(run, seed).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in input.ReadForAsync(used, run, seed).ConfigureAwait(false))
         {
             List<SqlValue[]> outer = new(rows.Count);
             foreach (SqlValue[] row in rows)

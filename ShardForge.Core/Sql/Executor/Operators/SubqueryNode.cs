@@ -64,7 +64,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
     {
         SubqueryCache?[]? known = null;
         long rowCount = 0;
-        bool isRowByRow = _isRowByRow || (run.IsRowByRow && queries.Any(static query => query.Query.Node is SequenceNode or NextValueNode));
+        bool isRowByRow = _isRowByRow || run.Access is IRunnablePlan { ChangesSettings: true }
+            || (run.IsRowByRow && queries.Any(static query => query.Query.Node is SequenceNode or NextValueNode));
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
             using (new SequenceBatch(run, NextValues, isRowByRow ? 0 : rows.Count))

@@ -83,15 +83,19 @@ internal sealed class TableScanNode : PlanNode
             return this;
         }
 
-        return new TableScanNode(_table, _names, _range, _filter)
-        {
-            IsReverse = IsReverse,
-            PromisedOrder = PromisedOrder,
-            KeySlot = KeySlot,
-            ValueSlot = ValueSlot,
-            PushedLimit = (limit, offset),
-        };
+        return WithoutFilter((limit, offset));
     }
+
+    private TableScanNode WithoutFilter((BoundExpression?, BoundExpression?) limit) => new(_table, _names, _range, filter: [])
+    {
+        IsReverse = IsReverse,
+        PromisedOrder = PromisedOrder,
+        KeySlot = KeySlot,
+        ValueSlot = ValueSlot,
+        PushedLimit = limit,
+    };
+
+    private FilterNode FilteredAbove => field ??= new FilterNode(WithoutFilter(limit: default), _filter);
 
     /// <summary>Returns a copy that projects these pure expressions, and decodes only the columns that they and the filter need.</summary>
     public TableScanNode WithProjection(BoundExpression[] shown)
@@ -187,6 +191,8 @@ internal sealed class TableScanNode : PlanNode
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
+        if (run.FollowsSettings(_filter))
+            return FilteredAbove.RunAsync(run, seed);
         CountScans(run, 1);
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
