@@ -105,11 +105,20 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
         SqlType[] given = [.. _types];
         _inferred.ForEach(index => given[index] = SqlTypes.Unknown);
         ParameterTable trial = new(given, names) { AreUnchecked = AreUnchecked, IsTrial = true };
-        bind(trial);
-        return trial._types.SequenceEqual(_types) ? null
-            : new([.. _types.Select((type, i) => type == trial._types[i] ? given[i] : trial._types[i])], names)
-            {
-                AreUnchecked = AreUnchecked,
-            };
+        try
+        {
+            bind(trial);
+        }
+        catch (SqlException error) when (trial.NoteFailure(error))
+        {
+            // The clauses that come first have their types by now, and the one that failed may succeed with those.
+        }
+
+        SqlType[] decided = [.. trial._types.Select((type, i) => type == _types.ElementAtOrDefault(i) ? given[i] : type)];
+        return decided.SequenceEqual(given) ? null : new(decided, names) { AreUnchecked = AreUnchecked };
     }
+
+    /// <summary>Notes the error of a clause that was bound too early, and returns whether an untyped parameter may be the cause.</summary>
+    public bool NoteFailure(SqlException error) => error.SqlState is ['4', '2', ..] && Variables is null
+        && (IsOutOfOrder |= _inferred.Count > 0 || _types.Contains(SqlTypes.Unknown));
 }

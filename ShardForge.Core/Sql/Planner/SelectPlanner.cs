@@ -31,8 +31,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         int sideEffects = plan.SideEffects;
         List<JoinItem> items = new FromBinder(plan) { Locks = syntax.Locks, Branch = branch }.Bind(select.From, scope, conditions);
         int inferred = plan.Parameters.InferredCount;
-        if (select.Where is not null)
-            conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE")));
+        conditions.AddRange(BindWhere(select, syntax, scope, keepsLiterals));
         plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
 
         bool inputChangesSettings = plan.ChangesSettings;
@@ -85,6 +84,24 @@ internal sealed class SelectPlanner(PlanContext plan)
             OuterUses = scope.OuterUses,
         };
         return new QueryPlan(source, output.Columns, scope.IsCorrelated);
+    }
+
+    private List<BoundExpression> BindWhere(SelectBody select, Query syntax, Scope scope, bool keepsLiterals)
+    {
+        int inferred = plan.Parameters.InferredCount;
+        SqlException failure;
+        try
+        {
+            return select.Where is null ? [] : Conjunction.Split(plan.Expressions.BindCondition(select.Where, scope, "WHERE"));
+        }
+        catch (SqlException error) when (plan.Parameters.NoteFailure(error) && plan.Parameters.IsTrial)
+        {
+            failure = error;
+        }
+
+        // In "select $1::date from t where d > $1 - 1", the select list gives the type that WHERE lacked.
+        BindOutput(select, syntax, scope, keepsLiterals, inferred);
+        throw failure;
     }
 
     private SelectOutput BindOutput(SelectBody select, Query syntax, Scope scope, bool keepsLiterals, int inferredBeforeWhere)
