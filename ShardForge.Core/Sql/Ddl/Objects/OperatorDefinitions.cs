@@ -59,12 +59,19 @@ internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine crea
     {
         foreach (Routine kept in dropped.Length == 0 ? [] : context.Catalog.Defined.All.OfType<Routine>())
         {
-            RoutinePart[] parts = [.. kept.Parts.Where(part => part.Role is not ("commutator" or "negator") || !dropped.Any(each =>
-                each.Name == part.Text.Split('.')[^1]
-                && each.InputTypes.SequenceEqual(part.Role == "negator" ? kept.InputTypes : kept.InputTypes.Reverse())))];
+            RoutinePart[] parts = [.. kept.Parts.Where(part => part.Role is not ("commutator" or "negator")
+                || FindLinked(context.Catalog, kept, part) is not { } linked || dropped.All(each => each.Id != linked.Id))];
             if (parts.Length < kept.Parts.Count && dropped.All(each => each.Id != kept.Id))
                 context.Change.Put(kept with { Parts = parts });
         }
+    }
+
+    private static Routine? FindLinked(CatalogImage catalog, Routine owner, RoutinePart link)
+    {
+        string[] name = link.Text.Split('.');
+        return catalog.Defined.All.OfType<Routine>().Where(each => each.Name == name[^1]
+                && each.InputTypes.SequenceEqual(link.Role == "negator" ? owner.InputTypes : owner.InputTypes.Reverse()))
+            .MinBy(each => each.Schema != (name is [var schema, _] ? schema : owner.Schema));
     }
 
     private static SqlException CastExists(SqlType source, SqlType target) =>

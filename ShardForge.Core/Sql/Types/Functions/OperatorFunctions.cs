@@ -9,15 +9,16 @@ internal static class OperatorFunctions
 {
     public static void AddTo(FunctionCatalog catalog)
     {
+        (string, string)[] comparisons = [("=", "eq"), ("<>", "ne"), ("<", "lt"), ("<=", "le"), (">", "gt"), (">=", "ge")];
         foreach (SqlType type in (SqlType[])[SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Int8, SqlTypes.Float4, SqlTypes.Float8])
         {
-            Alias(type, type.Name, ("+", "pl"), ("-", "mi"), ("*", "mul"), ("/", "div"),
-                ("=", "eq"), ("<", "lt"), ("&", "and"), ("|", "or"), ("#", "xor"));
+            Alias(type, type.Name,
+                [("+", "pl"), ("-", "mi"), ("*", "mul"), ("/", "div"), ("&", "and"), ("|", "or"), ("#", "xor"), .. comparisons]);
             AddExtremes(type, type.Name);
         }
 
-        Alias(SqlTypes.Numeric, "numeric_", ("+", "add"), ("-", "sub"), ("*", "mul"), ("/", "div"), ("=", "eq"), ("<", "lt"));
-        Alias(SqlTypes.Text, "text", ("||", "cat"), ("=", "eq"));
+        Alias(SqlTypes.Numeric, "numeric_", [("+", "add"), ("-", "sub"), ("*", "mul"), ("/", "div"), .. comparisons]);
+        Alias(SqlTypes.Text, "text", ("||", "cat"), ("=", "eq"), ("<>", "ne"));
         Alias(SqlTypes.Bytea, "bytea", ("||", "cat"));
         Alias(SqlTypes.Interval, "interval_", ("+", "pl"), ("-", "mi"));
         Alias(SqlTypes.Text, "text", ("~~", "like"), ("~~*", "iclike"), ("~", "regexeq"), ("~*", "icregexeq"));
