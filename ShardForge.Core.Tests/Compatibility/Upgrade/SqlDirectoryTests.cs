@@ -113,6 +113,43 @@ public sealed class SqlDirectoryTests
             Assert.That(await owner.AnswerAsync(sql), Is.EqualTo(answer), sql);
     }
 
+    [Test]
+    public async Task An_index_that_was_computed_without_its_domain_stays_writable_and_is_rebuilt()
+    {
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.SqlRelease));
+        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync()))
+        {
+            await old.RunAsync("""
+                create domain tenth as numeric(4, 1) check (value <> 0);
+                create function third(anyelement) returns anyelement immutable language sql as 'select $1 / 3';
+                create table t (id int primary key, m tenth, a tenth[]);
+                create unique index by_third on t (third(m));
+                create index by_position on t (array_position(a, '1.04'));
+                insert into t select i, greatest(i, 0.1), array[i + 1] from generate_series(0, 500) i
+                """);
+        }
+
+        await cluster.StopAsync("n1", isKilled: false);
+        await cluster.RestartAsync("n1", Build.Present);
+        await using NpgsqlConnection owner = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync());
+
+        // A third of 0.1 is rounded to 0, which the domain forbids. So the rebuild fails until that row is gone.
+        foreach ((string sql, string answer) in ((string, string)[])
+        [
+            ("select id from t where array_position(a, '1.04') = 1", "0"),
+            ("reindex index by_third", "23514"),
+            ("insert into t values (-1, 1) on conflict (third(m)) do update set a = null returning id", "1"),
+            ("delete from t where id = 0 returning id", "0"),
+            ("select id from t where third(m) = 0.3", "1"),
+            ("reindex table t; select count(*) from pg_index where not indisvalid", "0"),
+            ("select id from t where third(m) = 0.3", "1"),
+            ("insert into t values (-1, 0.9)", "23505"),
+        ])
+        {
+            Assert.That(await owner.AnswerAsync(sql), Is.EqualTo(answer), sql);
+        }
+    }
+
     private static async Task<List<string>> AskAsync(NpgsqlConnection connection)
     {
         List<string> answers = [];

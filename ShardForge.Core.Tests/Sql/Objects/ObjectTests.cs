@@ -45,7 +45,8 @@ public sealed class ObjectTests
             "Aggregates", "BatchedInserts", "Blocks", "ChangedRowTypes", "ClauseOrder", "ColumnNotation", "DerivedDomains", "Domains",
             "DomainValues", "DumpedDefinitions", "Enums", "Evaluation", "EventTriggers", "Functions", "InlinedFunctions",
             "InternalTriggers", "Operators", "ParameterTypes", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules", "SettingOrder",
-            "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches", "WholeRows")]
+            "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches", "WholeRows", "AssignedParts",
+            "PolymorphicDomains", "SettingsByRow")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

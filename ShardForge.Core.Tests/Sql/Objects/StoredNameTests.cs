@@ -25,7 +25,8 @@ public sealed class StoredNameTests
 
     [TestCase("create cast (c as int) with function f; create index on t ((x::int)); drop cast (c as int) cascade")]
     [TestCase("create function ok(t) returns bool return true; alter table t add check (ok(t)); alter table t alter n type numeric")]
-    [TestCase("do $$ declare x c := (1, 2); begin alter type c drop attribute b, add attribute z int; end $$")]
+    [TestCase("create function shrink(x c) returns c language plpgsql as 'begin alter type c drop attribute b; return x; end';"
+        + "select shrink((1, 2))")]
     public async Task A_change_that_a_definition_or_variable_cannot_follow_is_refused(string statements)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });

@@ -139,7 +139,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         _ => item,
     };
 
-    private TypePart Renumber(TypePart part) => part with { Type = TypeOf(part.Type), Collation = Renumber(part.Collation) };
+    private TypePart Renumber(TypePart part) => part with { Type = TypeOf(part.Type), Collation = Renumber(part.Collation), Id = null };
 
     private RoutinePart Renumber(RoutinePart part) =>
         part with { Oid = source.Defined.Find(part.Oid) is Routine ? OidOf(part.Oid) : TypeOf(part.Oid) };

@@ -285,7 +285,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             return defined;
         ResolvedFunction function =
             ExtensionResolver.ResolveAggregate(plan, call, Array.ConvertAll(arguments, static argument => argument.Type));
-        function = DomainBinder.KeepDomain(function, arguments);
+        (function, arguments) = PolymorphicDomains.Apply(plan, function, arguments);
         BoundExpression[] cast =
             [.. arguments.Select((argument, i) => plan.Types.CastImplicitly(argument, function.Arguments[i], call.Position))];
         return (CollationBinder.Apply(ExpressionBinder.WithActualTypes(function, cast), cast, call.Position), cast);

@@ -12,8 +12,14 @@ internal delegate void ValueCheck(SqlValue value, EvaluationRun run);
 internal sealed class DomainBinder(BindContext plan)
 {
     /// <summary>Wraps a value in the constraint checks of <paramref name="type"/>. The value must already have the base type.</summary>
-    public BoundExpression Constrain(BoundExpression value, SqlType type) =>
-        GetCheck(type) is var check && (check is not null || type.Parent is not null) ? new DomainValue(type, value, check) : value;
+    public BoundExpression Constrain(BoundExpression value, SqlType type)
+    {
+        // Elements that have their own domain already are not checked again when their array enters a domain.
+        bool hasCheckedParts = type is { IsDomain: true, Underlying.Parent: not null } && value.DeclaredType == type.Underlying
+            && value is not ConstantValue && !plan.RefusesSteps;
+        ValueCheck? check = hasCheckedParts ? BindCheck(type, type, checksParts: false) : GetCheck(type);
+        return check is not null || type.Parent is not null ? new DomainValue(type, value, check) : value;
+    }
 
     /// <summary>Returns the type of a choice among values of one base type. It is a domain only if all of them have that domain.</summary>
     public static SqlType CommonTypeOf(SqlType common, BoundExpression[] values) =>
@@ -22,24 +28,6 @@ internal sealed class DomainBinder(BindContext plan)
 
     /// <summary>Returns the type of an array of values. Arrays are stacked, and lose a domain that is over the array itself.</summary>
     public static SqlType ArrayOf(SqlType value) => !value.Base.IsArray ? value.Array : value.IsArray ? value : value.Base;
-
-    /// <summary>Gives the result of a built-in call such as <c>lag(v)</c> the domain that all its polymorphic arguments have.</summary>
-    /// <remarks>Such a function only passes values on. A user's routine may compute new ones, and so gets the base type.</remarks>
-    public static ResolvedFunction KeepDomain(ResolvedFunction resolved, BoundExpression[] arguments)
-    {
-        SqlType result = resolved.Function.Result;
-
-        // PostgreSQL declares min and max for each base type.
-        if (Array.TrueForAll(arguments, static each => each.DeclaredType.Parent is null) || !PolymorphicTypes.Is(result)
-            || resolved.Function.Name is "min" or "max" || resolved.Function.Arguments.Contains(SqlTypes.AnyEnum))
-            return resolved;
-        SqlType?[] given = [.. resolved.Function.Arguments.Zip(arguments).Where(each => PolymorphicTypes.AreRelated(result, each.First))
-            .Select(static each => PolymorphicTypes.IsArray(each.First) ? each.Second.DeclaredType.Element : each.Second.DeclaredType)
-            .Distinct()];
-        return given is [{ Parent: not null, Base: { RangeElement: null, MemberRange: null } } domain]
-            && (PolymorphicTypes.IsArray(result) ? ArrayOf(domain) : domain) is var type && type.Base == resolved.Result
-            ? resolved with { Result = type } : resolved;
-    }
 
     /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
     public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)
@@ -73,7 +61,7 @@ internal sealed class DomainBinder(BindContext plan)
         bool isBound = false;
         try
         {
-            (check, isBound) = (BindCheck(type, type), true);
+            (check, isBound) = (BindCheck(type, type, checksParts: true), true);
             return plan.DomainChecks[type.Oid] = check;
         }
         finally
@@ -87,15 +75,15 @@ internal sealed class DomainBinder(BindContext plan)
     /// <summary>
     /// Binds the constraints of a type. Errors name the <paramref name="outermost"/> domain, even for an inherited constraint.
     /// </summary>
-    private ValueCheck? BindCheck(SqlType type, SqlType outermost)
+    private ValueCheck? BindCheck(SqlType type, SqlType outermost, bool checksParts)
     {
         StackGuard.Check();
         if (type.Definition is not { Kind: UserTypeKind.Domain } domain)
-            return BindParts(type);
-        ValueCheck? inherited = BindCheck(type.Parent!, outermost);
+            return checksParts ? BindParts(type) : null;
+        ValueCheck? inherited = BindCheck(type.Parent!, outermost, checksParts);
         (string Name, BoundExpression Condition)[] conditions =
             [.. domain.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal)
-            .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Plain.Parent!.Plain.Base)))];
+            .Select(check => (check.Name, BindCondition(plan.CreateInner(), check.Condition, type.Plain.Parent!.Plain)))];
         return (value, run) =>
         {
             if (value.IsNull && domain.IsNotNull)

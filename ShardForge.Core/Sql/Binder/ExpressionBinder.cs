@@ -308,7 +308,7 @@ internal sealed class ExpressionBinder
 
     public BoundExpression Call(ResolvedFunction resolved, BoundExpression[] arguments, int position)
     {
-        resolved = DomainBinder.KeepDomain(resolved, arguments);
+        (resolved, arguments) = PolymorphicDomains.Apply(_plan, resolved, arguments);
         BoundExpression[] cast = new BoundExpression[arguments.Length];
         for (int i = 0; i < cast.Length; i++)
             cast[i] = Types.CastImplicitly(arguments[i], resolved.Arguments[i], position);

@@ -98,8 +98,10 @@ internal sealed class RowBinder(BindContext plan)
             return row;
 
         // In a row that an outer join null-extended, the whole-row value is NULL, and not a row of NULLs.
-        BoundExpression isMissing =
-            new NullTestValue(table.RequestNeverNull(plan.Layout) is { } marker ? Read(marker) : row, isNegated: false);
+        BoundExpression[] markers =
+            [.. table.RequestNeverNull(plan.Layout).Select(each => scope.ReadForWholeRow(owner, each.Table, each.Column, position))];
+        BoundExpression isMissing = table.NeverNull is not null ? new NullTestValue(markers[0], isNegated: false)
+            : new LogicValue(isAnd: true, [.. markers.Append(row).Select(static each => new NullTestValue(each, isNegated: false))]);
         return new CaseValue(type, TypeModifier.None, [isMissing, new ConstantValue(type, SqlValue.Null), row]);
 
         BoundExpression Read(ScopeColumn column) => scope.ReadForWholeRow(owner, table, column, position);
@@ -189,12 +191,14 @@ internal sealed class RowBinder(BindContext plan)
         IReadOnlyList<TypeField> fields = row.Fields!;
         SqlType then = UserTypes.CreateComposite(row.Schema, row.Name, row.Oid,
             Array.ConvertAll(known, at => at < 0 ? new TypeField("", SqlTypes.Text, TypeModifier.None) : fields[at]));
+        plan.Catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Oid), out RelationEntry? relation);
         SqlValue parsed = (type.IsArray ? then.Array : then).Format.Parse(text, context);
         return !type.IsArray ? Reshape(parsed)
             : SqlValue.From(parsed.Array with { ElementType = row, Elements = Array.ConvertAll(parsed.Array.Elements, Reshape) });
 
         SqlValue Reshape(SqlValue old) => old.IsNull ? old : SqlValue.From(new SqlRecord([.. fields.Select(static field => field.Type)],
-            [.. fields.Select((_, i) => Array.IndexOf(known, i) is >= 0 and int at ? old.Record.Values[at] : SqlValue.Null)])
+            [.. fields.Select((_, i) => Array.IndexOf(known, i) is >= 0 and int at ? old.Record.Values[at]
+                : relation!.Columns[i].Column?.MissingValue ?? SqlValue.Null)])
         {
             Names = [.. fields.Select(static field => field.Name)],
         });

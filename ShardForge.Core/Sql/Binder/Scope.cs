@@ -234,11 +234,16 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     /// <summary>The USING columns of the joins that start with this table. <c>*</c> lists them before the table's own columns.</summary>
     public List<ScopeColumn> Leading { get; } = [];
 
-    public ScopeColumn? RequestNeverNull(RowLayout layout)
+    /// <summary>The tables of the join that this is an alias of.</summary>
+    public IReadOnlyList<ScopeTable> Joined { get; set; } = [];
+
+    /// <summary>Returns the known <see cref="NeverNull"/> columns of this table, or of the tables that it joins.</summary>
+    public (ScopeTable Table, ScopeColumn Column)[] RequestNeverNull(RowLayout layout)
     {
+        StackGuard.Check();
         if (NeverNull is null && CanMarkRows)
             Columns = [.. Columns, NeverNull = new ScopeColumn(layout, "", SqlTypes.Boolean, TypeModifier.None) { IsHidden = true }];
-        return NeverNull;
+        return NeverNull is null ? [.. Joined.SelectMany(table => table.RequestNeverNull(layout))] : [(this, NeverNull)];
     }
 
     /// <summary>Returns the index of the column that has a slot, or -1 if there is none.</summary>

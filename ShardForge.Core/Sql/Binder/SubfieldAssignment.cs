@@ -39,9 +39,13 @@ internal sealed class SubfieldAssignment(BindContext plan, Scope scope)
         StackGuard.Check();
         if (steps.Length == 0)
             return plan.Types.Assign(value, old.DeclaredType, old.Modifier, position);
+
+        // A domain constrains the whole value, and not the part that is assigned.
+        if (old.DeclaredType.IsDomain)
+            old = new DomainValue(old.DeclaredType.Underlying, old, check: null);
         if (steps[0] is FieldSelection { Field: var name })
         {
-            BoundExpression field = Bind(steps[1..], RowBinder.GetField(old, name, position), value, position);
+            BoundExpression field = BindPart(steps[1..], RowBinder.GetField(old, name, position), value, position);
             return new RowValue([.. RowBinder.Expand(old, position).Select(each => each.Name == name ? field : each.Value)], old.Type);
         }
 
@@ -72,9 +76,12 @@ internal sealed class SubfieldAssignment(BindContext plan, Scope scope)
         BoundExpression[] lowers = isSlice
             ? [.. subscripts.Select((step, i) =>
             BindBound(step is ArraySlice slice ? slice.Lower : new NumberLiteral(0, "1"), old, "array_lower", i))] : [];
-        BoundExpression part = Bind(rest, isSlice ? old : new ArrayElementValue(old, uppers), value, position);
+        BoundExpression part = BindPart(rest, isSlice ? old : new ArrayElementValue(old, uppers), value, position);
         return Call(old, part, [.. lowers, .. uppers], (arguments, _) => SubscriptAssignment.SetArray(arguments, element, isSlice));
     }
+
+    private BoundExpression BindPart(Expression[] steps, BoundExpression old, BoundExpression value, int position) =>
+        plan.Types.Assign(steps.Length == 0 ? value : Bind(steps, old, value, position), old.DeclaredType, old.Modifier, position);
 
     /// <summary>Binds a slice bound. An omitted bound defaults to the array's own bound.</summary>
     private BoundExpression BindBound(Expression? bound, BoundExpression array, string function, int dimension) =>
@@ -85,6 +92,6 @@ internal sealed class SubfieldAssignment(BindContext plan, Scope scope)
     private static FunctionValue Call(BoundExpression old, BoundExpression part, BoundExpression[] subscripts, FunctionBody body)
     {
         SqlFunction function = new() { Name = "assign", Arguments = [], Result = old.Type, IsStrict = false, Bind = _ => body };
-        return new FunctionValue(new ResolvedFunction(function, [], old.Type), [old, part, .. subscripts]);
+        return new FunctionValue(new ResolvedFunction(function, [], old.DeclaredType), [old, part, .. subscripts]);
     }
 }

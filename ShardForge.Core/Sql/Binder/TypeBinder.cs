@@ -93,7 +93,7 @@ internal sealed class TypeBinder(BindContext plan)
     /// <summary>Gives an untyped parameter the type that another use has inferred since it was bound, as in BETWEEN.</summary>
     public BoundExpression WithInferredType(BoundExpression operand) =>
         operand is ParameterValue { Index: int index } && operand.Type == SqlTypes.Unknown
-            && plan.Parameters.Types[index] is var type && type != SqlTypes.Unknown ? new ParameterValue(type, index) : operand;
+            && plan.Parameters.Types[index] is var type && type != SqlTypes.Unknown ? new ParameterValue(type.Base, index) : operand;
 
     /// <summary>Casts a condition to boolean. <paramref name="clause"/>, such as <c>WHERE</c>, is used in the error message.</summary>
     public BoundExpression ToBoolean(BoundExpression operand, string clause, int position) =>

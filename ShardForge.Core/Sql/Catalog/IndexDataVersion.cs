@@ -10,14 +10,20 @@ namespace ShardForge.Sql.Catalog;
 /// the problem for which PostgreSQL records collation versions.</remarks>
 internal static class IndexDataVersion
 {
-    /// <summary>Returns the version string, or null if the expressions depend on neither Unicode nor time zone data.</summary>
-    public static string? Of(IEnumerable<RowExpression?> expressions, bool hasTrigrams)
+    private const string Domains = "domains";
+
+    /// <summary>Returns the version string, or null if the expressions depend on no such data and on no domain.</summary>
+    public static string? Of(RowExpression?[] expressions, bool hasTrigrams)
     {
         SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => each.Calls)];
         string? unicode = hasTrigrams || calls.Any(NeedsUnicode) ? $"unicode {Characters.UnicodeVersion}" : null;
         string? zones = calls.Any(NeedsZones) ? $"tzdb {RegionZone.DatabaseVersion}" : null;
-        return unicode is not null && zones is not null ? $"{unicode}, {zones}" : unicode ?? zones;
+        string? domains = Array.Exists(expressions, static each => each is { DependsOnDomains: true }) ? Domains : null;
+        return string.Join(", ", new[] { unicode, zones, domains }.OfType<string>()) is [_, ..] version ? version : null;
     }
+
+    /// <summary>Whether entries of this version are computed with domains; see <see cref="RowExpression.DependsOnDomains"/>.</summary>
+    public static bool HasDomains(string? version) => version?.EndsWith(Domains, StringComparison.Ordinal) == true;
 
     // The body of a user-defined function may call anything.
     private static bool NeedsUnicode(SqlFunction function) => function.Schema is not null

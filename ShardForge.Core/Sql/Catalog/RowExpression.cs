@@ -30,10 +30,16 @@ internal abstract class RowExpression
     /// <summary>Whether the expression reads the whole row or names a table's row type, both of which ALTER TABLE would change.</summary>
     public abstract bool UsesRowType { get; }
 
+    /// <summary>Whether a function may give another result for a value of a domain than for the same value of its base type.</summary>
+    public abstract bool DependsOnDomains { get; }
+
     public static RowExpression Bind(Table table, string text, bool isCondition) => Factory(table, text, isCondition);
 
     public static SqlException NotImmutable(bool isCondition) => new(SqlState.InvalidObjectDefinition,
         $"functions in index {(isCondition ? "predicate" : "expression")} must be marked IMMUTABLE");
+
+    /// <summary>Returns the expression as released versions compute it: from the base types of the columns.</summary>
+    public abstract RowExpression WithBaseTypes();
 
     public abstract SqlValue Evaluate(SqlValue[] row);
 

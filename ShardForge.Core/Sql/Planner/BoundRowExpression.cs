@@ -15,27 +15,33 @@ internal sealed class BoundRowExpression : RowExpression
 {
     private readonly Table _table;
     private readonly string _text;
+    private readonly bool _isCondition;
+    private readonly BoundExpression _computed;
     private readonly int _width;
     private readonly EvaluationRun _run = EvaluationRun.ForConstants;
 
     /// <exception cref="SqlException">The expression is not valid for the table, or is not immutable.</exception>
-    public BoundRowExpression(Table table, string text, bool isCondition)
+    public BoundRowExpression(Table table, string text, bool isCondition) : this(table, text, isCondition, keepsDomains: true)
+    {
+    }
+
+    private BoundRowExpression(Table table, string text, bool isCondition, bool keepsDomains)
     {
         StackGuard.Check();
-        (_table, _text) = (table, text);
+        (_table, _text, _isCondition) = (table, text, isCondition);
         PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, EvaluationContext.Default, new ParameterTable([], names: null))
         {
             Names = new UsedNames(),
         };
-        ScopeColumn[] columns = [.. table.Columns.Select(
-            column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })];
+        ScopeColumn[] columns = [.. table.Columns.Select(column => new ScopeColumn(
+            plan.Layout, column.Name, keepsDomains ? column.DeclaredType : column.Type, column.Modifier) { IsHidden = column.IsHidden })];
 
         // Slots are allocated on first use, so touching the columns in order makes each slot equal to the column's ordinal.
         foreach (ScopeColumn column in columns)
             _ = column.Slot;
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable(table.Name, columns));
-        Value = isCondition ? plan.Expressions.BindCondition(SqlParser.ParseExpression(text), scope, "WHERE")
+        Value = _computed = isCondition ? plan.Expressions.BindCondition(SqlParser.ParseExpression(text), scope, "WHERE")
             : plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
         _width = plan.Layout.Count;
         UsesRowType = plan.Names.Columns.Exists(static used => used.Column is null)
@@ -57,7 +63,8 @@ internal sealed class BoundRowExpression : RowExpression
             throw NotImmutable(isCondition);
     }
 
-    public BoundExpression Value { get; }
+    /// <summary>The expression that statements are matched against.</summary>
+    public BoundExpression Value { get; private init; }
 
     public override SqlType Type => Value.Type;
 
@@ -80,11 +87,23 @@ internal sealed class BoundRowExpression : RowExpression
         || value is ArrayComparisonValue { Comparison.Volatility: not Volatility.Immutable }
             or VariadicValue { Function.Volatility: not Volatility.Immutable };
 
+    public override bool DependsOnDomains => PassesDomain(Value);
+
+    // A user-defined function may be polymorphic, or call one that is. A built-in function only rounds its untyped arguments.
+    private static bool PassesDomain(BoundExpression value) => value.Operands.Any(PassesDomain)
+        || (value is FunctionValue { Function: var function } && (function is { Schema: not null, Extension: null }
+            ? function.Arguments.Any(static type => type.Parent is not null)
+            : function.Arguments.Any(PolymorphicTypes.IsArray)
+                && value.Operands.Any(static each => each.DeclaredType.ParentModifier >= 0)));
+
+    public override RowExpression WithBaseTypes() =>
+        new BoundRowExpression(_table, _text, _isCondition, keepsDomains: false) { Value = Value };
+
     public override SqlValue Evaluate(SqlValue[] row)
     {
         if (row.Length < _width)
             Array.Resize(ref row, _width);
-        return Value.Evaluate(row, _run);
+        return _computed.Evaluate(row, _run);
     }
 
     public override string Print(EvaluationContext context) => StoredExpression.WriteIndexKey(_table, _text, isPretty: true, context);

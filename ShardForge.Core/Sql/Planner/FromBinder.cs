@@ -209,6 +209,7 @@ internal sealed class FromBinder(PlanContext plan)
             plan.Layout, alias.Columns.ElementAtOrDefault(i) ?? column.Name, column.DeclaredType, column.Modifier) { Original = column })]);
         if (scope.Tables.Exists(other => other.Name == names.Name))
             throw new SqlException(SqlState.DuplicateAlias, $"table name \"{names.Name}\" specified more than once", join.Position);
+        names.Joined = inner.Tables;
         scope.Tables.Add(names);
         return new JoinedItem(items, conditions);
     }

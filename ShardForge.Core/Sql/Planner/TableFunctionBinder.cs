@@ -246,7 +246,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             BoundExpression[] arguments = [.. function.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
             ResolvedFunction resolved = OverloadResolver.ResolveFunction(
                 FunctionCatalog.BuiltIn, name, Array.ConvertAll(arguments, static argument => argument.Type), function.Position);
-            resolved = DomainBinder.KeepDomain(resolved, arguments);
+            (resolved, arguments) = PolymorphicDomains.Apply(plan, resolved, arguments);
             arguments = [.. arguments.Select(
                 (argument, i) => plan.Types.CastImplicitly(argument, resolved.Arguments[i], function.Position))];
             if (name == TextSearchQueryNode.Statistics)

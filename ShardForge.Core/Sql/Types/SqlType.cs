@@ -87,6 +87,18 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// </summary>
     public SqlType Base => Parent?.Base ?? this;
 
+    /// <summary>Like <see cref="Base"/>, but the elements of an array keep their domain.</summary>
+    public SqlType Underlying
+    {
+        get
+        {
+            SqlType type = this;
+            while (type.IsDomain)
+                type = type.Parent!;
+            return type;
+        }
+    }
+
     /// <summary>The collation of a string type, or of an array or domain over one. Null stands for the default.</summary>
     public Collation? Collation { get; init; }
 

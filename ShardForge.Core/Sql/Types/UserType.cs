@@ -18,7 +18,11 @@ internal enum UserTypeKind
 internal sealed record DomainCheck(long Id, string Name, string Condition, bool IsValidated);
 
 /// <summary>A field of a composite type, or the base type of a domain.</summary>
-internal sealed record TypePart(string Name, uint Type, int Modifier, Collation? Collation = null);
+internal sealed record TypePart(string Name, uint Type, int Modifier, Collation? Collation = null)
+{
+    /// <summary>See <see cref="UserType.PartIds"/>. It is null until the type is altered.</summary>
+    public long? Id { get; init; }
+}
 
 /// <summary>The stored definition from CREATE TYPE or CREATE DOMAIN.</summary>
 internal sealed record UserType(long Id, string Schema, string Name, UserTypeKind Kind) : SchemaObject(Id, Schema, Name)
@@ -29,6 +33,9 @@ internal sealed record UserType(long Id, string Schema, string Name, UserTypeKin
 
     /// <summary>The fields of a composite type. A domain has one part, its base type, and a range its subtype.</summary>
     public IReadOnlyList<TypePart> Parts { get; init; } = [];
+
+    /// <summary>The identities of the fields, by which a running routine tells a renamed field from a new one.</summary>
+    public long[] PartIds => [.. Parts.Select(static (part, i) => part.Id ?? -i)];
 
     public bool IsNotNull { get; init; }
 

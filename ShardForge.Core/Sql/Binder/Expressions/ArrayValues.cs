@@ -53,7 +53,7 @@ internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> el
 
 /// <summary>Array subscripting, as in <c>a[1]</c> or <c>a[1][2]</c>. The result is NULL if a subscript is out of range.</summary>
 internal sealed class ArrayElementValue(BoundExpression array, IReadOnlyList<BoundExpression> subscripts)
-    : BoundExpression(array.DeclaredType.Element ?? array.Type.Element!)
+    : BoundExpression(array.DeclaredType.Underlying.Element ?? array.Type.Element!)
 {
     protected override IReadOnlyList<BoundExpression> Children { get; } = [array, .. subscripts];
 

@@ -61,7 +61,11 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
     public bool Matches(BoundExpression other, Func<int, int> slotInOther) => this is SlotValue slot
         ? other is SlotValue theirs && slotInOther(slot.Slot) == theirs.Slot
         : GetType() == other.GetType() && HasSameType(other) && Operands.Count == other.Operands.Count && HasSameData(other)
-            && Operands.Zip(other.Operands).All(pair => pair.First.Matches(pair.Second, slotInOther));
+            && Operands.Zip(other.Operands).All(pair => pair.First.InDomain.Matches(pair.Second.InDomain, slotInOther));
+
+    // A dump has lower((email)::text) for a column of a domain over text, where a statement says lower(email).
+    private BoundExpression InDomain => this is CastValue { KeepsValue: true, Operand: { DeclaredType.Parent: not null } operand }
+        && HasSameType(operand) ? operand : this;
 
     /// <summary>
     /// Returns whether two expressions over the same row are structurally equal, and so give the same value unless they are volatile.

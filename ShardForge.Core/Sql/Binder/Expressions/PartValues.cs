@@ -9,7 +9,7 @@ internal sealed record ArrayBounds(BoundExpression? Lower, BoundExpression? Uppe
 
 /// <summary>An array slice, as in <c>a[2:3]</c>. The result's lower bounds are 1.</summary>
 internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<ArrayBounds> bounds)
-    : BoundExpression(array.DeclaredType.IsArray ? array.DeclaredType : array.Type)
+    : BoundExpression(array.DeclaredType.Underlying)
 {
     private readonly IReadOnlyList<ArrayBounds> _bounds = bounds;
 

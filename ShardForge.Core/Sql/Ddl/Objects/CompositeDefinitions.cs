@@ -17,7 +17,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
 
     public async ValueTask AlterAsync(UserType old, IReadOnlyList<AlterAction> actions)
     {
-        UserType type = old;
+        UserType type = old with { Parts = [.. old.Parts.Zip(old.PartIds, static (part, id) => part with { Id = id })] };
         foreach (AlterAction action in actions.OrderBy(static action => action is DropColumn ? 0 : action is SetColumnType ? 1 : 2))
         {
             type = action switch
@@ -29,6 +29,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
             };
         }
 
+        type = type with { Parts = [.. type.Parts.Select(part => part with { Id = part.Id ?? context.Change.TakeId() })] };
         DroppedFields dropped = new(old, [.. actions.OfType<DropColumn>().Select(static drop => drop.Column)]);
         StoredTexts texts = new(context) { FollowRead = read => read.Relation == old.Id ? dropped.Follow(read) : read };
         texts.RewriteValues(type, actions[0] as RenameColumn, !actions.Any(static action => action is SetColumnType)
@@ -81,7 +82,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
 
         TypePart changed =
             Add(type with { Parts = [] }, new(set.Position, set.Column, set.Type, []) { Collation = set.Collation }).Parts[0];
-        return type with { Parts = [.. type.Parts.Select(part => part == old ? changed : part)] };
+        return type with { Parts = [.. type.Parts.Select(part => part == old ? changed with { Id = old.Id } : part)] };
     }
 
     private UserType Add(UserType type, ColumnDefinition field)

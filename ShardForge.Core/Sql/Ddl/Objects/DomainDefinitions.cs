@@ -27,7 +27,9 @@ internal sealed class DomainDefinitions(DdlContext context)
         context.Change.Put(value.Constraints.Aggregate(domain with { Parts = [part], Default = parent.Definition?.Default }, Add));
     }
 
-    private SqlType BaseOf(UserType domain) => context.Catalog.Types.Get(domain.Parts[0].Type).Base;
+    private SqlType ParentOf(UserType domain) => context.Catalog.Types.Get(domain.Parts[0].Type);
+
+    private SqlType BaseOf(UserType domain) => ParentOf(domain).Base;
 
     private UserType Add(UserType domain, Constraint constraint) => constraint switch
     {
@@ -105,7 +107,7 @@ internal sealed class DomainDefinitions(DdlContext context)
     /// </summary>
     private async ValueTask ValidateAsync(UserType domain, string condition, string state, string fault)
     {
-        BoundExpression bound = DomainBinder.BindCondition(context.CreatePlan(), condition, BaseOf(domain));
+        BoundExpression bound = DomainBinder.BindCondition(context.CreatePlan(), condition, ParentOf(domain));
         StatementRun run = StatementRun.For(context.Evaluation);
         foreach (Table table in TextUsers.Reaching(context.Catalog, domain.Id, domain.Name)
             .Select(context.Catalog.FindTable).OfType<Table>())

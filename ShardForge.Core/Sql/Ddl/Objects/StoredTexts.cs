@@ -35,7 +35,7 @@ internal sealed class StoredTexts(DdlContext context)
         PlanContext plan = new(_catalog, _evaluation, new ParameterTable([], names: null));
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable(table?.Name ?? "", [.. columns.Select(
-            column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })])
+            column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier) { IsHidden = column.IsHidden })])
         {
             RelationOid = table is null ? 0 : Oids.Of(table.Id),
         });

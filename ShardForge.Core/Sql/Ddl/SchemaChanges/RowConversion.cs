@@ -57,7 +57,7 @@ internal sealed class RowConversion : IScanPushdown
             || table.Columns.Any(column => column.IsNotNull && !old.Columns.Any(other => other.Id == column.Id && other.IsNotNull)))
         {
             (_rules, _checks) = new ModifyPlanner(plan).BindRules(table with { Checks = checks }, new ScopeTable(table.Name,
-                [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]));
+                [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier))]));
         }
 
         _denial = Authorization.FindIndexDenial(

@@ -25,7 +25,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
     {
         PlanContext plan = context.CreatePlan();
         ScopeTable names = new(table.Name, [.. table.Columns.Select(
-            each => new ScopeColumn(plan.Layout, each.Name, each.Type, each.Modifier) { IsHidden = each.IsHidden })]);
+            each => new ScopeColumn(plan.Layout, each.Name, each.DeclaredType, each.Modifier) { IsHidden = each.IsHidden })]);
         Scope scope = new(outer: null) { Tables = { names } };
         Column[] columns = [.. table.Columns];
         Dictionary<int, BoundExpression> values = [];

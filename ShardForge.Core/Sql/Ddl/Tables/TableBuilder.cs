@@ -131,7 +131,7 @@ internal sealed class TableBuilder
             changes.BindDefault(column);
         RequirePlainSources(table);
         ScopeTable names = new(table.Name,
-            [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))]);
+            [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier))]);
         changes.BindRules(table, names);
         foreach (TableIndex index in table.Indexes)
             IndexBuilder.Verify(table, index);

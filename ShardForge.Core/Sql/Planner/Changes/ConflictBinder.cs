@@ -46,7 +46,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         }
 
         ScopeTable excluded = new("excluded",
-            [.. table.Columns.Select((column, i) => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
+            [.. table.Columns.Select((column, i) => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier)
             {
                 IsHidden = column.IsHidden,
                 PermissionError = target.Item.Names.Columns[i].PermissionError,

@@ -181,7 +181,7 @@ internal sealed class InsertPlanner(PlanContext plan)
                 continue;
             Column column = columns[ordinals[i]];
             int earlier = ordinals.AsSpan(0, i).LastIndexOf(ordinals[i]);
-            ConstantValue none = new(column.Type, SqlValue.Null, column.Modifier);
+            ConstantValue none = new(column.DeclaredType.Underlying, SqlValue.Null, column.Modifier);
             wholes[i] = new SubfieldAssignment(plan, scope).Bind(path, earlier < 0 ? none : wholes[earlier]!, bindValue(i));
             if (earlier >= 0)
                 wholes[earlier] = none;

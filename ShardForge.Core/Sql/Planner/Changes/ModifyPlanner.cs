@@ -117,6 +117,10 @@ internal sealed class ModifyPlanner(PlanContext plan)
         else if (where is not null)
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
         conditions.AddRange(Filter?.Invoke(target, scope, items) ?? []);
+
+        // SET and RETURNING are bound after the join is planned, and may read a whole row of its nullable side or a partition's tableoid.
+        foreach (ScopeTable table in scope.Tables.Skip(1).Where(static each => each.IsNullable || each.NeverNull is { IsSystem: true }))
+            Array.ForEach(table.RequestNeverNull(plan.Layout), static marker => _ = marker.Column.Slot);
         new Unnesting(plan, items, conditions, locksRows: true).Apply(scope);
         return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
     }
@@ -278,7 +282,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         // A view may have renamed the columns, so the expressions are bound against the table's own names.
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable(table.Name, [.. table.Columns.Select((column, i) =>
-            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier)
+            new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier)
             {
                 Original = names.Columns[i],
                 IsHidden = column.IsHidden,

@@ -74,6 +74,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
             ? $"{step.Query.Columns[0].Name}({PrintAll(step.Arguments!)})" : throw SqlException.NotSupported("The text of this call"),
         SlotValue slot when Aggregates.FirstOrDefault(each => each.Slot == slot.Slot) is { } call => PrintAggregate(call, SyntaxOf(slot)),
         SlotValue when names.Columns.Count == 0 => "VALUE",
+        DomainValue { DeclaredType: { IsArray: true, Parent: not null } type, Operands: [ConstantValue { Value.IsNull: false } array] } =>
+            $"'{array.Type.Format.Format(array.Value, context).Replace("'", "''", StringComparison.Ordinal)}'::{type.NameIn(context)}",
         DomainValue value => value.DeclaredType.Parent is null
             ? Print(value.Operands[0]) : PrintCast(WithoutImplicitCast(value.Operands[0]), value.DeclaredType.NameIn(context)),
         RoutineValue call => SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)

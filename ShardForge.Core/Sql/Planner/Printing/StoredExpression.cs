@@ -22,7 +22,7 @@ internal static class StoredExpression
         EvaluationContext neutral = EvaluationContext.Default with { Host = context.As(Role.Administrator).Host };
         PlanContext plan = new(catalog, neutral, new ParameterTable([], names: null)) { Written = new() };
         ScopeTable names = new(table?.Name ?? "", table is null ? [] : [.. table.Columns.Select(column =>
-            new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier) { IsHidden = column.IsHidden })])
+            new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier) { IsHidden = column.IsHidden })])
         {
             RelationOid = table is null ? 0 : Oids.Of(table.Id),
         };

@@ -122,7 +122,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
         if (part.Oid == 0)
             return plan.Expressions.Call(OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, part.Text, types, 0), arguments, 0);
-        RoutineInstance instance = RoutineInstance.Create(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, types);
+        RoutineInstance instance = RoutineInstance.ForCall(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, arguments);
         plan.CalledRoutines.Add(instance.Routine);
         return TryBindInPlace(instance, [.. arguments.Select((each, i) => plan.Types.CastImplicitly(each, instance.Inputs[i]))]);
     }

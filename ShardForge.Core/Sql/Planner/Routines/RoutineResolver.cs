@@ -17,6 +17,15 @@ internal sealed record RoutineInstance(Routine Routine, IReadOnlyList<SqlType> I
     /// <summary>The compiled body, which the interpreter of PL/pgSQL keeps here after the first call.</summary>
     public object? Program { get; set; }
 
+    /// <summary>Resolves polymorphic types from the arguments of a call, with their domain if they share one.</summary>
+    public static RoutineInstance ForCall(Routine routine, CatalogImage catalog, BoundExpression[] inputs)
+    {
+        SqlType[] declared = [.. routine.InputTypes.Select(catalog.Types.Get)];
+        return Create(routine, catalog, [.. inputs.Zip(declared, (input, type) =>
+            routine.Extension is null && PolymorphicDomains.Find(type, declared, inputs) is { } domain
+                ? domain.WithCollation(input.Type.Collation, input.Type.IsCollationExplicit) : input.Type)]);
+    }
+
     /// <summary>
     /// Resolves polymorphic types such as <c>anyelement</c> from the <paramref name="actual"/> types of the input arguments.
     /// </summary>
@@ -74,7 +83,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         if (candidates.Find(other => other != chosen && other.Routine.Schema == chosen.Routine.Schema && other.IsSpread == chosen.IsSpread
             && other.Signature.Arguments.SequenceEqual(chosen.Signature.Arguments)) is { } rival)
         {
-            // Many expressions, and the columns in a check or an index, have their base type here, so a domain cannot decide.
+            // Overloads are chosen by base types, so a domain cannot decide.
             throw !chosen.IsSpread && !DeclaredTypesOf(rival).SequenceEqual(DeclaredTypesOf(chosen))
                 ? SqlException.NotSupported($"Choosing among overloads of {call.Name} that differ only in domains", call.Position)
                 : new SqlException(
@@ -82,8 +91,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         }
 
         BoundExpression[] inputs = [.. BindInputs(chosen, best, scope)];
-        RoutineInstance instance =
-            RoutineInstance.Create(chosen.Routine, plan.Catalog, Array.ConvertAll(inputs, static input => input.Type));
+        RoutineInstance instance = RoutineInstance.ForCall(chosen.Routine, plan.Catalog, inputs);
         return (instance, [.. inputs.Select((input, i) => plan.Types.Assign(input, instance.Inputs[i], TypeModifier.None, call.Position))]);
 
         bool IsNotHidden(SqlFunction function) => !visible.Exists(other => other.Arguments.SequenceEqual(function.Arguments));
@@ -151,12 +159,16 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
 
         foreach ((int place, RoutineParameter parameter) in GivenBy(chosen.Routine).Index().Where(static each => each.Item.IsInput))
         {
-            BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place)
-                .Select(i => plan.Types.CastImplicitly(arguments[i], resolved.Arguments[i], call.Arguments[i].Position))];
+            BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place).Select(Convert)];
             yield return given.Length == 0
                 ? plan.BindStoredText(() => plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope))
-                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic ? new ArrayValue(given[0].Type.Array, given)
-                : given[0];
+                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic
+                    ? new ArrayValue(DomainBinder.CommonTypeOf(given[0].Type, given).Array, given) : given[0];
         }
+
+        BoundExpression Convert(int i) => arguments[i].Type == SqlTypes.Unknown
+            && PolymorphicDomains.Find(chosen.Signature.Arguments[i], chosen.Signature.Arguments, arguments) is { } domain
+                ? PolymorphicDomains.Convert(plan, arguments[i], domain)
+                : plan.Types.CastImplicitly(arguments[i], resolved.Arguments[i], call.Arguments[i].Position);
     }
 }

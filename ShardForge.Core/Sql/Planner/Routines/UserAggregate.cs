@@ -78,14 +78,13 @@ internal sealed class UserAggregate(UserAggregate.Functions functions) : Accumul
     {
         if (plan.TryBindPart(part, row) is { } value)
             return new Part(Fit(value), Call: null, value is FunctionValue { Function.IsStrict: true });
-        RoutineInstance called =
-            RoutineInstance.Create(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, [.. row.Select(static each => each.Type)]);
+        RoutineInstance called = RoutineInstance.ForCall(plan.Catalog.Defined.Routines[part.Oid], plan.Catalog, row);
         plan.CallsVolatileRoutine |= called.Routine.Volatility == Volatility.Volatile;
         RoutineCallNode call =
             new(called, plan.Catalog, [.. row.Zip(called.Inputs, (each, type) => plan.Types.CastImplicitly(each, type))], slot: 0);
         return new Part(Fit(new SlotValue(called.Result, TypeModifier.None, 0)), call, called.Routine.IsStrict);
 
-        BoundExpression Fit(BoundExpression each) => plan.Types.Assign(each, result.Base, TypeModifier.None, 0);
+        BoundExpression Fit(BoundExpression each) => plan.Types.Assign(each, result, TypeModifier.None, 0);
     }
 
     /// <remarks>If the transition function is strict and there is no initial value, the first row gives the state.</remarks>

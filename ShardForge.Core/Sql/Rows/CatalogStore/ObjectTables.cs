@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 
 /// <summary>The system tables that store types, routines, extensions and comments, and the conversion to and from their rows.</summary>
 /// <remarks><code>
-/// 40 types        (id)                    schema, name, kind, labels, parts, not null, default, checks
+/// 40 types        (id)                    schema, name, kind, labels, parts, not null, default, checks, collations, ids of the parts
 /// 41 routines     (id)                    schema, name, parameters, result, body, attributes
 /// 42 extensions   (id)                    schema, name
 /// 43 comments     (class, oid, column)    text
@@ -28,7 +28,8 @@ internal static class ObjectTables
     private static readonly SqlType s_parameters = ListOf(SqlTypes.Text, SqlTypes.Int2, SqlTypes.Oid, SqlTypes.Text);
 
     public static readonly Table Types = Define(40, "types", ("kind", SqlTypes.Int2), ("labels", s_labels), ("parts", s_parts),
-        ("is_not_null", SqlTypes.Boolean), ("default", SqlTypes.Text), ("checks", s_checks), ("collations", SqlTypes.Text.Array));
+        ("is_not_null", SqlTypes.Boolean), ("default", SqlTypes.Text), ("checks", s_checks), ("collations", SqlTypes.Text.Array),
+        ("part_ids", SqlTypes.Int8.Array));
 
     public static readonly Table Routines = Define(41, "routines", ("is_procedure", SqlTypes.Boolean), ("parameters", s_parameters),
         ("result", SqlTypes.Oid), ("returns_set", SqlTypes.Boolean), ("body", SqlTypes.Text), ("body_kind", SqlTypes.Int2),
@@ -62,7 +63,8 @@ internal static class ObjectTables
             Pack(type.Parts, static part => [Text(part.Name), Number(part.Type), Number(part.Modifier)]),
             Flag(type.IsNotNull), Text(type.Default),
             Pack(type.Checks, static check => [Number(check.Id), Text(check.Name), Text(check.Condition), Flag(check.IsValidated)]),
-            Collation.StoreAll(type.Parts.Select(static part => part.Collation))),
+            Collation.StoreAll(type.Parts.Select(static part => part.Collation)),
+            type.Parts is [{ Id: not null }, ..] ? Cell.Array(SqlTypes.Int8, type.PartIds.Select(static id => Number(id))) : SqlValue.Null),
         EventTrigger trigger => EventTriggerTable.RowOf(trigger),
         CollationDefinition collation => CollationTable.RowOf(collation),
         Routine routine => Row(Routines, routine, Flag(routine.IsProcedure),
@@ -86,7 +88,11 @@ internal static class ObjectTables
     {
         Labels = Unpack(row[4], static label => new EnumLabel(label[0].Integer, label[1].Text, label[2].Integer, (float)label[3].Float)),
         Parts = [.. Unpack(row[5], static part => new TypePart(part[0].Text, (uint)part[1].Integer, (int)part[2].Integer))
-            .Select((part, i) => part with { Collation = Collation.LoadAt(row[9], i) })],
+            .Select((part, i) => part with
+            {
+                Collation = Collation.LoadAt(row[9], i),
+                Id = row[10].IsNull ? null : row[10].Array.Elements[i].Integer,
+            })],
         IsNotNull = row[6].Boolean,
         Default = TextOf(row[7]),
         Checks = Unpack(row[8], static check => new DomainCheck(check[0].Integer, check[1].Text, check[2].Text, check[3].Boolean)),

@@ -55,6 +55,10 @@ internal sealed class IndexLayout
         Classes = index.Method is not { } method ? []
             : [.. index.Columns.Select((column, i) => OperatorClasses.Get(method, column.OperatorClass, Columns[i].Type))];
         DataVersion = IndexDataVersion.Of([.. Expressions, Condition], Classes.Any(static each => each.Tokens == TokenScheme.Trigrams));
+
+        // Until its rebuild, such an index is maintained as it was built. Older nodes read it, and its keys may violate the domain.
+        if (IndexDataVersion.HasDomains(DataVersion) && !IndexDataVersion.HasDomains(index.DataVersion))
+            (Expressions, Condition) = (Array.ConvertAll(Expressions, static each => each?.WithBaseTypes()), Condition?.WithBaseTypes());
         CollationVersion = IndexCollations.VersionOf(Columns.Select(static column => column.Type)
             .Concat(Expressions.Append(Condition).SelectMany(static each => each?.Types ?? [])));
         if (index.CollationVersion is not null && CollationVersion is not null && CollationVersion != index.CollationVersion)

@@ -33,7 +33,7 @@ internal sealed class CopyLoader
         plan.Types.HasUncheckedRows = true;
         _refersToItself = plan.Catalog.TreeOf(table).Exists(each => each.ForeignKeys.Any(
             key => plan.Catalog.LineOf(each).Any(own => own.Id == key.ReferencedTable)));
-        ScopeColumn[] names = [.. columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.Type, column.Modifier))];
+        ScopeColumn[] names = [.. columns.Select(each => new ScopeColumn(plan.Layout, each.Name, each.DeclaredType, each.Modifier))];
         OutputColumn[] values = [.. names.Select(
             static name => new OutputColumn(name.Name, new SlotValue(name.Type, name.Modifier, name.Slot)))];
         _lineSlot = plan.Layout.Allocate();

@@ -71,9 +71,9 @@ internal readonly record struct Datum(SqlType Type, SqlValue Value)
 {
     public static Datum Null => new(SqlTypes.Unknown, SqlValue.Null);
 
-    /// <summary>Returns the type that a value carries. A scalar keeps its domain, so that it is not checked again.</summary>
+    /// <summary>Returns the type that a value carries. Scalars and their arrays keep a domain, so they are not checked again.</summary>
     public static SqlType TypeFor(SqlType declared) =>
-        declared is { Parent: null } or { IsRow: false, Base.IsArray: false } ? declared : declared.Base;
+        declared is { Parent: null } or { IsRow: false, Base.IsArray: false } or { Element.IsRow: false } ? declared : declared.Base;
 
     public static Datum Of(string? text) => new(SqlTypes.Text, Cell.Text(text));
 }

@@ -84,6 +84,11 @@ internal sealed class BlockResult(BlockRunner runner, SqlType type, StatementRun
                     SqlState.DatatypeMismatch, "cannot return non-composite value from function returning composite type");
             if (wanted.Base.Fields is { } fields && !(wanted.IsUserDefined && value.Type == wanted))
                 RequireSame(RowShapes.Of(value).Fields!, fields, mismatch);
+
+            // The caller's plan has the old fields. Another session's change can count as later than the call, but its own cannot.
+            if (wanted.IsUserDefined && value.Type == wanted && !RowShapes.AreSame(value.Type, wanted)
+                && runner.Context.Session?.Transaction.Store is { HasChangedCatalog: true })
+                throw SqlException.NotSupported($"Returning a row of {wanted} from a call that has changed that type");
         }
 
         return Converter.Convert(value, wanted);

@@ -24,6 +24,9 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     // The texts that were extended since they were last read. The variable itself still has an earlier value.
     private Dictionary<int, StringBuilder>? _texts;
 
+    // The values as they were before DDL changed their row types. If that DDL is rolled back, a dropped field returns.
+    private Dictionary<int, (Datum Value, CatalogImage Catalog, object Result)>? _reshaped;
+
     /// <summary>The current type of each variable, which for a record is that of its value.</summary>
     public SqlType[] Types { get; } = declared.Types.AsSpan().ToArray();
 
@@ -36,6 +39,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
 
     public void Reset()
     {
+        _reshaped = null;
         (_owned, _texts) = (null, null);
         for (int slot = 0; slot < _values.Length; slot++)
         {
@@ -246,7 +250,11 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
     {
         for (int slot = 0; slot < Types.Length; slot++)
         {
-            Datum now = Converter.Follow(new Datum(Types[slot], _values[slot]), Catalog);
+            (Datum old, CatalogImage then) = _reshaped?.GetValueOrDefault(slot) is ({ } earlier, { } catalog, { } result)
+                && ReferenceEquals(result, _values[slot].Reference) ? (earlier, catalog) : (new Datum(Types[slot], _values[slot]), Catalog);
+            Datum now = Converter.Follow(old, then);
+            if (now.Value.Reference is { } reshaped && !ReferenceEquals(reshaped, old.Value.Reference))
+                (_reshaped ??= [])[slot] = (old, then, reshaped);
             (Types[slot], _values[slot]) = (now.Type, now.Value);
         }
 

@@ -28,11 +28,12 @@ internal readonly struct ValueConverter(BlockContext context)
     /// <summary>Converts a value with a declared type. If that is the wanted domain already, it is not checked again.</summary>
     /// <remarks>Even a NOT NULL domain can be NULL: after an outer join, or in a row variable that a query has found no row for.</remarks>
     public SqlValue Convert(SqlType from, SqlValue value, SqlType type, int modifier = TypeModifier.None) =>
-        type is { IsDomain: true, IsRow: false } && from == type ? value : Convert(new Datum(from.Base, value), type, modifier);
+        type is { Parent: not null, IsRow: false, Element: not { IsRow: true } } && from == type
+            ? value : Convert(new Datum(from.Base, value), type, modifier);
 
     private SqlValue ConvertOther(Datum value, SqlType type, int modifier)
     {
-        if (value.Type.IsDomain)
+        if (value.Type.Parent is not null)
             return Convert(value.Type, value.Value, type, modifier);
         if (value.Value.IsNull && type.Parent is null)
             return SqlValue.Null;
@@ -85,6 +86,8 @@ internal readonly struct ValueConverter(BlockContext context)
     private static SqlType CurrentOf(SqlType type, CatalogImage catalog)
     {
         StackGuard.Check();
+        if (type.Element is { IsUserDefined: false, Fields: not null } element)
+            return CurrentOf(element, catalog).Array;
         if (type.IsUserDefined || type.Fields is null)
             return (type.IsUserDefined ? catalog.Types.Find(type.Oid)?.WithOwn(type.OwnCollation) : null) ?? type;
         TypeField[] fields = [.. type.Fields.Select(field => field with { Type = CurrentOf(field.Type, catalog) })];
@@ -97,8 +100,7 @@ internal readonly struct ValueConverter(BlockContext context)
     public SqlValue Follow(SqlValue value, SqlType old, SqlType type, CatalogImage then)
     {
         // A column that was dropped and added again has the same name, but another id.
-        if (value.IsNull || (RowShapes.AreSame(old, type)
-            && (IdsOf(old.Element ?? old, then) ?? []).SequenceEqual(IdsOf(type.Element ?? type, context.Catalog) ?? [])))
+        if (value.IsNull || (RowShapes.AreSame(old, type) && !HasOtherIds(old, then, context.Catalog)))
             return value;
         StackGuard.Check();
         if (old.Base.Element is { } element)
@@ -112,7 +114,7 @@ internal readonly struct ValueConverter(BlockContext context)
         (IReadOnlyList<TypeField> before, IReadOnlyList<TypeField> after) = (old.Base.Fields!, type.Base.Fields!);
         int[] places = type.IsPseudo ? [.. Enumerable.Range(0, after.Count)]
             : IdsOf(old, then) is { } ids && IdsOf(type, context.Catalog) is { } now
-                ? Array.ConvertAll(now, id => Array.IndexOf(ids, id)) : MatchByName(old, type, value.Record.Values);
+                ? Array.ConvertAll(now, id => Array.IndexOf(ids, id)) : [.. after.Select(field => RowShapes.IndexOf(old, field.Name))];
         SqlValue[] values = new SqlValue[after.Count];
         for (int i = 0; i < values.Length; i++)
         {
@@ -125,26 +127,19 @@ internal readonly struct ValueConverter(BlockContext context)
         return RowShapes.CreateRow(type.Base, values);
     }
 
-    private static int[]? IdsOf(SqlType row, CatalogImage catalog) => row.Base is { IsUserDefined: true, Fields: not null }
-        && catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(row.Base.Oid), out RelationEntry? relation) && relation.Kind != 'c'
-        && relation.Columns.Select(static column => column.Name).SequenceEqual(row.Base.Fields!.Select(static field => field.Name))
-            ? [.. relation.Columns.Select(static column => column.Id)] : null;
+    private static bool HasOtherIds(SqlType old, CatalogImage then, CatalogImage now) =>
+        (old.Element ?? old) is { IsUserDefined: false, Fields: not null }
+        || old.Contains(part => IdsOf(part, then) is { } ids && IdsOf(CurrentOf(part, now), now)?.SequenceEqual(ids) == false);
 
-    // The attributes of a composite type have no ids. A new one comes last, so only there can it be mistaken for a renamed one.
-    private static int[] MatchByName(SqlType old, SqlType type, SqlValue[] values)
+    private static long[]? IdsOf(SqlType row, CatalogImage catalog)
     {
-        int[] places = [.. type.Base.Fields!.Select(field => RowShapes.IndexOf(old, field.Name))];
-        int lastKept = Array.FindLastIndex(places, static place => place >= 0);
-        for (int i = 0; i < places.Length; i++)
-        {
-            int next = i == 0 ? 0 : places[i - 1] + 1;
-            if (places[i] >= 0 || next >= values.Length || places.Contains(next) || (i > 0 && places[i - 1] < 0))
-                continue;
-            places[i] = i < lastKept || values[next].IsNull ? next
-                : throw SqlException.NotSupported($"Renaming or replacing the last attribute of {type} while a variable has a value in it");
-        }
-
-        return places;
+        if (row.Base is not { IsUserDefined: true, Fields: { } fields } type)
+            return null;
+        if ((type.Oid & CatalogTypes.RowBit) == 0)
+            return type.Definition?.PartIds;
+        return catalog.Objects.TryGetRelation(CatalogTypes.SourceOf(type.Oid), out RelationEntry? relation)
+            && relation.Columns.Select(static column => column.Name).SequenceEqual(fields.Select(static field => field.Name))
+                ? [.. relation.Columns.Select(static column => (long)column.Id)] : null;
     }
 
     /// <summary>Returns a value with one field, element or slice replaced.</summary>
@@ -201,9 +196,7 @@ internal readonly struct ValueConverter(BlockContext context)
         SqlValue before = isSlice || path.IsEmpty ? old : new ArrayElementValue(
             new ConstantValue(type, old), uppers.ConvertAll(static upper => new ConstantValue(SqlTypes.Int4, upper)))
                 .Evaluate([], context.Run);
-        SqlType array = whole.Type;
-        while (array.IsDomain)
-            array = array.Parent!;
+        SqlType array = whole.Type.Underlying;
         TypeField replaced = new(whole.Name, isSlice ? array : array.Element!, whole.Type.ModifierOr(whole.Modifier));
         return SubscriptAssignment.SetArray(
             [old, SetPart(before, replaced, path, subscripts, value), .. isSlice ? lowers : [], .. uppers], element, isSlice);

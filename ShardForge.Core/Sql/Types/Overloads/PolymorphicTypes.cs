@@ -15,6 +15,9 @@ internal static class PolymorphicTypes
     /// <summary>Returns whether a type is in the same family as a polymorphic type.</summary>
     public static bool AreRelated(SqlType polymorphic, SqlType type) => Is(type) && IsCompatible(type) == IsCompatible(polymorphic);
 
+    /// <summary>Returns whether a parameter of this type keeps the others of its family from standing for a domain.</summary>
+    public static bool NeedsBaseType(SqlType type) => IsRange(type) || IsExactRange(type) || type == SqlTypes.AnyEnum;
+
     private static bool IsRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyCompatibleRange;
 
     private static bool IsExactRange(SqlType type) => type == SqlTypes.AnyRange || type == SqlTypes.AnyMultirange;
@@ -73,7 +76,7 @@ internal static class PolymorphicTypes
                 return null;
             SqlType own = (IsArray(declared[i]) ? actual[i].Element : ownRange?.RangeElement) ?? actual[i];
             if (IsCompatible(declared[i]))
-                compatible = compatible is null ? own : CommonType.Find([compatible, own]);
+                compatible = compatible is null || (own.Parent is not null && own == compatible) ? own : CommonType.Find([compatible, own]);
             else if (element is not null && element != own)
                 return null;
             else
