@@ -102,6 +102,31 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
     }
 
     [Test]
+    public async Task A_query_that_has_written_goes_on_after_it_has_waited_for_a_leaf(
+        [Values("select in_sql()", "select in_plpgsql()", "do 'begin perform in_plpgsql(); end'",
+            "with a as (insert into other values (1) returning id), b as (insert into root values (11), (1)) table a")]
+        string write,
+        [Values("lock leaf", "create index on leaf (id)", "truncate leaf")] string ddl)
+    {
+        await using ShardForgeConnection migration = await OpenAsync(1, """
+            create table rest partition of root default;
+            create function in_sql() returns void language sql as 'insert into other values (1); insert into root values (11), (1)';
+            create function in_plpgsql() returns void language plpgsql as
+                'begin insert into other values (1); insert into root values (11), (1); end'
+            """);
+        await using ShardForgeConnection writer = await OpenAsync(2, "begin");
+        await migration.RunAsync($"begin; {ddl}");
+        (int waiter, int holder) = (await writer.PidAsync(), await migration.PidAsync());
+        Task<string> written = writer.RunAsync($"{write}; commit").StateAsync();
+        await Cluster[0].UntilBlockedAsync(waiter, holder);
+        await migration.RunAsync("commit");
+
+        Assert.That(await written, Is.EqualTo("done"));
+        Assert.That(await migration.RunAsync("select id from root where id in (1, 11) union all table other order by 1"),
+            Is.EqualTo("1 1 11"));
+    }
+
+    [Test]
     public async Task A_writer_waits_at_a_middle_table_before_it_locks_a_leaf(
         [Values("update root set n = 2", "delete from root", "select from root for update")] string write)
     {

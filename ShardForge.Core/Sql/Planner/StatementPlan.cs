@@ -25,6 +25,8 @@ namespace ShardForge.Sql.Planner;
 internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlType[] ParameterTypes, CatalogImage Catalog)
     : IRunnablePlan
 {
+    private bool? _writesPartitions;
+
     public bool IsChange => Tag != "SELECT";
 
     PlanNode IRunnablePlan.Node => Rows.Node;
@@ -76,6 +78,10 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     /// <summary>See <see cref="BindContext.TableLocks"/>. Only a statement that <see cref="Writes"/> takes these locks.</summary>
     public TableLock[] TableLocks { get; private init; } = [];
+
+    /// <summary>Whether the statement may lock partitions or child tables while it runs, also through a foreign key.</summary>
+    public bool WritesPartitions => _writesPartitions ??= Writes && Array.Exists(TableLocks, each => each.Mode == TableLockMode.RowExclusive
+        && Catalog.FindTable(each.Id) is { IsPartitioned: true } or { HasHadHeirs: true });
 
     /// <summary>For a query that reads only tables: the ranges of their rows, which a node may lease (R96). Otherwise null.</summary>
     public KeyRange[]? LeasableRows { get; private set; }

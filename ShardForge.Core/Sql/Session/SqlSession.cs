@@ -278,7 +278,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         {
             await store.BeginStatementAsync(cancellationToken, takesSnapshot: statement is not LockTable).ConfigureAwait(false);
             store.FirstAttemptAt = first ??= store.CatalogAt;
-            Action? undo = statement is Query ? null : store.SetSavepoint();
+            Action? undo = statement is Query query && query.With?.Tables.All(static each => each.Body is Query) != false
+                ? null : store.SetSavepoint();
             (object? channels, long putCount) = (UnsentMark, store.Transaction.Writes.PutCount);
             try
             {
@@ -301,8 +302,10 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public void DiscardUnsent(object? mark)
     {
         _notices?.Discard();
-        _channels?.RollbackTo(mark);
+        DiscardNotifications(mark);
     }
+
+    public void DiscardNotifications(object? mark) => _channels?.RollbackTo(mark);
 
     private async ValueTask<StatementResult> RunAsync(ScriptRun script, int index, TransactionStore store,
         CancellationToken cancellationToken)

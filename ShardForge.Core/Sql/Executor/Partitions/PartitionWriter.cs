@@ -38,7 +38,22 @@ internal sealed class PartitionWriter(CatalogImage catalog, Table table, WorkTab
     public async ValueTask LockAsync(StatementRun run)
     {
         TransactionStore store = run.Transaction;
-        await store.LockTablesAsync(this, run.Cancellation).ConfigureAwait(false);
+        int lockCount = store.Session!.TableLocks.Mark;
+        try
+        {
+            await store.LockTablesAsync(this, run.Cancellation).ConfigureAwait(false);
+        }
+        catch (StatementOutdatedException) when (!store.SkipsLocks)
+        {
+            // The lock is held now. ANALYZE, or DDL on another table, can be the cause, and needs no restart.
+            await store.RefreshCatalogAsync(run.Cancellation).ConfigureAwait(false);
+            CatalogImage now = await store.ReadCatalogAsync(run.Session.Engine.Catalogs, onlyReads: false, run.Cancellation, lockCount)
+                .ConfigureAwait(false);
+            if (now.Version != catalog.Version && !IsUnchangedIn(now))
+                throw;
+            await store.LockTablesAsync(this, run.Cancellation).ConfigureAwait(false);
+        }
+
         if (ReferenceEquals(store.Catalog, catalog) || run.Access?.TableLocks.Contains(TableLocks[0]) == true)
             return;
         CatalogImage present = await run.Session.Engine.Catalogs.ReadAsync(store, run.Cancellation).ConfigureAwait(false);

@@ -32,7 +32,7 @@ internal readonly struct SqlRoutineBody(RoutineInvocation call)
         List<SqlValue> results = [];
         if (context.Frame!.MayWrite && caller.Store is StoreView { Owner: { Session: not null } owner })
             caller = caller.With(owner);
-        for (int index = 0; index < body.Statements.Count; index++)
+        for (int index = 0, restarts = 0; index < body.Statements.Count; index++)
         {
             if (body.Statements[index] is (string text, null))
             {
@@ -45,7 +45,13 @@ internal readonly struct SqlRoutineBody(RoutineInvocation call)
             StatementPlan statement = body.Statements[index].Plan!;
             RoutineCall.CheckWrites(statement, context);
             StatementRun run = caller.ForRoutine(statement, call.Arguments, context);
-            await foreach (List<SqlValue[]> rows in ResultRows.ReadAsync(statement, run).ConfigureAwait(false))
+            if (await RoutineStatement.TryStartAsync(statement, run, restarts).ConfigureAwait(false) is not { } batches)
+            {
+                (index, restarts) = (index - 1, restarts + 1);
+                continue;
+            }
+
+            await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
             {
                 if (index < body.Statements.Count - 1 || body.Result is not { } result)
                     continue;

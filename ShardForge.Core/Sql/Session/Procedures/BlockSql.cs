@@ -177,26 +177,36 @@ internal sealed class BlockSql
         if (sql is not null && use == RowsUse.Now && FindRowChange(sql) is { } known
             && await TryChangeRowAsync(known, parsed.Text).ConfigureAwait(false) is { } changed)
             return changed;
-        BlockBinding binding;
-        do
+        for (int restarts = 0; ; restarts++)
         {
-            await BeginAsync().ConfigureAwait(false);
-            binding = Bind(parsed, sql, arguments, use);
-            if (binding.Plan!.Estimates.AffectPlan && Run.Store is { } store
-                && await binding.Plan.Estimates.RefreshAsync(store, _context.Evaluation, _context.Cancellation).ConfigureAwait(false))
-                binding = Bind(parsed, sql, arguments, use);
-            RoutineCall.CheckWrites(binding.Plan!, _context.Evaluation);
+            if (await TryStartAsync(parsed, sql, arguments, use, restarts).ConfigureAwait(false) is { } rows)
+                return rows;
         }
-        while (_store is not null && !await RoutineCall.TryLockAsync(_store, binding.Plan!, _context.Cancellation).ConfigureAwait(false));
+    }
 
+    /// <returns>Null if a table has changed, so that the statement must be planned again.</returns>
+    private async ValueTask<BlockRows?> TryStartAsync(
+        ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments, RowsUse use, int restarts)
+    {
+        await BeginAsync().ConfigureAwait(false);
+        BlockBinding binding = Bind(parsed, sql, arguments, use);
+        if (binding.Plan!.Estimates.AffectPlan && Run.Store is { } store
+            && await binding.Plan.Estimates.RefreshAsync(store, _context.Evaluation, _context.Cancellation).ConfigureAwait(false))
+            binding = Bind(parsed, sql, arguments, use);
+        RoutineCall.CheckWrites(binding.Plan!, _context.Evaluation);
+        if (_store is not null && !await RoutineCall.TryLockAsync(_store, binding.Plan!, _context.Cancellation).ConfigureAwait(false))
+            return null;
         StatementPlan plan = binding.Plan!.ConstantError is { } error ? throw error : binding.Plan;
         if (use == RowsUse.Now)
             _store?.ChooseReading(plan);
         SqlValue[] parameters = sql is null ? Array.ConvertAll(arguments, static each => each.Value)
             : _runner.Variables.Copy(binding.Slots);
         StatementRun run = use == RowsUse.Loop && Run.Store is StoreView { IsFrozen: false } view ? Run.With(view.Freeze()) : Run;
-        return RequireRows(new BlockRows(parsed.Text, binding.Shape, use == RowsUse.Cursor ? AsyncEnumerable.Empty<List<SqlValue[]>>()
-            : ResultRows.ReadAsync(plan, run.ForRoutine(plan, parameters, _context.Evaluation)))
+        IAsyncEnumerable<List<SqlValue[]>>? batches = use == RowsUse.Cursor || (use != RowsUse.Now && binding.Shape is null)
+            ? AsyncEnumerable.Empty<List<SqlValue[]>>()
+            : await RoutineStatement.TryStartAsync(plan, run.ForRoutine(plan, parameters, _context.Evaluation), restarts)
+                .ConfigureAwait(false);
+        return batches is null ? null : RequireRows(new BlockRows(parsed.Text, binding.Shape, batches)
         {
             Binding = binding,
             Parameters = parameters,
