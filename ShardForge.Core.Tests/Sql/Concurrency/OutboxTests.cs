@@ -190,7 +190,7 @@ public sealed class OutboxTests
         foreach (string text in (string[])["select ctid from t", "select ctid::text from t", "delete from t returning ctid",
             "select n from t where ctid = '(0,1)'", "create table u as select ctid as place from t", "select xmax from t",
             "create view v as select n from t order by ctid", "delete from t returning xmax", "select cmin from t",
-            "select pg_current_xact_id()::xid"])
+            "select pg_current_xact_id()::xid", "select from t where xmin::text = (txid_current() % 4294967296)::text"])
         {
             Assert.That(await db.RunAsync(text).StateAsync(), Is.EqualTo("0A000"), text);
         }

@@ -54,6 +54,9 @@ internal abstract class BindContext
     /// </summary>
     public int SideEffects { get; set; }
 
+    /// <summary>The slots of calls such as <c>txid_current()</c>, or null if there are none.</summary>
+    public HashSet<int>? TransactionIdSlots { get; set; }
+
     public bool LocksRows { get; set; }
 
     /// <summary>Whether the expression has no plan around it, so that a routine cannot run as a step before it.</summary>

@@ -297,6 +297,8 @@ internal sealed class ExpressionBinder
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
         (left, right) = (left is null ? null : Types.WithInferredType(left), Types.WithInferredType(right));
+        if (_plan.TransactionIdSlots is { } ids && left is not null)
+            SystemColumns.RefuseComparedIds(ids, name, left, right);
         ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type);
         BoundExpression value = Call(resolved, left is null ? [right] : [left, right], name.Position);
         return HstoreFunctions.Populates(resolved.Function.Extension, name.Symbol)

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
 
 namespace ShardForge.Sql.Binder;
@@ -56,6 +57,10 @@ internal sealed class ObjectFinder(BindContext plan)
     private NamedObject? FindTextSearch<T>(ObjectName name)
         where T : TextSearchObject =>
         plan.Catalog.Defined.TextSearch.Find<T>(name.Schema, name.Name, plan.Evaluation) is { } found ? NamedObject.Of(found) : null;
+
+    /// <summary>Returns the type that a name means if it has no definition of its own, as the row type of a table has not.</summary>
+    public SqlType? FindImplicitType(ObjectKind? kind, ObjectName name) =>
+        kind == ObjectKind.Type && plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { Definition: null } type ? type : null;
 
     private NamedObject? FindType(ObjectName name) => plan.Catalog.Types.Find(name, plan.SchemasOf(name)) switch
     {

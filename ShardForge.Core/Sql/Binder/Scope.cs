@@ -203,6 +203,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     /// <summary>The stored table, or null for any other relation. <see cref="SystemColumns"/> needs its key.</summary>
     public Table? Table { get; init; }
 
+    /// <summary>The primary key of a system catalog. It is empty for any other relation.</summary>
+    public IReadOnlyList<ScopeColumn> CatalogKey { get; init; } = [];
+
     public InsertedRows? Inserted { get; set; }
 
     /// <summary>Whether this is the row that the condition of a policy or trigger is about.</summary>

@@ -61,6 +61,12 @@ internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, 
     public ColumnEntry GetColumn(string name) => Columns.FirstOrDefault(column => column.Name == name)
         ?? throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{Name}\" does not exist");
 
+    public ColumnEntry GetColumn(int number) => Columns.First(column => column.Number == number);
+
+    /// <summary>The rows of <c>pg_attribute</c>, which lists a table's dropped columns too.</summary>
+    public IEnumerable<ColumnEntry> Attributes => Index is not null || Table is not { DroppedNumbers: [_, ..] numbers } ? Columns
+        : numbers.Select(number => ColumnEntry.Dropped(this, number)).Concat(Columns).OrderBy(static column => column.Number);
+
     /// <returns>The column with that id, or null if it is hidden or was dropped.</returns>
     public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Id == id);
 }
@@ -75,7 +81,9 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
     /// <summary>
     /// The id by which privileges, comments and views refer to the column. It does not change when other columns are dropped.
     /// </summary>
-    public int Id => Column?.Id ?? Number;
+    public int Id => Column?.Id ?? (IsDropped ? -Number : Number);
+
+    public bool IsDropped { get; private init; }
 
     /// <summary>The type modifier. A column of a domain type has none of its own.</summary>
     public int Modifier { get; } = Type.Parent is null ? Modifier : TypeModifier.None;
@@ -93,6 +101,9 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
 
     /// <summary>The sequence of an identity or serial column.</summary>
     public RelationEntry? Sequence { get; init; }
+
+    public static ColumnEntry Dropped(RelationEntry table, int number) =>
+        new(table, number, $"........pg.dropped.{number}........", SqlTypes.Int4, TypeModifier.None, IsNotNull: false) { IsDropped = true };
 }
 
 /// <summary>

@@ -209,7 +209,7 @@ internal sealed class CatalogObjects
         { Table = table, View = view, HasReferences = table.ForeignKeys.Count > 0 || _image.IsReferenced(table.Id) });
         Sequence[] owned = [.. _image.SequencesOf(table.Id)];
         entry.Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select((column, i) =>
-            new ColumnEntry(entry, i + 1, column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
+            new ColumnEntry(entry, table.NumberOfColumn(i), column.Name, column.DeclaredType, column.Modifier, column.IsNotNull, column)
             {
                 Default = DefaultOf(column),
                 Generated = column.Generated is { } text ? WithTypeOf(column, text) : null,

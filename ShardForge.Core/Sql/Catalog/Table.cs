@@ -28,6 +28,9 @@ internal sealed record Table
     /// <summary>The columns in the order of <c>select *</c>, followed by the hidden columns.</summary>
     public required IReadOnlyList<Column> Columns { get; init; }
 
+    /// <summary>The numbers (<c>attnum</c>) of the dropped columns, in ascending order. The other columns skip them.</summary>
+    public IReadOnlyList<int> DroppedNumbers { get; init; } = [];
+
     /// <summary>The indexes. The first is the primary key, whose entries are the rows themselves.</summary>
     public required IReadOnlyList<TableIndex> Indexes { get; init; }
 
@@ -122,6 +125,15 @@ internal sealed record Table
         }
 
         return -1;
+    }
+
+    /// <summary>Returns the number by which clients know a visible column.</summary>
+    public int NumberOfColumn(int ordinal)
+    {
+        int number = ordinal + 1;
+        for (int i = 0; i < DroppedNumbers.Count && DroppedNumbers[i] <= number; i++)
+            number++;
+        return number;
     }
 
     public int IndexOfColumn(int id)

@@ -76,7 +76,7 @@ internal sealed class RelationBinder(PlanContext plan)
         FromBinder.CheckAliases(source.Alias, known?.Length ?? columns.Count(static column => !column.IsHidden), source.Alias?.Name
             ?? source.Name.Name);
         ScopeColumn[] bound = new ScopeColumn[columns.Count];
-        int number = 0;
+        Table? table = plan.Catalog.FindTable(relation);
         foreach ((int index, Column column) in columns.Index())
         {
             int place = known is null ? index : Array.FindIndex(known, each => each.Column == column.Id);
@@ -85,7 +85,7 @@ internal sealed class RelationBinder(PlanContext plan)
             {
                 IsHidden = column.IsHidden || place < 0,
                 IsNewerThanView = place < 0 && !column.IsHidden,
-                Origin = column.IsHidden ? default : new ColumnOrigin(Oids.Of(relation), ++number),
+                Origin = column.IsHidden ? default : new ColumnOrigin(Oids.Of(relation), table?.NumberOfColumn(index) ?? index + 1),
             };
         }
 

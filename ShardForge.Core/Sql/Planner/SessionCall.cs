@@ -38,6 +38,8 @@ internal static class SessionCall
                 : new SessionCallNode(call.Name.Name, cast, slot),
             [new OutputColumn(call.Name.Name, value)], IsCorrelated: function.Function.Volatility == Volatility.Volatile);
         int result = plan.Layout.Allocate();
+        if (isOfTransactions)
+            (plan.TransactionIdSlots ??= []).Add(result);
         scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
         return new SlotValue(function.Result, TypeModifier.None, result);
     }

@@ -244,6 +244,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
             && FunctionCatalog.BuiltIn.GetFunctions(name) is [{ Kind: FunctionKind.Set }, ..])
         {
             BoundExpression[] arguments = [.. function.Arguments.Select(argument => plan.Expressions.Bind(argument.Value, scope))];
+            using CastTable.Scope casts = CastTable.Include(plan.Operators.ImplicitCasts);
             ResolvedFunction resolved = OverloadResolver.ResolveFunction(
                 FunctionCatalog.BuiltIn, name, Array.ConvertAll(arguments, static argument => argument.Type), function.Position);
             (resolved, arguments) = PolymorphicDomains.Apply(plan, resolved, arguments);

@@ -4,7 +4,9 @@ namespace ShardForge.Sql.Syntax;
 /// <remarks>The limits apply to new statements and definitions. A stored definition that exceeds them stays usable.</remarks>
 internal static class SizeLimits
 {
-    private const int TableColumnsMax = 1_600, RowEntriesMax = 1_664, KeyColumnsMax = 32, ArgumentsMax = 100, DimensionsMax = 6;
+    public const int TableColumnsMax = 1_600;
+
+    private const int RowEntriesMax = 1_664, KeyColumnsMax = 32, ArgumentsMax = 100, DimensionsMax = 6;
 
     // A quarter of PostgreSQL's limit, because an element takes 16 bytes here.
     private const int ElementsMax = 0x1FFFFFF;

@@ -78,10 +78,11 @@ internal static class NumericText
         if (exponentAt >= 0)
         {
             ReadOnlySpan<char> digits = rest[(exponentAt + 1)..];
-            if (digits.Length == 0 || !int.TryParse(digits, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out exponent))
+            ReadOnlySpan<char> size = digits is ['+' or '-', ..] ? digits[1..] : digits;
+            if (size.IsEmpty || size.ContainsAnyExceptInRange('0', '9'))
                 return false;
-            if (exponent is > ExponentMax or < -ExponentMax)
-                throw SqlNumeric.Overflow();
+            if (!int.TryParse(digits, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out exponent))
+                exponent = int.MaxValue;
             rest = rest[..exponentAt];
         }
 
@@ -89,6 +90,8 @@ internal static class NumericText
         string all = point < 0 ? rest.ToString() : string.Concat(rest[..point], rest[(point + 1)..]);
         if (all.Length == 0 || all.AsSpan().ContainsAnyExceptInRange('0', '9'))
             return false;
+        if (exponent is > ExponentMax or < -ExponentMax)
+            throw SqlNumeric.Overflow();
         value = FromDigits(all, (point < 0 ? 0 : rest.Length - point - 1) - exponent, isNegative);
         return true;
     }

@@ -64,6 +64,11 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["max_wal_senders"] = "0",
         ["max_replication_slots"] = "0",
         ["archive_mode"] = "off",
+        ["autovacuum"] = "on",
+        ["reserved_connections"] = "0",
+        ["superuser_reserved_connections"] = "0",
+        ["track_activities"] = "on",
+        ["track_counts"] = "on",
 
         // This is the unit of pg_class.relpages.
         ["block_size"] = "8192",
@@ -106,7 +111,8 @@ internal sealed class SessionSettings(DatabaseId database = default)
         "in_hot_standby", "integer_datetimes", "is_superuser", "max_identifier_length", "scram_iterations", "server_encoding",
         "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions", "wal_level",
         "shared_preload_libraries", "data_checksums", "max_function_args", "max_wal_senders", "track_commit_timestamp",
-        "max_replication_slots", "archive_mode", "block_size",
+        "max_replication_slots", "archive_mode", "block_size", "autovacuum", "reserved_connections", "superuser_reserved_connections",
+        "track_activities", "track_counts",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);

@@ -25,6 +25,8 @@ internal sealed class CommentRunner(DdlContext context)
 
         bool isPart = comment.Kind is ObjectKind.Column or ObjectKind.Constraint or ObjectKind.Trigger or ObjectKind.Policy
             or ObjectKind.Rule;
+        if (context.Finder.FindImplicitType(comment.Kind, comment.Name) is not null)
+            throw SqlException.NotSupported("A comment on a built-in type, an array type or the row type of a table");
         NamedObject target = context.Finder.GetOwn(isPart ? ObjectKind.Table : comment.Kind, comment.Name);
         if (comment.Kind == ObjectKind.Table && target.Kind != ObjectKind.Table)
             throw ObjectFinder.WrongKind(comment.Kind, comment.Name);

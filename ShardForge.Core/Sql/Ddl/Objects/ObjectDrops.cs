@@ -32,6 +32,12 @@ internal sealed class ObjectDrops(DdlContext context)
         List<NamedObject> targets = [];
         foreach (ObjectName name in drop.Names)
         {
+            if (context.Finder.FindImplicitType(drop.Kind, name) is { } type)
+            {
+                string user = !type.IsUserDefined ? "the database system" : type.IsArray ? $"type {type.Element}" : $"table {type}";
+                throw new SqlException(SqlState.DependentObjectsStillExist, $"cannot drop type {type} because {user} requires it");
+            }
+
             if (context.Finder.Find(drop.Kind, name) is not { } target)
             {
                 SqlException missing = context.Finder.Missing(drop.Kind, name);

@@ -51,6 +51,8 @@ internal sealed class GrantRunner(DdlContext context)
             throw SqlException.NotSupported("A privilege on a built-in function", name.Position);
         }
 
+        if (context.Finder.FindImplicitType(grant.Kind, name) is not null)
+            throw SqlException.NotSupported("A privilege on a built-in type, an array type or the row type of a table");
         NamedObject found = context.Finder.Get(grant.IsAllInSchema ? ObjectKind.Schema : grant.Kind!.Value, name);
         if (!grant.IsAllInSchema)
             return found.Relation?.Kind is 'i' or 'c' || found.Kind is ObjectKind.Role or ObjectKind.Extension

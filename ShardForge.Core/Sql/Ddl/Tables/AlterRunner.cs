@@ -246,6 +246,9 @@ internal sealed class AlterRunner(DdlContext context)
         {
             Columns = [.. table.Columns.Take(table.Columns.Count - hidden), column, .. table.Columns.Skip(table.Columns.Count - hidden)],
             NextPartId = table.NextPartId + 1,
+
+            // PostgreSQL refuses the column once all numbers are used up. Released versions count only the columns that are left.
+            DroppedNumbers = table.NumberOfColumn(table.Columns.Count - hidden) > SizeLimits.TableColumnsMax ? [] : table.DroppedNumbers,
         };
         TableBuilder.RequirePlainSources(changed);
         int place = table.Columns.Count - hidden;
@@ -330,6 +333,7 @@ internal sealed class AlterRunner(DdlContext context)
         return Replace(table, changed with
         {
             Columns = [.. table.Columns.Where(column => column.Id != id)],
+            DroppedNumbers = [.. table.DroppedNumbers.Append(table.NumberOfColumn(ordinal)).Order()],
             Indexes = [.. changed.Indexes.Where(index => !gone.Contains(index))],
             Checks = [.. table.Checks.Where(check => !ExpressionColumns.Mentions(check.Condition, drop.Column))],
             Statistics = [.. table.Statistics.Where(each => !each.DependsOn(table.Columns[ordinal]))],

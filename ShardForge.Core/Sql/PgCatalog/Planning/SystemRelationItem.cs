@@ -40,9 +40,24 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
                 column.Modifier))];
         if (!relation.IsView)
             columns = [.. columns, ScopeColumn.OfSystem(plan.Layout, "tableoid", SqlTypes.Oid)];
-        return new SystemRelationItem(relation,
-            new ScopeTable(source.Alias?.Name ?? name, columns) { Schema = source.Alias is null ? relation.Schema : null });
+        return new SystemRelationItem(relation, new ScopeTable(source.Alias?.Name ?? name, columns)
+        {
+            Schema = source.Alias is null ? relation.Schema : null,
+            CatalogKey = relation.IsView ? [] : [.. columns.SkipLast(1).Where((_, i) => IsInKey(name, relation.Columns[i].Name))],
+        });
     }
+
+    private static bool IsInKey(string catalog, string column) => catalog switch
+    {
+        "pg_attribute" => column is "attrelid" or "attnum",
+        "pg_db_role_setting" => column is "setdatabase" or "setrole",
+        "pg_description" or "pg_shdescription" or "pg_init_privs" or "pg_seclabel" or "pg_shseclabel" =>
+            column is "objoid" or "classoid" or "objsubid" or "provider",
+        "pg_inherits" => column is "inhrelid" or "inhseqno",
+        "pg_statistic" => column is "starelid" or "staattnum" or "stainherit",
+        "pg_ts_config_map" => column is "mapcfg" or "maptokentype" or "mapseqno",
+        _ => column is "oid" or "aggfnoid" or "ftrelid" or "indexrelid" or "partrelid" or "rngtypid" or "seqrelid",
+    };
 
     // The views of pg_stat_statements are built in, but tools look for them in the schema in which the extension was created.
     private static bool IsOfExtension(PlanContext plan, string schema, string name) =>

@@ -100,11 +100,11 @@ internal static class InformationConstraints
     private static IEnumerable<Part> UsedColumns(ServerView server) => server.Objects.Constraints
         .Where(static rule => rule.Kind != 'x').SelectMany(static rule =>
             (rule.Referenced is null ? rule.Columns : rule.ReferencedColumns).Select(number =>
-            new Part(rule.Referenced ?? rule.Relation, rule, (rule.Referenced ?? rule.Relation).Columns[number - 1])));
+            new Part(rule.Referenced ?? rule.Relation, rule, (rule.Referenced ?? rule.Relation).GetColumn(number))));
 
     private static int PlaceIn(RelationEntry index, int number)
     {
-        int id = index.Owner!.Columns[number - 1].Column!.Id;
+        int id = index.Owner!.GetColumn(number).Column!.Id;
         return 1 + index.Index!.Columns.TakeWhile(part => part.ColumnId != id).Count();
     }
 
@@ -118,5 +118,5 @@ internal static class InformationConstraints
 
     private static IEnumerable<Part> Columns(ServerView server) => server.Objects.Constraints
         .Where(static rule => rule.Kind is not ('c' or 'x')).SelectMany(static rule =>
-            rule.Columns.Select((number, i) => new Part(rule.Relation, rule, rule.Relation.Columns[number - 1], i + 1)));
+            rule.Columns.Select((number, i) => new Part(rule.Relation, rule, rule.Relation.GetColumn(number), i + 1)));
 }

@@ -51,7 +51,7 @@ internal static class ObjectRelations
                     && PartitionRelations.PartitionsOf(relation, catalog).Any())),
             ["relpartbound"] = static relation =>
                 Text(relation is { Index: null, Table.Parent: not 0 } ? PartitionRelations.BoundOf(relation) : null),
-            ["relnatts"] = static relation => Number(relation.Columns.Count),
+            ["relnatts"] = static relation => Number(relation.Attributes.Count()),
             ["relchecks"] = static relation => Number(relation.Kind == 'r' ? relation.Table?.Checks.Count ?? 0 : 0),
             ["relispopulated"] = static relation => Flag(relation.View?.IsPopulated != false),
             ["relreplident"] = static relation => Letter(relation is { Index: null, Table: { } table } ? (char)table.ReplicaIdentity : 'n'),
@@ -63,12 +63,13 @@ internal static class ObjectRelations
             .With("relforcerowsecurity",
                 static (relation, context) => Flag(RowRuleRelations.Has(relation, context, static rules => rules.ForcesRowSecurity))),
         ["pg_attribute"] = new SystemRows<ColumnEntry>(
-            static server => server.Objects.Relations.SelectMany(static relation => relation.Columns))
+            static server => server.Objects.Relations.SelectMany(static relation => relation.Attributes))
         {
             IsCached = true,
             ["attrelid"] = static column => Number(column.Relation.Oid),
             ["attname"] = static column => Text(column.Name),
-            ["atttypid"] = static column => Number(column.Type.Oid),
+            ["atttypid"] = static column => Number(column.IsDropped ? 0 : column.Type.Oid),
+            ["attisdropped"] = static column => Flag(column.IsDropped),
             ["attlen"] = static column => Number(column.Type.Length),
             ["attnum"] = static column => Number(column.Number),
             ["attcacheoff"] = static _ => Number(-1),
@@ -91,7 +92,7 @@ internal static class ObjectRelations
             }),
             ["attislocal"] = static column => Flag(PartitionRelations.IsLocal(column)),
             ["attinhcount"] = static column => Number(PartitionRelations.CountParents(column)),
-            ["attstattarget"] = static column => Number(column.Column?.Settings.StatisticsTarget
+            ["attstattarget"] = static column => Number(column.IsDropped ? 0 : column.Column?.Settings.StatisticsTarget
                 ?? column.Relation.Index?.StatisticsTargets.Skip(column.Number - 1).FirstOrDefault(-1) ?? -1),
         }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
             .With("attacl", static (column, context) =>

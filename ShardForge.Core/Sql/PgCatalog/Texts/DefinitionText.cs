@@ -30,7 +30,7 @@ internal static class DefinitionText
     }
 
     private static string ListOf(RelationEntry table, IEnumerable<int> numbers) =>
-        string.Join(", ", numbers.Select(number => Identifiers.Quote(table.Columns[number - 1].Name)));
+        string.Join(", ", numbers.Select(number => Identifiers.Quote(table.GetColumn(number).Name)));
 
     private static string OfForeignKey(ConstraintEntry constraint, ForeignKey key, string columns, EvaluationContext context)
     {

@@ -65,6 +65,8 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
     /// </summary>
     private bool IsDetermined(SlotValue slot)
     {
+        if (groups is not null && scope.Tables.Find(each => Owns(each, slot.Slot)) is { CatalogKey: [_, ..] columns })
+            return columns.All(key => groups.Common.OfType<SlotValue>().Any(group => group.Slot == key.UsedSlot));
         TableItem? owner = Flatten(items).FirstOrDefault(item => Owns(item.Names, slot.Slot));
 
         // As in PostgreSQL, the key of a parent counts for its children too, although it is not unique among them.

@@ -62,6 +62,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
     public (RoutineInstance Instance, BoundExpression[] Inputs)? Resolve(IReadOnlyList<Routine> routines, Scope scope,
         out ResolvedFunction resolved)
     {
+        using CastTable.Scope casts = CastTable.Include(plan.Operators.ImplicitCasts);
         IReadOnlyList<SqlFunction> builtIn = call.Name.Schema is null ? FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name) : [];
         SqlType[] types = Array.ConvertAll(arguments, static argument => argument.Type);
         if (call.IsStored && OverloadResolver.CanResolve(builtIn, types))

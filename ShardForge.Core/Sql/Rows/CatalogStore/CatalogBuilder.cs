@@ -251,6 +251,7 @@ internal sealed class CatalogBuilder
             Parent = row[12].Integer,
             Bound = SettingCells.ToBound(row[13]),
             NumberedParents = [row[14].Integer, .. row[16].IsNull ? [] : row[16].Array.Elements.Select(static parent => parent.Integer)],
+            DroppedNumbers = row[17].IsNull ? [] : Array.ConvertAll(row[17].Array.Elements, static number => (int)number.Integer),
             HasHadHeirs = row[15].Boolean,
             Oid = row[5].Integer,
             Columns = [.. columns],

@@ -53,7 +53,9 @@ internal static class CatalogRows
             SqlValue.From((long)table.Strategy), SqlValue.From(table.Parent), SettingCells.Of(table.Bound),
             SqlValue.From(table.NumberedParents is [var first, ..] ? first : 0), SqlValue.From(table.HasHadHeirs),
             table.NumberedParents is [_, _, ..]
-                ? Cell.Array(SqlTypes.Int8, table.NumberedParents.Skip(1).Select(SqlValue.From)) : SqlValue.Null);
+                ? Cell.Array(SqlTypes.Int8, table.NumberedParents.Skip(1).Select(SqlValue.From)) : SqlValue.Null,
+            table.DroppedNumbers is [] ? SqlValue.Null
+                : Cell.Array(SqlTypes.Int4, table.DroppedNumbers.Select(static number => Cell.Number(number))));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];

@@ -48,7 +48,8 @@ internal static class SystemTables
         ("epoch", SqlTypes.Uuid), ("oid", SqlTypes.Int8), ("storage", SqlTypes.Int8), ("options", SqlTypes.Text.Array),
         ("is_unlogged", SqlTypes.Boolean), ("replica_identity", SqlTypes.Int2), ("statistics", SettingCells.StatisticsType),
         ("strategy", SqlTypes.Int2), ("parent", SqlTypes.Int8), ("bound", StoredLists.ListOf(SqlTypes.Int2, SqlTypes.Bytea)),
-        ("inherits", SqlTypes.Int8), ("has_had_heirs", SqlTypes.Boolean), ("also_inherits", SqlTypes.Int8.Array));
+        ("inherits", SqlTypes.Int8), ("has_had_heirs", SqlTypes.Boolean), ("also_inherits", SqlTypes.Int8.Array),
+        ("dropped_numbers", SqlTypes.Int4.Array));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),

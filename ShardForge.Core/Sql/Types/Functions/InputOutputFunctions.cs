@@ -1,3 +1,4 @@
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types.Overloads;
 
@@ -18,14 +19,26 @@ internal static class InputOutputFunctions
         }
 
         foreach (SqlType type in (SqlType[])[SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Char, SqlTypes.VarChar, SqlTypes.Numeric,
-            SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz])
+            SqlTypes.Time, SqlTypes.TimeTz, SqlTypes.Timestamp, SqlTypes.TimestampTz, SqlTypes.Interval])
         {
             catalog.Add($"{type.Name}typmodin(cstring[]) int4", (arguments, context) =>
             {
                 int[] numbers = Array.ConvertAll(
                     arguments[0].Array.Elements, each => (int)SqlTypes.Int4.Format.Parse(each.IsNull ? "" : each.Text, context).Integer);
-                return Cell.Number(TypeModifier.Encode(type, new TypeReference(0, new ObjectName(0, null, type.Name), numbers, 0)));
+                TypeReference written =
+                    new(0, new ObjectName(0, null, type.Name), type == SqlTypes.Interval ? [.. numbers.Skip(1)] : numbers, 0);
+                return Cell.Number(
+                    TypeModifier.Encode(type, type == SqlTypes.Interval ? written with { IntervalFields = FieldsOf(numbers) } : written));
             });
         }
     }
+
+    // The first number is the mask of the fields, from YEAR to SECOND.
+    private static IntervalFields FieldsOf(int[] numbers) => numbers switch
+    {
+        [short.MaxValue, ..] and { Length: <= 2 } => IntervalFields.All,
+        [2 or 4 or 6 or 8 or 1_024 or 1_032 or 2_048 or 3_072 or 3_080 or 4_096 or 6_144 or 7_168 or 7_176, ..] and { Length: <= 2 } =>
+            (IntervalFields)numbers[0],
+        _ => throw new SqlException(SqlState.InvalidParameterValue, "invalid INTERVAL type modifier"),
+    };
 }

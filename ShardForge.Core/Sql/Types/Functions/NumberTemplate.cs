@@ -184,6 +184,9 @@ internal sealed class NumberTemplate
         int place = 0;
         int fractionPlace = 0;
         bool isBehindPoint = false;
+
+        // A whole number has no point, unless it overflows. Programs find the decimal separator with to_char(1, 'D').
+        bool hasPoint = (_fractionPlaces > 0 || whole is [] or ['#', ..]) && !whole.AsSpan().ContainsAny('N', 'I');
         foreach ((int at, string piece) in _pieces.Index())
         {
             switch (piece)
@@ -208,7 +211,7 @@ internal sealed class NumberTemplate
                     place++;
                     break;
                 case "." or "D":
-                    text.Append(pending).Append(_fractionPlaces > 0 && !whole.AsSpan().ContainsAny('N', 'I') ? "." : "");
+                    text.Append(pending).Append(hasPoint ? "." : "");
                     pending = "";
                     isBehindPoint = true;
                     break;
