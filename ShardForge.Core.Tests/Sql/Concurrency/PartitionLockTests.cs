@@ -126,6 +126,33 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
             Is.EqualTo("1 1 11"));
     }
 
+    [TestCase("insert into root values (11), (1)")]
+    [TestCase("do 'begin insert into root values (11), (1); end'")]
+    [TestCase("do 'begin delete from other; end'")]
+    public async Task A_restarted_statement_finds_no_setting_or_lock_of_its_first_attempt(string write)
+    {
+        await using ShardForgeConnection migration = await OpenAsync(1, """
+            create table rest partition of root default; insert into other values (1); insert into root values (2, 1);
+            alter table root add foreign key (n) references other on delete cascade;
+            create function once() returns trigger language plpgsql as $$ begin
+                if current_setting('app.done', true) is distinct from 'yes' then insert into parent values (1); end if;
+                perform set_config('app.done', 'yes', true), pg_advisory_lock(tg_relid::bigint); return null; end $$;
+            create trigger once before insert on root execute function once();
+            create trigger once before delete on other execute function once()
+            """);
+        await using ShardForgeConnection writer = await OpenAsync(2, "begin");
+        await migration.RunAsync("begin; create index on leaf (id)");
+        (int waiter, int holder) = (await writer.PidAsync(), await migration.PidAsync());
+        Task<string> written = writer.RunAsync($"{write}; commit").StateAsync();
+        await Cluster[0].UntilBlockedAsync(waiter, holder);
+        await migration.RunAsync("commit");
+
+        Assert.That(await written, Is.EqualTo("done"));
+        Assert.That(await writer.RunAsync("select count(*) from parent"), Is.EqualTo("1"));
+        Assert.That(await writer.RunAsync("select count(*) from unnest('{root,root,other,other}'::regclass[]) r "
+            + "where pg_advisory_unlock(r::oid::bigint)"), Is.EqualTo("1"));
+    }
+
     [Test]
     public async Task A_writer_waits_at_a_middle_table_before_it_locks_a_leaf(
         [Values("update root set n = 2", "delete from root", "select from root for update")] string write)

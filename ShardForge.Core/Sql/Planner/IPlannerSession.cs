@@ -10,10 +10,8 @@ internal interface IPlannerSession : IExecutorSession
 {
     StatisticsCache Statistics { get; }
 
-    /// <summary>The current position in the pending notifications.</summary>
-    object? UnsentMark { get; }
-
-    void DiscardNotifications(object? mark);
+    /// <summary>Returns the action that takes back what a statement has done to the session, before that statement restarts.</summary>
+    Action RememberForRestart();
 
     /// <summary>Applies a routine's SET clauses to the session and to a context, and returns the action that ends them.</summary>
     Action ApplySettings(Routine routine, ref EvaluationContext context);

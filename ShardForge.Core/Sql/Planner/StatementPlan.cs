@@ -81,7 +81,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     /// <summary>Whether the statement may lock partitions or child tables while it runs, also through a foreign key.</summary>
     public bool WritesPartitions => _writesPartitions ??= Writes && Array.Exists(TableLocks, each => each.Mode == TableLockMode.RowExclusive
-        && Catalog.FindTable(each.Id) is { IsPartitioned: true } or { HasHadHeirs: true });
+        && (Catalog.FindTable(each.Id) is { IsPartitioned: true } or { HasHadHeirs: true } || Catalog.IsReferenced(each.Id)));
 
     /// <summary>For a query that reads only tables: the ranges of their rows, which a node may lease (R96). Otherwise null.</summary>
     public KeyRange[]? LeasableRows { get; private set; }

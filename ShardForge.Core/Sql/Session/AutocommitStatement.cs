@@ -22,6 +22,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
     private TransactionStore? _store;
+    private readonly long _takenLocks = session.Locks.TakenCount;
     private bool _startsAtLastKnown;
     private byte[]? _guessedRow;
 
@@ -77,6 +78,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         }
 
         session.DiscardUnsent(mark: null);
+        session.Locks.UndoTakenSince(_takenLocks);
         script.RestoreSettings();
         try
         {

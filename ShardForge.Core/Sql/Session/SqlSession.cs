@@ -280,7 +280,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             store.FirstAttemptAt = first ??= store.CatalogAt;
             Action? undo = statement is Query query && query.With?.Tables.All(static each => each.Body is Query) != false
                 ? null : store.SetSavepoint();
-            (object? channels, long putCount) = (UnsentMark, store.Transaction.Writes.PutCount);
+            (RestartPoint before, long putCount) = (new(this), store.Transaction.Writes.PutCount);
             try
             {
                 return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
@@ -290,7 +290,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             {
                 Tally.Retries++;
                 undo?.Invoke();
-                DiscardUnsent(channels);
+                before.Restore();
             }
         }
     }
@@ -304,6 +304,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         _notices?.Discard();
         DiscardNotifications(mark);
     }
+
+    public Action RememberForRestart() => new RestartPoint(this).Restore;
 
     public void DiscardNotifications(object? mark) => _channels?.RollbackTo(mark);
 

@@ -14,6 +14,8 @@ internal sealed class SessionNotices(SessionSettings settings)
     // The notices of functions, which the threads of a pushed-down scan may call for each row.
     private ShardForgeNotice[] _ofFunctions = [];
 
+    public long AddedCount { get; private set; }
+
     /// <summary>The callback that delivers notices, or null if the client does not want any.</summary>
     public Action<ShardForgeNotice>? Receiver { get; set; }
 
@@ -30,6 +32,7 @@ internal sealed class SessionNotices(SessionSettings settings)
         if (Receiver is null || (notice.Severity != "INFO" && RankOf(notice.Severity) < RankOf(settings.Get("client_min_messages"))))
             return;
         (_waiting ??= []).Add(notice);
+        AddedCount++;
         if (_waiting.Count == WaitingMax)
             Deliver();
     }
@@ -44,6 +47,14 @@ internal sealed class SessionNotices(SessionSettings settings)
     }
 
     public void Discard() => (_waiting, _ofFunctions) = (null, []);
+
+    /// <summary>Discards the undelivered notices that were added since <see cref="AddedCount"/> had a value.</summary>
+    public void DiscardSince(long mark)
+    {
+        int count = (int)Math.Min(AddedCount - mark, _waiting?.Count ?? 0);
+        _waiting?.RemoveRange(_waiting.Count - count, count);
+        AddedCount = mark;
+    }
 
     public void Deliver()
     {

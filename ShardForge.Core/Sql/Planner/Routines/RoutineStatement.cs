@@ -21,7 +21,7 @@ internal static class RoutineStatement
     private static async ValueTask<IAsyncEnumerable<List<SqlValue[]>>?> TryRunAsync(StatementPlan plan, StatementRun run)
     {
         IPlannerSession session = run.Context.Server!.SessionAs<IPlannerSession>();
-        (Action undo, object? notifications) = (run.Transaction.SetSavepoint(), session.UnsentMark);
+        Action undo = run.Transaction.SetSavepoint() + session.RememberForRestart();
         IAsyncEnumerator<List<SqlValue[]>> batches =
             RowBuffer.ReadAllFirstAsync(ResultRows.ReadAsync(plan, run), run).GetAsyncEnumerator(CancellationToken.None);
         try
@@ -31,7 +31,6 @@ internal static class RoutineStatement
         catch (StatementOutdatedException)
         {
             undo();
-            session.DiscardNotifications(notifications);
             return null;
         }
     }

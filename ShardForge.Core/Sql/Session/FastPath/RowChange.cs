@@ -89,7 +89,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         store.ChooseLocking(plan);
         Action? undo = unconfirmed is not null || _hasReferences ? store.SetSavepoint() : null;
         SharedKey.Newest version = unconfirmed is null ? default : session.Engine.Catalogs.Version.AskNewest(session.Engine.Client.Context);
-        object? unsent = session.UnsentMark;
+        RestartPoint before = new(session);
         StatementResult? result = null;
         try
         {
@@ -114,7 +114,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         }
 
         undo?.Invoke();
-        session.DiscardUnsent(unsent);
+        before.Restore();
         return null;
 
         async ValueTask<bool> IsConfirmedAsync() =>

@@ -265,7 +265,7 @@ internal sealed class BlockSql
     {
         (TransactionStore store, StatementPlan plan) = (_store!, binding.Plan!);
         store.ChooseReading(plan);
-        Action? undo = binding.Change!.HasReferences ? store.SetSavepoint() : null;
+        Action? undo = binding.Change!.HasReferences ? store.SetSavepoint() + Session.RememberForRestart() : null;
         StatementRun run = Run.ForRoutine(plan, _runner.Variables.Copy(binding.Slots), _context.Evaluation);
         try
         {

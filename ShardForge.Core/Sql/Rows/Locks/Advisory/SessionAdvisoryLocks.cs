@@ -23,10 +23,16 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
         public NodeLease Lease { get; } = lease;
 
-        public int SessionCount { get; set; }
+        /// <summary>The <see cref="TakenCount"/> of each request at session level that is not released yet.</summary>
+        public Stack<long> Takes { get; set; } = [];
+
+        public int SessionCount => Takes.Count;
 
         public bool IsOfTransaction { get; set; }
     }
+
+    /// <summary>The number of requests at session level that have ever been granted.</summary>
+    public long TakenCount { get; private set; }
 
     public bool HoldsAny => _held.Count > 0;
 
@@ -66,7 +72,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         }
 
         if (!isOfTransaction)
-            held.SessionCount++;
+            held.Takes.Push(++TakenCount);
         else if (!held.IsOfTransaction)
             _ofTransaction.Add(held);
         held.IsOfTransaction |= isOfTransaction;
@@ -83,7 +89,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             return false;
         }
 
-        held.SessionCount--;
+        held.Takes.Pop();
         ReleaseUnused([held]);
         await Released.ConfigureAwait(false);
         return true;
@@ -93,9 +99,23 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public ValueTask ReleaseAllAsync()
     {
         foreach (HeldLock held in _held.Values)
-            held.SessionCount = 0;
+            held.Takes.Clear();
         ReleaseUnused(_held.Values);
         return new(Released);
+    }
+
+    /// <summary>Takes back the requests since <see cref="TakenCount"/> had a value, because their statement will repeat them.</summary>
+    public void UndoTakenSince(long mark)
+    {
+        if (mark == TakenCount)
+            return;
+        foreach (HeldLock held in _held.Values)
+        {
+            while (held.Takes.TryPeek(out long number) && number > mark)
+                held.Takes.Pop();
+        }
+
+        ReleaseUnused(_held.Values);
     }
 
     /// <summary>Returns what a savepoint has to remember for <see cref="ReleaseSinceAsync"/>.</summary>
@@ -126,7 +146,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public void EndSession()
     {
         foreach (HeldLock held in _held.Values)
-            (held.SessionCount, held.IsOfTransaction) = (0, false);
+            (held.Takes, held.IsOfTransaction) = ([], false);
         _ofTransaction.Clear();
         ReleaseUnused(_held.Values);
     }

@@ -1,0 +1,20 @@
+using ShardForge.Sql.Catalog.Sessions;
+
+namespace ShardForge.Sql.Session;
+
+/// <summary>The state of a session before a statement that may restart. The next attempt must find no trace of the last.</summary>
+/// <remarks>A trigger that notes its work in a setting would otherwise skip it, and an advisory lock would be held twice.</remarks>
+internal readonly struct RestartPoint(SqlSession session)
+{
+    private readonly SessionSettings.State _settings = session.Settings.Current;
+    private readonly object? _notifications = session.UnsentMark;
+    private readonly long _notices = session.Notices.AddedCount, _locks = session.Locks.TakenCount;
+
+    public void Restore()
+    {
+        session.Settings.Current = _settings;
+        session.DiscardNotifications(_notifications);
+        session.Notices.DiscardSince(_notices);
+        session.Locks.UndoTakenSince(_locks);
+    }
+}
