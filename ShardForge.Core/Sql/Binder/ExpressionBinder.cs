@@ -299,8 +299,9 @@ internal sealed class ExpressionBinder
         (left, right) = (left is null ? null : Types.WithInferredType(left), Types.WithInferredType(right));
         if (_plan.TransactionIdSlots is { } ids && left is not null)
             SystemColumns.RefuseComparedIds(ids, name, left, right);
-        ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type);
-        BoundExpression value = Call(resolved, left is null ? [right] : [left, right], name.Position);
+        BoundExpression[] operands = left is null ? [right] : [left, right];
+        ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type, operands);
+        BoundExpression value = Call(resolved, operands, name.Position);
         return HstoreFunctions.Populates(resolved.Function.Extension, name.Symbol)
             ? Types.Domains.Constrain(value, left!.DeclaredType) : value;
     }

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -14,7 +15,8 @@ namespace ShardForge.Sql.Binder;
 /// </remarks>
 internal static class ExtensionResolver
 {
-    public static ResolvedFunction ResolveOperator(BindContext plan, OperatorName name, SqlType? left, SqlType right)
+    public static ResolvedFunction ResolveOperator(
+        BindContext plan, OperatorName name, SqlType? left, SqlType right, BoundExpression[]? operands = null)
     {
         IReadOnlyList<string>? schemas = SchemasOf(plan, name.Schema, name.Position);
 
@@ -36,7 +38,7 @@ internal static class ExtensionResolver
             return resolved;
 
         // This comes before the check, because CREATE OPERATOR must see that an existing definition would use the new operator.
-        ResolvedFunction bound = plan.Operators.Bind(chosen, resolved, name);
+        ResolvedFunction bound = plan.Operators.Bind(chosen, resolved, name, operands ?? []);
 
         // Any role with a schema could otherwise define = for varchar, and have it run by the readers of every later view and policy.
         if (schemas is null && !plan.Catalog.Security.GetOwner(chosen.Oid).IsSuperuser && IsBuiltIn(name, ofExtensions, left, right))

@@ -34,9 +34,11 @@ internal sealed class UserOperators(BindContext plan)
                 Bind = static _ => throw new InvalidOperationException("The signature only takes part in overload resolution."),
             });
 
-    public ResolvedFunction Bind(Routine chosen, ResolvedFunction resolved, OperatorName name)
+    public ResolvedFunction Bind(Routine chosen, ResolvedFunction resolved, OperatorName name, BoundExpression[] given)
     {
-        BoundExpression[] operands = [.. resolved.Arguments.Select(static (type, i) => new SlotValue(type, TypeModifier.None, i))];
+        IReadOnlyList<SqlType> declared = resolved.Function.Arguments;
+        BoundExpression[] operands = [.. resolved.Arguments.Select(
+            (type, i) => new SlotValue(PolymorphicDomains.Find(declared[i], declared, given) ?? type, TypeModifier.None, i))];
         ResolvedFunction call = ((FunctionValue)Call(chosen, operands, name.Position)).Resolved;
         return plan.Written is null ? call : call with
         {

@@ -13,7 +13,9 @@ internal abstract class RowExpression
     /// <summary>Creates the expression for <see cref="Bind"/>. It is set once, when the assembly is loaded.</summary>
     public static Func<Table, string, bool, RowExpression> Factory { get; set; } = null!;
 
-    public abstract SqlType Type { get; }
+    public SqlType Type => DeclaredType.Base;
+
+    public abstract SqlType DeclaredType { get; }
 
     /// <summary>The user-defined functions that the expression calls.</summary>
     public abstract IReadOnlyList<Routine> Routines { get; }

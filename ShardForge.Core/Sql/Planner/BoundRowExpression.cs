@@ -66,7 +66,7 @@ internal sealed class BoundRowExpression : RowExpression
     /// <summary>The expression that statements are matched against.</summary>
     public BoundExpression Value { get; private init; }
 
-    public override SqlType Type => Value.Type;
+    public override SqlType DeclaredType => Value.DeclaredType;
 
     public override bool UsesRowType { get; }
 

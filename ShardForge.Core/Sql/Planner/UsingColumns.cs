@@ -70,7 +70,8 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
         int modifier = CommonModifier(left, right);
         if (present.Type.Collation != type.Collation)
             return Compute(left.Name, plan.Types.CastImplicitly(present.Read(table: null), type));
-        if (present.Type == type && present.Modifier == modifier)
+        if (present.Type == type && present.Modifier == modifier
+            && (present.DeclaredType.Parent is null || left.DeclaredType == right.DeclaredType))
             return present;
 
         // Widening an integer, or converting between text and varchar, does not change the value, so no computed column is needed.

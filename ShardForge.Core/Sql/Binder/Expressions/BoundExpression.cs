@@ -79,7 +79,7 @@ internal abstract class BoundExpression(SqlType type, int modifier = TypeModifie
             return false;
         for (int i = 0; i < Operands.Count; i++)
         {
-            if (!Operands[i].Matches(other.Operands[i]))
+            if (!Operands[i].InDomain.Matches(other.Operands[i].InDomain))
                 return false;
         }
 

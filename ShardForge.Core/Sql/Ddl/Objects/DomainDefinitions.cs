@@ -118,6 +118,9 @@ internal sealed class DomainDefinitions(DdlContext context)
             if (columns.Any(each => each.Item.Type != BaseOf(domain)))
                 throw new SqlException(SqlState.FeatureNotSupported,
                     $"cannot alter type \"{domain.Name}\" because table \"{table.Name}\" uses it");
+
+            // A row's keys are computed again when it is deleted, and would then fail the new condition.
+            IndexLayout[] indexes = [.. table.Indexes.Where(static each => each.IsComputed).Select(table.Storage.LayoutOf)];
             await CheckRowsAsync(table, row =>
             {
                 if (Array.Find(columns, each => bound.Evaluate([row[each.Index]], run) is { IsNull: false, Boolean: false })
@@ -126,6 +129,10 @@ internal sealed class DomainDefinitions(DdlContext context)
                     string message = $"column \"{column}\" of table \"{table.Name}\" contains {fault}";
                     throw new SqlException(state, message) { SchemaName = table.Schema, TableName = table.Name, ColumnName = column };
                 }
+
+                if (indexes.Any(index => index.Expressions.Any(key => key?.DeclaredType.Oid == domain.Oid && index.Includes(row)
+                    && bound.Evaluate([key.Evaluate(row)], run) is { IsNull: false, Boolean: false })))
+                    throw SqlException.NotSupported($"A domain constraint that a computed index key of table {table.Name} violates");
             }).ConfigureAwait(false);
         }
     }

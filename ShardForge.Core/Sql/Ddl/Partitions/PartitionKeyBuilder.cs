@@ -170,6 +170,9 @@ internal sealed class PartitionKeyBuilder(DdlContext context)
             : map.Parent.Columns.FirstOrDefault(each =>
                 each.Id == map.Parent.GetPartitionKey().Columns[position % map.Types.Length].ColumnId);
         SqlType type = column?.DeclaredType ?? map.TypeOfBound(position);
+        if (map.Parent.Strategy != PartitionStrategy.Hash
+            && map.Parent.GetPartitionKey().Columns[position % map.Types.Length].Expression is { } text)
+            type = RowExpression.Bind(map.Parent, text, isCondition: false).DeclaredType;
         PlanContext plan = context.CreatePlan();
         Scope scope = new(outer: null) { Calls = CallOrder.Plain };
         BoundExpression value = plan.Types.Convert(

@@ -132,7 +132,14 @@ internal sealed class RoutineBinder(PlanContext plan)
         Routine routine = instance.Routine;
         if (routine.Extension is not null)
             return ExtensionCalls.Bind(plan.Catalog, instance, inputs);
-        BoundExpression? value = routine.Library is null ? GetExpression(instance) : ExtensionCalls.BindLibraryBody(routine);
+
+        // As in PostgreSQL, an inlined body checks a constant only where it reads it, so nvl(email, '') works for a strict domain.
+        int[] deferred = [.. Enumerable.Range(0, routine is { IsStrict: false, Library: null } ? inputs.Length : 0)
+            .Where(i => inputs[i] is DomainValue { DeclaredType.IsDomain: true, Operands: [ConstantValue] }
+                && PolymorphicTypes.Is(plan.Catalog.Types.Get(routine.InputTypes.ElementAt(i))))];
+        BoundExpression? value = routine.Library is null ? GetExpression(instance, deferred) : ExtensionCalls.BindLibraryBody(routine);
+        foreach (int i in value is null ? [] : deferred)
+            inputs[i] = new DomainValue(inputs[i].DeclaredType, inputs[i].Operands[0], check: null);
         if (value is null && (routine.ReturnsSet || (routine.Volatility != Volatility.Immutable && !plan.RefusesSteps)
             || !SelfContainedRoutines.Include(routine, plan)))
             return null;
@@ -163,26 +170,29 @@ internal sealed class RoutineBinder(PlanContext plan)
         }
     }
 
-    private BoundExpression? GetExpression(RoutineInstance instance)
+    private BoundExpression? GetExpression(RoutineInstance instance, int[] deferred)
     {
         // The entry is null while the body is being bound, so a recursive call is not inlined.
-        string key = RoutinePlan.KeyOf(instance, plan.Evaluation);
+        string key = RoutinePlan.KeyOf(instance, plan.Evaluation) + '\0' + string.Join(',', deferred);
         if (!plan.FunctionBodies.TryAdd(key, null))
             return plan.FunctionBodies[key];
         bool isPlain = !instance.Result.IsPseudo
             && instance.Routine is { IsProcedure: false, IsProcedural: false, ReturnsSet: false, IsSecurityDefiner: false, Settings: [] };
-        return plan.FunctionBodies[key] = isPlain ? BindExpression(instance) : null;
+        return plan.FunctionBodies[key] = isPlain ? BindExpression(instance, deferred) : null;
     }
 
-    private BoundExpression? BindExpression(RoutineInstance instance)
+    private BoundExpression? BindExpression(RoutineInstance instance, int[] deferred)
     {
         try
         {
             if (SqlParser.Parse(instance.Routine.Body) is not [{ Statement: Query { With: null, Limit: null, Offset: null } query }]
                 || query.Body is not SelectBody { Items: [var item], From: [], Where: null, Having: null, GroupBy: [], Into: null })
                 return null;
+            BoundExpression[]? arguments = deferred.Length == 0 ? null : [.. instance.Inputs.Select((type, i) => deferred.Contains(i)
+                ? plan.Types.Domains.Constrain(new SlotValue(type.Base, TypeModifier.None, i), type)
+                : new SlotValue(type, TypeModifier.None, i))];
             PlanContext inner = plan.CreateInner(RoutinePlan.Enter(instance.Routine, plan.Evaluation),
-                RoutinePlan.CreateParameters(instance, areInRow: true));
+                RoutinePlan.CreateParameters(instance, areInRow: true, arguments));
             Scope scope = new(outer: null) { Calls = plan.RefusesSteps ? CallOrder.Plain : CallOrder.OutsideList };
             BoundExpression value =
                 inner.Types.Assign(inner.Expressions.BindValue(item.Value, scope), instance.Result, TypeModifier.None, 0);

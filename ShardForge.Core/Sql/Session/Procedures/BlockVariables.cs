@@ -70,6 +70,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
                 SqlState.NullNotAllowed, $"null value cannot be assigned to variable \"{variable.Name}\" declared NOT NULL");
         stored.CopyTo(ref _values[slot]);
         _texts?.Remove(slot);
+        _reshaped?.Remove(slot);
     }
 
     private SqlValue Adopt(int slot, Datum value)
@@ -245,6 +246,19 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         && type.Contains(part => part is { IsDomain: true, Definition: { } old } && catalog.Types.Find(part.Oid)?.Definition is { } now
             && ((now.IsNotNull && !old.IsNotNull) || now.Checks.Any(check => check.IsValidated && !old.Checks.Contains(check)))));
 
+    // Other fields may have been assigned between the DDL and its rollback, so only those that were gone get their old values.
+    private Datum WithReturnedFields(int slot, Datum now)
+    {
+        if (_reshaped?.GetValueOrDefault(slot) is not ({ } earlier, { } catalog, _) || now.Value.Reference is not SqlRecord row
+            || !now.Type.IsRow || Converter.Follow(earlier, catalog) is not { Value.Reference: SqlRecord first } followed
+            || RowShapes.AreSame(Types[slot], now.Type) || !RowShapes.AreSame(followed.Type, now.Type))
+            return now;
+        SqlValue[] values = [.. now.Type.Base.Fields!.Select((field, i) =>
+            row.Values[i].IsNull && RowShapes.IndexOf(Types[slot], field.Name) < 0 && first.Values.Length > Types[slot].Base.Fields!.Count
+                ? first.Values[i] : row.Values[i])];
+        return now with { Value = RowShapes.CreateRow(now.Type.Base, values) };
+    }
+
     /// <summary>Moves the variables of user-defined types to the current catalog, in which DDL may have changed a row type.</summary>
     public void FollowCatalog()
     {
@@ -252,7 +266,7 @@ internal sealed class BlockVariables(BlockProgram program, BlockContext context,
         {
             (Datum old, CatalogImage then) = _reshaped?.GetValueOrDefault(slot) is ({ } earlier, { } catalog, { } result)
                 && ReferenceEquals(result, _values[slot].Reference) ? (earlier, catalog) : (new Datum(Types[slot], _values[slot]), Catalog);
-            Datum now = Converter.Follow(old, then);
+            Datum now = WithReturnedFields(slot, Converter.Follow(old, then));
             if (now.Value.Reference is { } reshaped && !ReferenceEquals(reshaped, old.Value.Reference))
                 (_reshaped ??= [])[slot] = (old, then, reshaped);
             (Types[slot], _values[slot]) = (now.Type, now.Value);
