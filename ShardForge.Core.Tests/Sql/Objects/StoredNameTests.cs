@@ -27,6 +27,8 @@ public sealed class StoredNameTests
     [TestCase("create function ok(t) returns bool return true; alter table t add check (ok(t)); alter table t alter n type numeric")]
     [TestCase("create function shrink(x c) returns c language plpgsql as 'begin alter type c drop attribute b; return x; end';"
         + "select shrink((1, 2))")]
+    [TestCase("create function kind(int) returns text immutable language plpgsql as 'begin return pg_typeof($1); end';"
+        + "create table k as select 1 as n; create index on k (kind(n))")]
     [TestCase("create domain d as int; create table k as select 1::d; create index on k (((-d)::d)); alter domain d add check (value > 0)")]
     public async Task A_change_that_a_definition_or_variable_cannot_follow_is_refused(string statements)
     {

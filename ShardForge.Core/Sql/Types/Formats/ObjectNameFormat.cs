@@ -57,5 +57,6 @@ internal sealed class ObjectNameFormat(NamedKind kind) : OidFormat(NameOf(kind))
 
     public override string Format(SqlValue value, EvaluationContext context) => value.Integer == 0
         ? "-"
+        : context is { Host: null, Frame: not null } ? throw SqlException.NotSupported($"The text of a {NameOf(_kind)} in an index")
         : context.Host?.FindName(_kind, (uint)value.Integer, context) ?? value.Integer.ToString(CultureInfo.InvariantCulture);
 }
