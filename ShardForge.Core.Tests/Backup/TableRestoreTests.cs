@@ -80,6 +80,19 @@ public sealed class TableRestoreTests
     }
 
     [Test]
+    public async Task A_table_is_restored_beside_its_composite_type_that_was_altered_before_the_backup()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await OpenAsync();
+        await RunAsync(db, "create type pair as (a int); alter type pair add attribute b int; create table t as select (1, 2)::pair as p");
+        await db.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
+        await RunAsync(db, "drop table t");
+        await db.RestoreAsync(store, s_all with { Tables = ["t"] });
+
+        Assert.That(await RunAsync(db, "select p::text from t"), Is.EqualTo("(1,2)"));
+    }
+
+    [Test]
     public async Task A_restored_table_hides_its_rows_until_it_has_policies_again_and_a_partition_is_refused()
     {
         MemoryStore store = new();

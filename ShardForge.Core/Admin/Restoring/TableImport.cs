@@ -105,7 +105,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
-            && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)
+            && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts.Select(static part => part with { Id = null }))
             && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
