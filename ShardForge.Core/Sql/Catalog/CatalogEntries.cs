@@ -63,9 +63,11 @@ internal sealed record RelationEntry(uint Oid, string Name, SchemaEntry Schema, 
 
     public ColumnEntry GetColumn(int number) => Columns.First(column => column.Number == number);
 
-    /// <summary>The rows of <c>pg_attribute</c>, which lists a table's dropped columns too.</summary>
-    public IEnumerable<ColumnEntry> Attributes => Index is not null || Table is not { DroppedNumbers: [_, ..] numbers } ? Columns
-        : numbers.Select(number => ColumnEntry.Dropped(this, number)).Concat(Columns).OrderBy(static column => column.Number);
+    public IReadOnlyList<int> DroppedNumbers { get => (Index is null ? Table?.DroppedNumbers : null) ?? field; init; } = [];
+
+    /// <summary>The rows of <c>pg_attribute</c>, which lists dropped columns too.</summary>
+    public IEnumerable<ColumnEntry> Attributes => DroppedNumbers.Count == 0 ? Columns
+        : DroppedNumbers.Select(number => ColumnEntry.Dropped(this, number)).Concat(Columns).OrderBy(static column => column.Number);
 
     /// <returns>The column with that id, or null if it is hidden or was dropped.</returns>
     public ColumnEntry? FindColumn(int id) => Columns.FirstOrDefault(column => column.Id == id);
@@ -79,9 +81,10 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
     Column? Column = null) : IRelationPart
 {
     /// <summary>
-    /// The id by which privileges, comments and views refer to the column. It does not change when other columns are dropped.
+    /// The id by which privileges, comments and views refer to the column. In a table, it does not change when other columns are dropped.
+    /// Elsewhere it is the column's place.
     /// </summary>
-    public int Id => Column?.Id ?? (IsDropped ? -Number : Number);
+    public int Id => Column?.Id ?? (IsDropped ? -Number : Number - Relation.DroppedNumbers.Count(each => each < Number));
 
     public bool IsDropped { get; private init; }
 
@@ -101,6 +104,14 @@ internal sealed record ColumnEntry(RelationEntry Relation, int Number, string Na
 
     /// <summary>The sequence of an identity or serial column.</summary>
     public RelationEntry? Sequence { get; init; }
+
+    public static int NumberAt(int ordinal, IReadOnlyList<int> droppedNumbers)
+    {
+        int number = ordinal + 1;
+        for (int i = 0; i < droppedNumbers.Count && droppedNumbers[i] <= number; i++)
+            number++;
+        return number;
+    }
 
     public static ColumnEntry Dropped(RelationEntry table, int number) =>
         new(table, number, $"........pg.dropped.{number}........", SqlTypes.Int4, TypeModifier.None, IsNotNull: false) { IsDropped = true };

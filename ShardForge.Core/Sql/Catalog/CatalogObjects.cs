@@ -135,7 +135,8 @@ internal sealed class CatalogObjects
             : _image.FindView(id) is { } view ? CreateView(view)
             : _image.FindSequence(id) is { } sequence ? CreateSequence(sequence)
             : _image.Defined.Types.Find(Oids.Of(id))?.Definition is { Kind: UserTypeKind.Composite } type
-                ? WithColumns(new RelationEntry(type.Oid, type.Name, GetSchema(type.Schema), 'c'), type.Parts) : null;
+                ? WithColumns(new(type.Oid, type.Name, GetSchema(type.Schema), 'c') { DroppedNumbers = type.DroppedNumbers }, type.Parts)
+                : null;
         return entry is null ? null : _entries.GetOrAdd(id, entry);
     }
 
@@ -171,9 +172,8 @@ internal sealed class CatalogObjects
     private RelationEntry WithColumns(RelationEntry relation, IEnumerable<TypePart> columns)
     {
         RelationEntry entry = WithPrivileges(relation);
-        entry.Columns =
-            [.. columns.Select((column, i) =>
-            new ColumnEntry(entry, i + 1, column.Name, TypeOf(column.Type).WithOwn(column.Collation), column.Modifier, IsNotNull: false))];
+        entry.Columns = [.. columns.Select((column, i) => new ColumnEntry(entry, ColumnEntry.NumberAt(i, entry.DroppedNumbers),
+            column.Name, TypeOf(column.Type).WithOwn(column.Collation), column.Modifier, IsNotNull: false))];
         return entry;
 
         SqlType TypeOf(uint oid) =>

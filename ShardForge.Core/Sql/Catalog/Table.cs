@@ -128,13 +128,7 @@ internal sealed record Table
     }
 
     /// <summary>Returns the number by which clients know a visible column.</summary>
-    public int NumberOfColumn(int ordinal)
-    {
-        int number = ordinal + 1;
-        for (int i = 0; i < DroppedNumbers.Count && DroppedNumbers[i] <= number; i++)
-            number++;
-        return number;
-    }
+    public int NumberOfColumn(int ordinal) => ColumnEntry.NumberAt(ordinal, DroppedNumbers);
 
     public int IndexOfColumn(int id)
     {

@@ -37,6 +37,9 @@ internal sealed record UserType(long Id, string Schema, string Name, UserTypeKin
     /// <summary>The identities of the fields, by which a running routine tells a renamed field from a new one.</summary>
     public long[] PartIds => [.. Parts.Select(static (part, i) => part.Id ?? -i)];
 
+    /// <summary>The <c>attnum</c> of each dropped field, in ascending order.</summary>
+    public IReadOnlyList<int> DroppedNumbers { get; init; } = [];
+
     public bool IsNotNull { get; init; }
 
     public string? Default { get; init; }

@@ -31,6 +31,9 @@ internal sealed class CompositeDefinitions(DdlContext context)
 
         type = type with { Parts = [.. type.Parts.Select(part => part with { Id = part.Id ?? context.Change.TakeId() })] };
         DroppedFields dropped = new(old, [.. actions.OfType<DropColumn>().Select(static drop => drop.Column)]);
+        int[] gaps = dropped.Numbers;
+        type = type with { DroppedNumbers = gaps.Length + type.Parts.Count > SizeLimits.TableColumnsMax ? [] : gaps };
+        dropped.MoveComments(context);
         StoredTexts texts = new(context) { FollowRead = read => read.Relation == old.Id ? dropped.Follow(read) : read };
         texts.RewriteValues(type, actions[0] as RenameColumn, !actions.Any(static action => action is SetColumnType)
             ? dropped.Convert

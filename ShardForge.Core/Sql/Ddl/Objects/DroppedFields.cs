@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -14,6 +15,25 @@ internal sealed class DroppedFields(UserType composite, string[] names)
     private readonly int[] _kept = [.. Enumerable.Range(0, composite.Parts.Count).Where(i => !names.Contains(composite.Parts[i].Name))];
 
     public bool IsEmpty => _kept.Length == composite.Parts.Count;
+
+    /// <summary>The type's new <see cref="UserType.DroppedNumbers"/>.</summary>
+    public int[] Numbers => [.. Enumerable.Range(0, composite.Parts.Count).Except(_kept)
+        .Select(i => ColumnEntry.NumberAt(i, composite.DroppedNumbers)).Concat(composite.DroppedNumbers).Order()];
+
+    /// <summary>Moves the comments on the fields, which are stored by place.</summary>
+    public void MoveComments(DdlContext context)
+    {
+        for (int i = 0; i < composite.Parts.Count; i++)
+        {
+            string? text = i < _kept.Length ? context.Catalog.Defined.FindComment(KeyOf(_kept[i])) : null;
+            if (text == context.Catalog.Defined.FindComment(KeyOf(i)))
+                continue;
+            StoredEntry row = ObjectTables.RowOf(KeyOf(i), text);
+            context.Store.Put(row.Key, text is null ? null : row.Value);
+        }
+
+        CommentKey KeyOf(int place) => new("pg_class", composite.Oid, place + 1);
+    }
 
     /// <summary>Renumbers a field that a view has recorded. A field's id is its place, and a dropped one gets 0.</summary>
     public ViewSource Follow(ViewSource read) => read with { Column = Array.IndexOf(_kept, read.Column - 1) + 1 };

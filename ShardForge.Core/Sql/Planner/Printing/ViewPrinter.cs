@@ -59,7 +59,7 @@ internal sealed class ViewPrinter : SubqueryPrinter
     protected override void OnTable(string name, RelationEntry relation) =>
         _written.Tables.Add(new ScopeTable(name, [.. _view.Reads.Where(read => Oids.Of(read.Relation) == relation.Oid).Join(
             relation.Columns.Zip(Scope.Tables[^1].Columns), static read => read.Column,
-            static each => each.First.Column?.Id ?? each.First.Number,
+            static each => each.First.Id,
             (read, each) => new ScopeColumn(Plan.Layout, read.Name, each.First.Type, each.First.Modifier) { Original = each.Second })]));
 
     // In a set operation, an untyped literal gets its type from the other branches.

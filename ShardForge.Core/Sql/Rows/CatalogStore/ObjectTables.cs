@@ -12,7 +12,8 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 
 /// <summary>The system tables that store types, routines, extensions and comments, and the conversion to and from their rows.</summary>
 /// <remarks><code>
-/// 40 types        (id)                    schema, name, kind, labels, parts, not null, default, checks, collations, ids of the parts
+/// 40 types        (id)                    schema, name, kind, labels, parts, not null, default, checks, collations, ids of the parts,
+///                                         numbers of the dropped parts
 /// 41 routines     (id)                    schema, name, parameters, result, body, attributes
 /// 42 extensions   (id)                    schema, name
 /// 43 comments     (class, oid, column)    text
@@ -29,7 +30,7 @@ internal static class ObjectTables
 
     public static readonly Table Types = Define(40, "types", ("kind", SqlTypes.Int2), ("labels", s_labels), ("parts", s_parts),
         ("is_not_null", SqlTypes.Boolean), ("default", SqlTypes.Text), ("checks", s_checks), ("collations", SqlTypes.Text.Array),
-        ("part_ids", SqlTypes.Int8.Array));
+        ("part_ids", SqlTypes.Int8.Array), ("dropped_numbers", SqlTypes.Int4.Array));
 
     public static readonly Table Routines = Define(41, "routines", ("is_procedure", SqlTypes.Boolean), ("parameters", s_parameters),
         ("result", SqlTypes.Oid), ("returns_set", SqlTypes.Boolean), ("body", SqlTypes.Text), ("body_kind", SqlTypes.Int2),
@@ -64,7 +65,8 @@ internal static class ObjectTables
             Flag(type.IsNotNull), Text(type.Default),
             Pack(type.Checks, static check => [Number(check.Id), Text(check.Name), Text(check.Condition), Flag(check.IsValidated)]),
             Collation.StoreAll(type.Parts.Select(static part => part.Collation)),
-            type.Parts is [{ Id: not null }, ..] ? Cell.Array(SqlTypes.Int8, type.PartIds.Select(static id => Number(id))) : SqlValue.Null),
+            type.Parts is [{ Id: not null }, ..] ? Cell.Array(SqlTypes.Int8, type.PartIds.Select(static id => Number(id))) : SqlValue.Null,
+            type.DroppedNumbers is [] ? SqlValue.Null : Cell.Array(SqlTypes.Int4, type.DroppedNumbers.Select(static n => Number(n)))),
         EventTrigger trigger => EventTriggerTable.RowOf(trigger),
         CollationDefinition collation => CollationTable.RowOf(collation),
         Routine routine => Row(Routines, routine, Flag(routine.IsProcedure),
@@ -93,6 +95,7 @@ internal static class ObjectTables
                 Collation = Collation.LoadAt(row[9], i),
                 Id = row[10].IsNull ? null : row[10].Array.Elements[i].Integer,
             })],
+        DroppedNumbers = row[11].IsNull ? [] : [.. row[11].Array.Elements.Select(static number => (int)number.Integer)],
         IsNotNull = row[6].Boolean,
         Default = TextOf(row[7]),
         Checks = Unpack(row[8], static check => new DomainCheck(check[0].Integer, check[1].Text, check[2].Text, check[3].Boolean)),

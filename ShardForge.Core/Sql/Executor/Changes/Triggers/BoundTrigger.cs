@@ -58,7 +58,7 @@ internal sealed class BoundTrigger
             Arguments = definition.Arguments,
         };
         _generated = definition.Has(TriggerType.Before) && operation == TriggerType.Update
-            ? [.. relation.Columns.Where(static each => each.Column?.Generated is not null).Select(static each => each.Number - 1)] : [];
+            ? [.. Enumerable.Range(0, relation.Columns.Count).Where(i => relation.Columns[i].Column?.Generated is not null)] : [];
     }
 
     public CatalogImage Catalog { get; }
