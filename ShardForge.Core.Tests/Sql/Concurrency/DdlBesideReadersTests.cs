@@ -27,6 +27,27 @@ public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
         ["t", "create table u as table t; alter table t set schema away; alter table u rename to t"],
     ];
 
+    [TestCase("table named", "alter domain d rename to e", "named")]
+    [TestCase("table named", "alter function f rename to g", "named")]
+    [TestCase("table named", "alter function f set schema away", "named")]
+    [TestCase("select from only base", "alter table heir no inherit base", "base")]
+    [TestCase("insert into base values (3)", "drop table heir", "base")]
+    [TestCase("select from p where id = 1", "alter table mid detach partition p9", "p")]
+    [TestCase("savepoint s; table p; rollback to s", "drop table p2", "p")]
+    [TestCase("do 'begin perform from p; raise division_by_zero; exception when others then end'", "truncate p2", "p")]
+    public async Task A_snapshot_can_write_after_DDL_that_would_not_have_waited_for_it(string read, string change, string table)
+    {
+        await using ShardForgeConnection migration = await OpenAsync(2, """
+            create function f() returns int return 1; create view named as select id, f()::d from t;
+            create table mid partition of p default partition by list (id); create table p9 partition of mid default
+            """);
+        await using ShardForgeConnection reader = await OpenAsync(1, $"begin isolation level repeatable read; {read}");
+        await migration.RunAsync(change);
+
+        Assert.That(await reader.RunAsync($"delete from {table} where id + 0 = 1 returning id"), Is.EqualTo("1"));
+        Assert.That(await reader.RunAsync($"delete from {table}; commit").StateAsync(), Is.EqualTo("done"));
+    }
+
     [Test]
     public async Task A_snapshot_cannot_write_to_a_newer_view_that_was_replaced_after_it_was_read()
     {

@@ -43,6 +43,9 @@ internal sealed record View
     /// <summary>The storage id that the last REFRESH without CONCURRENTLY gave to the view, or 0. Older snapshots see its rows.</summary>
     public long RewrittenAs { get; init; }
 
+    /// <summary>Counts the view's definitions, and so tells a new query from a renamed object in its text. It is 0 if unknown.</summary>
+    public long Revision { get; init; }
+
     /// <summary>Whether this only stands for the condition of a policy or trigger, while that is bound.</summary>
     public bool IsCondition { get; init; }
 
@@ -68,6 +71,7 @@ internal sealed record View
         Collation.StoreAll(Columns.Select(static column => column.Collation)), RewrittenAs == 0 ? SqlValue.Null : Number(RewrittenAs),
         Columns.Any(static column => column.Default is not null)
             ? Cell.Array(SqlTypes.Text, Columns.Select(static column => Cell.Text(column.Default))) : SqlValue.Null,
+        Revision == 0 ? SqlValue.Null : Number(Revision),
     ];
 
     public static View FromRow(SqlValue[] row) => new()
@@ -88,6 +92,7 @@ internal sealed record View
         IsMaterialized = row[8].Boolean,
         IsPopulated = row[9].Boolean,
         RewrittenAs = row[11].IsNull ? 0 : row[11].Integer,
+        Revision = row[13].IsNull ? 0 : row[13].Integer,
     };
 }
 

@@ -43,7 +43,7 @@ internal sealed class ViewBuilder(DdlContext context)
             view = view with { Columns = [.. old!.Columns, .. view.Columns.Skip(old.Columns.Count)] };
         }
 
-        view = view with { Id = old?.Id ?? context.Change.TakeId() };
+        view = view with { Id = old?.Id ?? context.Change.TakeId(), Revision = (old?.Revision ?? 0) + 1 };
         context.Change.Put(view);
         context.Change.Finish();
         return view.Id;

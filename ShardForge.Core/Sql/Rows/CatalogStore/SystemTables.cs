@@ -90,7 +90,7 @@ internal static class SystemTables
         ("columns", StoredLists.ListOf(SqlTypes.Text, SqlTypes.Oid, SqlTypes.Int4)), ("sources", SqlTypes.Int8.Array),
         ("reads", StoredLists.ListOf(SqlTypes.Int8, SqlTypes.Int4, SqlTypes.Text, SqlTypes.Boolean)), ("options", SqlTypes.Text.Array),
         ("is_materialized", SqlTypes.Boolean), ("is_populated", SqlTypes.Boolean), ("collations", SqlTypes.Text.Array),
-        ("rewritten_as", SqlTypes.Int8), ("defaults", SqlTypes.Text.Array));
+        ("rewritten_as", SqlTypes.Int8), ("defaults", SqlTypes.Text.Array), ("revision", SqlTypes.Int8));
 
     public static readonly Table SequenceValues = Define(
         20, "sequence_values", 1, ("id", SqlTypes.Int8), ("last", SqlTypes.Int8), ("is_called", SqlTypes.Boolean), ("node", SqlTypes.Text),

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -210,8 +211,12 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     public Action SetSavepoint()
     {
         (int mark, int fenceCount, int parentCount) = (Locks.Mark, Fences.Count, ParentFences.Count);
+
+        // SERIALIZABLE validates even the reads that were rolled back.
+        Action? forgetReads = store.Level == SqlIsolationLevel.RepeatableRead ? store.SnapshotCatalog.SetSavepoint() : null;
         return () =>
         {
+            forgetReads?.Invoke();
             Locks.ReleaseSince(mark);
             ForgetReleased();
             Fences.RemoveRange(fenceCount, Fences.Count - fenceCount);

@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 
@@ -11,7 +12,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 /// </remarks>
 internal sealed class ReadRelations(CatalogImage first)
 {
-    private readonly Dictionary<(string Schema, string Name), (long Id, CatalogImage Catalog)> _read = [];
+    private ImmutableDictionary<(string Schema, string Name), (long Id, CatalogImage Catalog)> _read = [];
 
     /// <summary>Whether a relation of the snapshot's catalog that was read has changed in this way.</summary>
     public bool HaveOtherRowsIn(CatalogImage present) =>
@@ -31,8 +32,10 @@ internal sealed class ReadRelations(CatalogImage first)
         }
 
         if (read.Id != id && NameOf(id, committed) is not null)
-            _read[name] = (id, committed);
+            _read = _read.SetItem(name, (id, committed));
     }
+
+    public ReadRelations Copy() => new(first) { _read = _read };
 
     private static (string Schema, string Name)? NameOf(long id, CatalogImage catalog) =>
         catalog.FindTable(id) is { } table ? (table.Schema, table.Name)
@@ -41,12 +44,17 @@ internal sealed class ReadRelations(CatalogImage first)
     private static bool HasParentsOf(Table old, Table? table) =>
         table is not null && table.Parent == old.Parent && old.Inherits.All(table.Inherits.Contains);
 
-    // The transaction need not have read the lost partition itself.
     private bool HasOtherRows(long id, CatalogImage then, CatalogImage present) =>
         then.Version != present.Version && (then.FindTable(id) is { } table
             ? then.FamilyOf(table).Any(each => each.Id != id && !SchemaNames.IsTemporary(each.Schema)
-                && HasParentsOf(each, first.FindTable(each.Id)) && !HasParentsOf(each, present.FindTable(each.Id)))
+                && HasParentsOf(each, first.FindTable(each.Id)) && !HasParentsOf(each, present.FindTable(each.Id)) && WouldBeLocked(each))
             : !AreSame(then.FindView(id)!, present.FindView(id)));
 
-    private static bool AreSame(View old, View? view) => view?.Text == old.Text && view.Sources.SequenceEqual(old.Sources);
+    // In PostgreSQL, DDL that removes a partition waits for the readers of its parent too.
+    private bool WouldBeLocked(Table lost) => _read.Values.Any(read => read.Catalog.FindTable(read.Id) is { } table
+        && (table.Id == lost.Id || read.Catalog.LineOf(table).Any(each => each.Id == lost.Parent))
+        && HasParentsOf(lost, read.Catalog.FindTable(lost.Id)));
+
+    private static bool AreSame(View old, View? view) => view is not null && view.Sources.SequenceEqual(old.Sources)
+        && (view.Text == old.Text || (old.Revision > 0 && view.Revision == old.Revision));
 }

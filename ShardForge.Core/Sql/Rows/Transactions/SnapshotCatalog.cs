@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Rows.Transactions;
 /// </remarks>
 internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofStatement = null)
 {
-    private readonly Dictionary<long, Table> _read = [];
+    private readonly OrderedDictionary<long, Table> _read = [];
     private ReadRelations? _relations;
     private HashSet<long>? _aheadOfSnapshot;        // own storages whose rows were copied from a later state
     private CatalogImage? _first, _committed;
@@ -142,6 +142,18 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
             if (!isOwn && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
                 throw Changed(table);
         }
+    }
+
+    /// <returns>The action that forgets the later reads, whose locks PostgreSQL releases.</returns>
+    public Action SetSavepoint()
+    {
+        (ReadRelations? relations, int count) = (_relations?.Copy(), _read.Count);
+        return () =>
+        {
+            _relations = relations?.Copy();
+            while (_read.Count > count)
+                _read.RemoveAt(_read.Count - 1);
+        };
     }
 
     /// <summary>
