@@ -153,6 +153,34 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
             + "where pg_advisory_unlock(r::oid::bigint)"), Is.EqualTo("1"));
     }
 
+    [TestCase("raise notice '%', nextval('s')", "insert into root values (1)", "done", 1)]
+    [TestCase("raise notice '%', nextval('s')", "do 'begin insert into root values (1); end'", "done", 1)]
+    [TestCase("raise notice 'a'; perform pg_sleep(0); raise notice 'a'", "insert into root values (1)", "done", 2)]
+    [TestCase("for i in 1..1500 loop raise notice '%', i; end loop", "insert into root values (1)", "done", 1500)]
+    [TestCase("assert pg_advisory_unlock(77)", "insert into root values (1); do 'begin assert pg_advisory_unlock(77); end'", "done", 0)]
+    [TestCase("perform pg_advisory_unlock_all()", "insert into root values (1)", "40001", 0)]
+    [TestCase("raise notice 'a'", "select fetched()", "done", 1)]
+    public async Task A_restarted_statement_repeats_no_notice_and_no_unlock(string steps, string write, string state, int noticeCount)
+    {
+        await using ShardForgeConnection migration = await OpenAsync(1, $"""
+            create sequence s; create function said() returns trigger language plpgsql as $$ begin {steps}; return null; end $$;
+            create trigger said before insert on root execute function said();
+            create function fetched(out i int) language plpgsql as $$ declare c refcursor; begin
+                insert into other values (1); open c for insert into root values (1) returning id; fetch c into i; assert i = 1; end $$
+            """);
+        await using ShardForgeConnection writer = await OpenAsync(2, "begin; select pg_advisory_lock(77), pg_advisory_lock(77)");
+        int notices = 0;
+        writer.Notice += (_, _) => notices++;
+        await migration.RunAsync("begin; create index on leaf (id)");
+        (int waiter, int holder) = (await writer.PidAsync(), await migration.PidAsync());
+        Task<string> written = writer.RunAsync($"{write}; commit").StateAsync();
+        await Cluster[0].UntilBlockedAsync(waiter, holder);
+        await migration.RunAsync("commit");
+
+        Assert.That((await written, notices), Is.EqualTo((state, noticeCount)));
+        Assert.That(await migration.RunAsync("select count(*) from leaf where id = 1"), Is.EqualTo(state == "done" ? "1" : "0"));
+    }
+
     [Test]
     public async Task A_writer_waits_at_a_middle_table_before_it_locks_a_leaf(
         [Values("update root set n = 2", "delete from root", "select from root for update")] string write)

@@ -56,6 +56,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
         }
 
         BoundExpression[] arguments = [.. call.Arguments.Select(argument => expressions.Bind(argument.Value, scope))];
+        RowMarks.CheckCall(plan, call, arguments);
         if (plan.TryBindWaitingCall(call, arguments, scope) is { } waiting)
             return waiting;
         if (call.Name.Name == "pg_typeof" && plan.Written is null && arguments is [{ DeclaredType: var declared }]
@@ -179,9 +180,10 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             bool isHypothetical = HypotheticalRank.Has(call.Name.Name);
             (ResolvedFunction function, arguments) = isHypothetical ? BindHypothetical(call, arguments) : BindArguments(call, arguments);
             CheckOrderedSet(call);
+            RowMarks.CheckCall(plan, call, arguments);
             SortKey[] order = [.. call.OrderBy.Select(item =>
-                    SortKeyBinder.Bind(item, expressions.BindOnce(item.Value, scope, key => Array.Find(arguments, key.Matches)))),
-                .. call.WithinGroup.Select((item, i) => SortKeyBinder.Bind(item, arguments[call.Arguments.Count + i]))];
+                    SortKeyBinder.Bind(plan, item, expressions.BindOnce(item.Value, scope, key => Array.Find(arguments, key.Matches)))),
+                .. call.WithinGroup.Select((item, i) => SortKeyBinder.Bind(plan, item, arguments[call.Arguments.Count + i]))];
             if (call.IsDistinct)
                 CheckDistinct(call, arguments, order);
 

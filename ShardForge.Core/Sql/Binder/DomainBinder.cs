@@ -14,9 +14,9 @@ internal sealed class DomainBinder(BindContext plan)
     /// <summary>Wraps a value in the constraint checks of <paramref name="type"/>. The value must already have the base type.</summary>
     public BoundExpression Constrain(BoundExpression value, SqlType type)
     {
-        // Elements that have their own domain already are not checked again when their array enters a domain.
-        bool hasCheckedParts = type is { IsDomain: true, Underlying.Parent: not null } && value.DeclaredType == type.Underlying
-            && value is not ConstantValue && !plan.RefusesSteps;
+        // Elements and fields that have their own domain already are not checked again when their array or row enters a domain.
+        bool hasCheckedParts = type.IsDomain && value.DeclaredType == type.Underlying && value is not ConstantValue && !plan.RefusesSteps
+            && (type.Underlying.Parent is not null || (value is RowValue or SlotValue && !plan.Types.HasUncheckedRows));
         ValueCheck? check = hasCheckedParts ? BindCheck(type, type, checksParts: false) : GetCheck(type);
         return check is not null || type.Parent is not null ? new DomainValue(type, value, check) : value;
     }
@@ -28,6 +28,13 @@ internal sealed class DomainBinder(BindContext plan)
 
     /// <summary>Returns the type of an array of values. Arrays are stacked, and lose a domain that is over the array itself.</summary>
     public static SqlType ArrayOf(SqlType value) => !value.Base.IsArray ? value.Array : value.IsArray ? value : value.Base;
+
+    /// <summary>Does the same for ARRAY[…] and ARRAY(…), where PostgreSQL does not stack the values of a domain.</summary>
+    /// <remarks>Only a select list or a routine can show that. The views and constraints of released versions have to stay usable.</remarks>
+    public SqlType ConstructedFrom(SqlType value, Scope scope) =>
+        value.IsDomain && value.Base.IsArray && plan is { View: null, Written: null, RefusesSteps: false }
+        && (scope.Aggregates is not null || plan.Parameters.Variables is not null)
+            ? throw SqlException.NotSupported("An array of a domain over an array") : ArrayOf(value);
 
     /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
     public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)

@@ -297,8 +297,8 @@ internal sealed class ExpressionBinder
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
         (left, right) = (left is null ? null : Types.WithInferredType(left), Types.WithInferredType(right));
-        if (_plan.TransactionIdSlots is { } ids && left is not null)
-            SystemColumns.RefuseComparedIds(ids, name, left, right);
+        if (left is not null)
+            (left, right) = (RowMarks.Guard(_plan, right, name, left), RowMarks.Guard(_plan, left, name, right));
         BoundExpression[] operands = left is null ? [right] : [left, right];
         ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type, operands);
         BoundExpression value = Call(resolved, operands, name.Position);
@@ -491,7 +491,7 @@ internal sealed class ExpressionBinder
         BoundExpression[] sides = [Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
             element.IsRow ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
         resolved = CollationBinder.Apply(resolved, sides, comparison.Position);
-        return new ArrayComparisonValue(sides[0], sides[1], resolved, comparison.IsAll);
+        return new ArrayComparisonValue(sides[0], RowMarks.Guard(_plan, left, comparison.Operator, sides[1]), resolved, comparison.IsAll);
     }
 
     // ---- conditional expressions
@@ -579,7 +579,7 @@ internal sealed class ExpressionBinder
         if (array.Elements.Count == 0)
             return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
         BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
-        return Types.Fold(new ArrayValue(DomainBinder.ArrayOf(DomainBinder.CommonTypeOf(values[0].Type, values)), values));
+        return Types.Fold(new ArrayValue(Types.Domains.ConstructedFrom(DomainBinder.CommonTypeOf(values[0].Type, values), scope), values));
     }
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>

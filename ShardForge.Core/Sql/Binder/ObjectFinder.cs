@@ -101,6 +101,11 @@ internal sealed class ObjectFinder(BindContext plan)
             return Missing(ObjectKind.Schema, new ObjectName(name.Position, null, schema));
         if (kind == ObjectKind.Collation)
             return CatalogCollations.Missing(name);
+        IEnumerable<string> types = (name.Parameters ?? []).Where(static each => each.Mode != ParameterMode.Out).Select(each =>
+            (plan.Catalog.Types.Find(each.Type.Name, plan.SchemasOf(each.Type.Name))?.DisplayName ?? each.Type.Name.ToString())
+            + (each.Type.ArrayDimensions > 0 ? "[]" : ""));
+        if (kind == ObjectKind.Cast)
+            return new SqlException(SqlState.UndefinedObject, $"cast from type {string.Join(" to type ", types)} does not exist");
         (string state, string word) = kind switch
         {
             ObjectKind.Schema => (SqlState.UndefinedSchema, "schema"),
@@ -108,16 +113,12 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Type or ObjectKind.Domain => (SqlState.UndefinedObject, "type"),
             ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
             ObjectKind.Role or ObjectKind.Extension or ObjectKind.EventTrigger => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
-            ObjectKind.Cast => (SqlState.UndefinedObject, "cast"),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine or ObjectKind.Aggregate or ObjectKind.Operator =>
                 (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
             _ => (SqlState.UndefinedTable, "relation"),
         };
         if (state != SqlState.UndefinedFunction || name.Parameters is null)
             return new SqlException(state, $"{word} \"{name}\" does not exist");
-        IEnumerable<string> types = name.Parameters.Where(static each => each.Mode != ParameterMode.Out).Select(each =>
-            (plan.Catalog.Types.Find(each.Type.Name, plan.SchemasOf(each.Type.Name))?.DisplayName ?? each.Type.Name.ToString())
-            + (each.Type.ArrayDimensions > 0 ? "[]" : ""));
         return new SqlException(state, $"{word} {name}({string.Join(", ", types)}) does not exist");
     }
 }

@@ -99,6 +99,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
             ColumnName = table is null ? null : $"{table}.{Name}",
             Position = position,
             Origin = Original?.Origin ?? Origin,
+            IsRowMark = Original?.IsRowMark ?? IsRowMark,
             Definition = Original?.Definition ?? Definition,
         };
     }
@@ -131,6 +132,9 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     public ColumnOrigin Origin { get; init; }
 
     public SubqueryColumn? Definition { get; set; }
+
+    /// <inheritdoc cref="SlotValue.IsRowMark"/>
+    public bool IsRowMark { get; set; }
 
     /// <summary>
     /// Whether this is a system column such as <c>xmin</c>, which is hidden but can be referenced by name. It follows the table's own

@@ -69,18 +69,6 @@ internal static class SystemColumns
             scope.Refer(owner, column.Read(isStored ? null : names.Name, name.Position, isStored));
     }
 
-    /// <summary>Refuses <c>xmin::text = txid_current()::text</c>, which would be false even for the transaction's own rows.</summary>
-    public static void RefuseComparedIds(HashSet<int> idSlots, OperatorName name, BoundExpression left, BoundExpression right)
-    {
-        if (name.Symbol is "=" or "<>" or "<" or "<=" or ">" or ">="
-            && ((ReadsXmin(left) && SlotFinder.Any(right, idSlots.Contains))
-                || (ReadsXmin(right) && SlotFinder.Any(left, idSlots.Contains))))
-            throw SqlException.NotSupported("Comparing xmin with a transaction id", name.Position);
-    }
-
-    private static bool ReadsXmin(BoundExpression value) => value.Operands.Any(ReadsXmin)
-        || (value is SlotValue { ColumnName: { } name } && value.Type == SqlTypes.Xid && name.EndsWith(".xmin", StringComparison.Ordinal));
-
     /// <summary>Derives the conditions on the primary key from <c>ctid = x</c> or <c>ctid = any (x)</c>.</summary>
     /// <returns>Null for any other condition.</returns>
     public static IEnumerable<BoundExpression>? FindKeyConditions(BindContext plan, BoundExpression condition, Func<int, bool> isOwn)

@@ -35,6 +35,9 @@ internal abstract class RowExpression
     /// <summary>Whether a function may give another result for a value of a domain than for the same value of its base type.</summary>
     public abstract bool DependsOnDomains { get; }
 
+    /// <summary>Whether the expression casts to a domain, or calls a function that may do so.</summary>
+    public abstract bool MayCheckDomains { get; }
+
     public static RowExpression Bind(Table table, string text, bool isCondition) => Factory(table, text, isCondition);
 
     public static SqlException NotImmutable(bool isCondition) => new(SqlState.InvalidObjectDefinition,

@@ -89,6 +89,10 @@ internal sealed class BoundRowExpression : RowExpression
 
     public override bool DependsOnDomains => PassesDomain(Value);
 
+    public override bool MayCheckDomains => Routines.Any(static routine => routine.Extension is null) || EntersDomain(Value);
+
+    private static bool EntersDomain(BoundExpression value) => value is DomainValue || value.Operands.Any(EntersDomain);
+
     // A user-defined function may be polymorphic, or call one that is. A built-in function only rounds its untyped arguments.
     private static bool PassesDomain(BoundExpression value) => value.Operands.Any(PassesDomain)
         || (value is FunctionValue { Function: var function } && (function is { Schema: not null, Extension: null }

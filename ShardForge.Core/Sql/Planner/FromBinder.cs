@@ -133,10 +133,7 @@ internal sealed class FromBinder(PlanContext plan)
         ScopeColumn[] columns = [.. query.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, alias is not null && i < alias.Columns.Count
                 ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
-        ScopeTable table = new(name, columns);
-        for (int i = 0; i < columns.Length && query is { HasSideEffects: false, Source: { } source }; i++)
-            columns[i].Definition = new SubqueryColumn(query.Columns[i].Value, () => source.CanBePulledUp, table);
-        return new DerivedItem(query, table);
+        return DerivedItem.Create(query, new ScopeTable(name, columns), isBarrier: false);
     }
 
     // ---- joins

@@ -171,7 +171,7 @@ internal sealed class QueryPlanner(PlanContext plan)
                 {
                     Detail = "Only result column names can be used, not expressions or functions.",
                 };
-            keys.Add(SortKeyBinder.Bind(item, value));
+            keys.Add(SortKeyBinder.Bind(plan, item, value));
         }
 
         RowLimit? limit = BindLimit(syntax, around);

@@ -1,6 +1,8 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -21,8 +23,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     private static readonly TransactionOptions s_definitions = SettingsView.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
+    private readonly ImmutableDictionary<SessionAdvisoryLocks.HeldLock, long> _locks = session.Locks.Counts;
     private TransactionStore? _store;
-    private readonly long _takenLocks = session.Locks.TakenCount;
     private bool _startsAtLastKnown;
     private byte[]? _guessedRow;
 
@@ -78,7 +80,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         }
 
         session.DiscardUnsent(mark: null);
-        session.Locks.UndoTakenSince(_takenLocks);
+        session.Locks.Restore(_locks);
         script.RestoreSettings();
         try
         {

@@ -1,4 +1,6 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows.Locks.Advisory;
 
 namespace ShardForge.Sql.Session;
 
@@ -8,13 +10,14 @@ internal readonly struct RestartPoint(SqlSession session)
 {
     private readonly SessionSettings.State _settings = session.Settings.Current;
     private readonly object? _notifications = session.UnsentMark;
-    private readonly long _notices = session.Notices.AddedCount, _locks = session.Locks.TakenCount;
+    private readonly long _notices = session.Notices.AddedCount;
+    private readonly ImmutableDictionary<SessionAdvisoryLocks.HeldLock, long> _locks = session.Locks.Counts;
 
     public void Restore()
     {
         session.Settings.Current = _settings;
         session.DiscardNotifications(_notifications);
         session.Notices.DiscardSince(_notices);
-        session.Locks.UndoTakenSince(_locks);
+        session.Locks.Restore(_locks);
     }
 }

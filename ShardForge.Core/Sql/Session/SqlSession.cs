@@ -79,6 +79,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public SessionNotices Notices => _notices ??= new SessionNotices(Settings);
 
+    public ulong? LastTransactionId { get; set; }
+
     public SessionChannels Channels => _channels ??= new SessionChannels(this);
 
     /// <summary>Whether a LISTEN, UNLISTEN or NOTIFY is waiting for the commit.</summary>
@@ -258,7 +260,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public ValueTask<StatementResult> RunInAsync(ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
         store.Tables?.BeginStatement();
-        if (store.HasCommittedCatalog && LeasedSnapshot.Find(this, script, index) is ({ } plan, Timestamp leased)
+        if (store.AllowsFastPaths && LeasedSnapshot.Find(this, script, index) is ({ } plan, Timestamp leased)
             && store.TryBeginAtLeased(Engine.Catalogs, plan.Catalog, leased))
         {
             return RunAsync(script, index, store, cancellationToken);
@@ -281,6 +283,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             Action? undo = statement is Query query && query.With?.Tables.All(static each => each.Body is Query) != false
                 ? null : store.SetSavepoint();
             (RestartPoint before, long putCount) = (new(this), store.Transaction.Writes.PutCount);
+            int holds = undo is null || statement is Do ? 0 : 1;
+            Notices.HoldCount += holds;
             try
             {
                 return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
@@ -291,6 +295,10 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
                 Tally.Retries++;
                 undo?.Invoke();
                 before.Restore();
+            }
+            finally
+            {
+                Notices.HoldCount -= holds;
             }
         }
     }
@@ -462,6 +470,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     {
         if (_activity is { IsTerminated: true })
             throw Lease.Terminate("terminating connection due to administrator command");
+        store.RequireFetched();
         if (store.Deferred.Count > 0)
         {
             store.Tables!.BeginStatement();
@@ -497,7 +506,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     // ---- the end of a transaction
 
-    public void DeliverNotices() => _notices?.Deliver();
+    public void DeliverNotices() => _notices?.EndStatement();
 
     /// <returns>An action that restores the current settings, channels and pending notifications.</returns>
     public Action Remember()

@@ -78,7 +78,7 @@ internal static class WindowBinder
             }
 
             BoundExpression? filter = calls.BindFilter(call, scope, firstStep);
-            SortKey[] order = [.. window.OrderBy.Select(item => SortKeyBinder.Bind(item, BindKey(item.Value)))];
+            SortKey[] order = [.. window.OrderBy.Select(item => SortKeyBinder.Bind(plan, item, BindKey(item.Value)))];
             WindowCall bound = new()
             {
                 Function = function.Function,

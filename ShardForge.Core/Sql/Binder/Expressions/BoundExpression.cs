@@ -179,6 +179,9 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
 
     public ColumnOrigin Origin { get; init; }
 
+    /// <summary>Whether the slot holds the <c>xmin</c> of a table, or a cast of it.</summary>
+    public bool IsRowMark { get; init; }
+
     /// <summary>The defining expression if the slot is an output column of a subquery in FROM, and null otherwise.</summary>
     public SubqueryColumn? Definition { get; init; }
 

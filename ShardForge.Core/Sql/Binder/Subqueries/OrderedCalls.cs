@@ -62,6 +62,8 @@ internal static class OrderedCalls
         bool isNamed = changes || isClock || value is FunctionValue { Function: { Name: "current_setting", Schema: null } };
         if ((!isNamed && scope.Calls < CallOrder.Steps) || !plan.MayAddSteps)
             return value;
+        if (value is SlotValue { Definition: not null } column)
+            StaleColumns.Refuse(plan, scope, column);
         bool isStep = scope.Calls switch
         {
             CallOrder.StableSteps => value is not RowValue && !VolatilityCheck.IsImmutable(value),
@@ -104,7 +106,7 @@ internal static class OrderedCalls
         scope.Subqueries.AddRange(steps.OrderBy(step => ranks.GetValueOrDefault(step.Slot, int.MaxValue)));
     }
 
-    private static bool IsSetConfig(BoundExpression value) => value is FunctionValue { Function: { Name: SetConfig, Schema: null } };
+    public static bool IsSetConfig(BoundExpression value) => value is FunctionValue { Function: { Name: SetConfig, Schema: null } };
 
     private static bool TakesTime(Subquery step) => step is { IsVolatileCall: true, Query.RunsStatementsOrWaits: true };
 }

@@ -17,6 +17,9 @@ internal interface ICatalogSession
 
     SessionNotices Notices { get; }
 
+    /// <summary>The last result of <c>pg_current_xact_id()</c> or a relative, or null if the session has not asked for one.</summary>
+    ulong? LastTransactionId { get; set; }
+
     /// <inheritdoc cref="IEvaluationServer.GetOid"/>
     uint GetOid(NamedKind kind, string text, EvaluationContext context);
 

@@ -9,12 +9,21 @@ internal sealed class SessionNotices(SessionSettings settings)
     // Once this many notices are buffered, they are delivered early.
     private const int WaitingMax = 1_000;
 
+    private const int RememberedMax = 100_000;
+
     private List<ShardForgeNotice>? _waiting;
+
+    // The hashes of the statement's delivered notices, which another attempt does not repeat, and the number of the first.
+    private List<int>? _delivered;
+    private long _firstNumber;
 
     // The notices of functions, which the threads of a pushed-down scan may call for each row.
     private ShardForgeNotice[] _ofFunctions = [];
 
     public long AddedCount { get; private set; }
+
+    /// <summary>The number of running changes that may restart. A routine's notices wait until there is none.</summary>
+    public int HoldCount { get; set; }
 
     /// <summary>The callback that delivers notices, or null if the client does not want any.</summary>
     public Action<ShardForgeNotice>? Receiver { get; set; }
@@ -31,8 +40,14 @@ internal sealed class SessionNotices(SessionSettings settings)
     {
         if (Receiver is null || (notice.Severity != "INFO" && RankOf(notice.Severity) < RankOf(settings.Get("client_min_messages"))))
             return;
+        if (AddedCount++ - _firstNumber is >= 0 and long place && place < _delivered?.Count)
+        {
+            if (_delivered[(int)place] == HashOf(notice))
+                return;
+            _delivered.RemoveRange((int)place, _delivered.Count - (int)place);
+        }
+
         (_waiting ??= []).Add(notice);
-        AddedCount++;
         if (_waiting.Count == WaitingMax)
             Deliver();
     }
@@ -46,20 +61,29 @@ internal sealed class SessionNotices(SessionSettings settings)
             Interlocked.CompareExchange(ref _ofFunctions, [.. known, new ShardForgeNotice("NOTICE", sqlState, message)], known);
     }
 
-    public void Discard() => (_waiting, _ofFunctions) = (null, []);
+    /// <summary>Discards the undelivered notices of the whole statement.</summary>
+    public void Discard() => (_waiting, _ofFunctions, AddedCount) = (null, [], _firstNumber);
 
     /// <summary>Discards the undelivered notices that were added since <see cref="AddedCount"/> had a value.</summary>
     public void DiscardSince(long mark)
     {
-        int count = (int)Math.Min(AddedCount - mark, _waiting?.Count ?? 0);
+        int count = (int)Math.Clamp(AddedCount - mark, 0, _waiting?.Count ?? 0);
         _waiting?.RemoveRange(_waiting.Count - count, count);
         AddedCount = mark;
     }
 
+    public void EndStatement()
+    {
+        Deliver();
+        (_delivered, _firstNumber) = (null, AddedCount);
+    }
+
     public void Deliver()
     {
+        if (_waiting is not null && (_delivered ??= []).Count < RememberedMax)
+            _delivered.AddRange(_waiting.Select(HashOf));
         List<ShardForgeNotice>? waiting = _ofFunctions.Length == 0 ? _waiting : [.. _waiting ?? [], .. _ofFunctions];
-        Discard();
+        (_waiting, _ofFunctions) = (null, []);
         if (Receiver is not null)
             waiting?.ForEach(Receiver);
     }
@@ -70,6 +94,8 @@ internal sealed class SessionNotices(SessionSettings settings)
         Deliver();
         return Flush?.Invoke(cancellationToken) ?? default;
     }
+
+    private static int HashOf(ShardForgeNotice notice) => HashCode.Combine(notice.Severity, notice.Message, notice.Detail, notice.Hint);
 
     private static int RankOf(string severity) => severity.ToUpperInvariant() switch
     {

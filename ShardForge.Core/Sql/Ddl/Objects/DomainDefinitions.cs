@@ -81,7 +81,40 @@ internal sealed class DomainDefinitions(DdlContext context)
             await ValidateAsync(domain, added.Condition, SqlState.CheckViolation, "values that violate the new constraint")
                 .ConfigureAwait(false);
         context.Change.Put(changed);
+        context.Change.Finish();
+        if (changed.Checks.Count > domain.Checks.Count || (changed.IsNotNull && !domain.IsNotNull))
+            await new DomainDefinitions(await context.ReloadAsync().ConfigureAwait(false)).VerifyIndexesAsync(domain).ConfigureAwait(false);
     }
+
+    /// <summary>A row's index keys are computed again when it is deleted, so a new constraint must not make that fail.</summary>
+    private async ValueTask VerifyIndexesAsync(UserType domain)
+    {
+        foreach (Table table in FindTables(domain))
+        {
+            IndexLayout[] indexes = [.. table.Indexes.Where(static each => each.IsComputed).Select(table.Storage.LayoutOf)
+                .Where(static index => index.Expressions.Append(index.Condition).Any(static each => each is { MayCheckDomains: true }))];
+            if (indexes.Length > 0)
+                await CheckRowsAsync(table, row => Array.ForEach(indexes, index => ComputeKeys(index, row))).ConfigureAwait(false);
+        }
+
+        context.Change.Finish();
+    }
+
+    private static void ComputeKeys(IndexLayout index, SqlValue[] row)
+    {
+        try
+        {
+            if (index.Includes(row))
+                Array.ForEach(index.Expressions, key => key?.Evaluate(row));
+        }
+        catch (SqlException error) when (error.SqlState is SqlState.CheckViolation or SqlState.NotNullViolation)
+        {
+            throw SqlException.NotSupported($"A domain constraint that an expression of index {index.Index.Name} violates");
+        }
+    }
+
+    private IEnumerable<Table> FindTables(UserType domain) =>
+        TextUsers.Reaching(context.Catalog, domain.Id, domain.Name).Select(context.Catalog.FindTable).OfType<Table>();
 
     private UserType Replace(UserType domain, string name, bool ifExists, Func<DomainCheck, DomainCheck?> change)
     {
@@ -109,8 +142,7 @@ internal sealed class DomainDefinitions(DdlContext context)
     {
         BoundExpression bound = DomainBinder.BindCondition(context.CreatePlan(), condition, ParentOf(domain));
         StatementRun run = StatementRun.For(context.Evaluation);
-        foreach (Table table in TextUsers.Reaching(context.Catalog, domain.Id, domain.Name)
-            .Select(context.Catalog.FindTable).OfType<Table>())
+        foreach (Table table in FindTables(domain))
         {
             (int Index, Column Item)[] columns = [.. table.Columns.Index().Where(each => each.Item.DeclaredType.Contains(domain.Oid))];
             if (columns.Length == 0)
@@ -118,9 +150,6 @@ internal sealed class DomainDefinitions(DdlContext context)
             if (columns.Any(each => each.Item.Type != BaseOf(domain)))
                 throw new SqlException(SqlState.FeatureNotSupported,
                     $"cannot alter type \"{domain.Name}\" because table \"{table.Name}\" uses it");
-
-            // A row's keys are computed again when it is deleted, and would then fail the new condition.
-            IndexLayout[] indexes = [.. table.Indexes.Where(static each => each.IsComputed).Select(table.Storage.LayoutOf)];
             await CheckRowsAsync(table, row =>
             {
                 if (Array.Find(columns, each => bound.Evaluate([row[each.Index]], run) is { IsNull: false, Boolean: false })
@@ -129,10 +158,6 @@ internal sealed class DomainDefinitions(DdlContext context)
                     string message = $"column \"{column}\" of table \"{table.Name}\" contains {fault}";
                     throw new SqlException(state, message) { SchemaName = table.Schema, TableName = table.Name, ColumnName = column };
                 }
-
-                if (indexes.Any(index => index.Expressions.Any(key => key?.DeclaredType.Oid == domain.Oid && index.Includes(row)
-                    && bound.Evaluate([key.Evaluate(row)], run) is { IsNull: false, Boolean: false })))
-                    throw SqlException.NotSupported($"A domain constraint that a computed index key of table {table.Name} violates");
             }).ConfigureAwait(false);
         }
     }

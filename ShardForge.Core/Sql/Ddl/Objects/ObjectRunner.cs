@@ -221,7 +221,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 break;
             case (UserType { Kind: UserTypeKind.Domain } domain, var action) when alter.Kind == ObjectKind.Domain:
                 await new DomainDefinitions(context).AlterAsync(domain, action).ConfigureAwait(false);
-                break;
+                return;
             case (UserType { Kind: UserTypeKind.Composite } composite, _):
                 await new CompositeDefinitions(context).AlterAsync(composite, alter.Actions).ConfigureAwait(false);
                 await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);

@@ -61,6 +61,8 @@ internal sealed class TransactionCallNode(string function, BoundExpression? argu
             return SqlValue.Null;
         }
 
-        return ValueOf(await ids.AssignAsync(store, run.Cancellation).ConfigureAwait(false), result.Type);
+        ulong id = await ids.AssignAsync(store, run.Cancellation).ConfigureAwait(false);
+        run.Session.LastTransactionId = id;
+        return ValueOf(id, result.Type);
     }
 }

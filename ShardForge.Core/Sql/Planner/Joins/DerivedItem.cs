@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
@@ -38,6 +39,19 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     public override bool IsCorrelated => Query.IsCorrelated;
 
     public override bool HasSideEffects => Query.HasSideEffects;
+
+    /// <summary>Creates the item, and tells its columns what they are made of.</summary>
+    public static DerivedItem Create(QueryPlan query, ScopeTable names, bool isBarrier)
+    {
+        foreach ((ScopeColumn column, OutputColumn output) in names.Columns.Zip(query.Columns))
+        {
+            column.IsRowMark = RowMarks.Is(output.Value);
+            if (!isBarrier && query is { HasSideEffects: false, Source: { } source })
+                column.Definition = new SubqueryColumn(output.Value, () => source.CanBePulledUp, names);
+        }
+
+        return new DerivedItem(query, names);
+    }
 
     /// <summary>
     /// Prunes the subquery columns that are never read. Call this after the enclosing query has bound all its column references.

@@ -24,6 +24,7 @@ internal static class RoutineStatement
         Action undo = run.Transaction.SetSavepoint() + session.RememberForRestart();
         IAsyncEnumerator<List<SqlValue[]>> batches =
             RowBuffer.ReadAllFirstAsync(ResultRows.ReadAsync(plan, run), run).GetAsyncEnumerator(CancellationToken.None);
+        session.Notices.HoldCount++;
         try
         {
             return await batches.MoveNextAsync().ConfigureAwait(false) ? ResumeAsync(batches) : AsyncEnumerable.Empty<List<SqlValue[]>>();
@@ -32,6 +33,10 @@ internal static class RoutineStatement
         {
             undo();
             return null;
+        }
+        finally
+        {
+            session.Notices.HoldCount--;
         }
     }
 

@@ -75,6 +75,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     {
         if (source.HasFailed)
             throw new SqlException(SqlState.NotInRequiredState, $"portal \"{Name}\" cannot be run");
+        if (Transaction?.UnfetchedChange == this)
+            Transaction.UnfetchedChange = null;
         long count = Math.Max(fetch.Count ?? long.MaxValue, -long.MaxValue);
         if (count != 0 && fetch.Direction is FetchDirection.Forward or FetchDirection.Backward)
         {

@@ -74,8 +74,8 @@ internal sealed class BlockContext
             new ShardForgeNotice(severity, notice.SqlState, notice.Message) { Detail = notice.Detail, Hint = notice.Hint });
 
         // An autocommit statement may be retried, so its notices wait until it ends.
-        if (Session is { Transaction.Store: not null })
-            Session.DeliverNotices();
+        if (Session is { Transaction.Store: not null, Notices.HoldCount: 0 })
+            Session.Notices.Deliver();
     }
 
     public void ReportUnevenAssignment() => BlockErrors.ReportExtra(Session, "strict_multi_assignment", SqlState.DatatypeMismatch,

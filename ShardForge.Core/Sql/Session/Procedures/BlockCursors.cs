@@ -63,6 +63,8 @@ internal readonly struct BlockCursors(BlockRunner runner)
             Transaction = view.Owner,
         };
         Session.Cursors.Add(cursor);
+        if (rows.MustFinish)
+            view.Owner.UnfetchedChange = cursor;
         runner.Variables.Set(slot, SqlValue.From(cursor.Name));
         await runner.Sql.EndAsync().ConfigureAwait(false);
     }
@@ -79,7 +81,8 @@ internal readonly struct BlockCursors(BlockRunner runner)
         SqlSession session = Session;
         BlockContext call = runner.Context;
         EvaluationContext context = call.Evaluation with { Frame = call.Frame with { Outer = null, Routine = null, Caller = null } };
-        return rows.Binding?.Plan is { } plan ? new CursorSource(plan, stop => CreateRun(stop).ForRoutine(plan, rows.Parameters, context))
+        return rows.Binding?.Plan is { WritesPartitions: false } plan
+            ? new CursorSource(plan, stop => CreateRun(stop).ForRoutine(plan, rows.Parameters, context))
             : new CursorSource(CreateRun, _ => rows.Rows);
 
         StatementRun CreateRun(CancellationToken stop) => session.CreateRun(call.Catalog, view.Owner, context, stop).With(view);

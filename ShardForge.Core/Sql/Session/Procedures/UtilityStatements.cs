@@ -59,9 +59,6 @@ internal sealed class UtilityStatements(BlockRunner runner)
             : new ScriptRun(_session,
                 new PreparedText([parsed], sql is null ? runner.OperandNames : new BlockBinder(sql, runner).CreateNames(areInRow: false)),
                 Array.ConvertAll(arguments, static each => new StatementParameter(each.Type, each.Value)), _context.Cancellation);
-
-        // A statement that restarts discards the notices that are still waiting.
-        _session.DeliverNotices();
         EvaluationContext? outer = _session.RoutineContext;
         _session.RoutineContext = _context.Evaluation;
         try

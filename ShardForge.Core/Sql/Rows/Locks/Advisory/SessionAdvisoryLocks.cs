@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Syntax;
 
@@ -15,7 +16,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     // The locks of the transaction, in the order in which it first took them.
     private readonly List<HeldLock> _ofTransaction = [];
 
-    private sealed class HeldLock(AdvisoryKey key, AdvisoryRequest request, NodeLease lease)
+    internal sealed class HeldLock(AdvisoryKey key, AdvisoryRequest request, NodeLease lease)
     {
         public AdvisoryKey Key { get; } = key;
 
@@ -23,16 +24,11 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
         public NodeLease Lease { get; } = lease;
 
-        /// <summary>The <see cref="TakenCount"/> of each request at session level that is not released yet.</summary>
-        public Stack<long> Takes { get; set; } = [];
-
-        public int SessionCount => Takes.Count;
-
         public bool IsOfTransaction { get; set; }
     }
 
-    /// <summary>The number of requests at session level that have ever been granted.</summary>
-    public long TakenCount { get; private set; }
+    /// <summary>How often each lock is held at session level.</summary>
+    public ImmutableDictionary<HeldLock, long> Counts { get; private set; } = [];
 
     public bool HoldsAny => _held.Count > 0;
 
@@ -72,7 +68,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         }
 
         if (!isOfTransaction)
-            held.Takes.Push(++TakenCount);
+            Counts = Counts.SetItem(held, Counts.GetValueOrDefault(held) + 1);
         else if (!held.IsOfTransaction)
             _ofTransaction.Add(held);
         held.IsOfTransaction |= isOfTransaction;
@@ -83,13 +79,13 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public async ValueTask<bool> ReleaseAsync(AdvisoryKey key, bool isShared)
     {
         key = key with { Database = session.Engine.Database };
-        if (!_held.TryGetValue((key, isShared), out HeldLock? held) || held.SessionCount == 0)
+        if (!_held.TryGetValue((key, isShared), out HeldLock? held) || !Counts.TryGetValue(held, out long count))
         {
             session.Notices.Add("WARNING", SqlState.Warning, $"you don't own a lock of type {(isShared ? "ShareLock" : "ExclusiveLock")}");
             return false;
         }
 
-        held.Takes.Pop();
+        Counts = count == 1 ? Counts.Remove(held) : Counts.SetItem(held, count - 1);
         ReleaseUnused([held]);
         await Released.ConfigureAwait(false);
         return true;
@@ -98,23 +94,20 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     /// <summary>Releases all session-level locks. Transaction-level locks are kept.</summary>
     public ValueTask ReleaseAllAsync()
     {
-        foreach (HeldLock held in _held.Values)
-            held.Takes.Clear();
+        Counts = [];
         ReleaseUnused(_held.Values);
         return new(Released);
     }
 
-    /// <summary>Takes back the requests since <see cref="TakenCount"/> had a value, because their statement will repeat them.</summary>
-    public void UndoTakenSince(long mark)
+    /// <summary>Goes back to earlier <see cref="Counts"/>, because their statement will repeat its requests and releases.</summary>
+    /// <exception cref="SqlException">40001: a lock is gone, so the statement would run again without its protection.</exception>
+    public void Restore(ImmutableDictionary<HeldLock, long> earlier)
     {
-        if (mark == TakenCount)
+        if (earlier == Counts)
             return;
-        foreach (HeldLock held in _held.Values)
-        {
-            while (held.Takes.TryPeek(out long number) && number > mark)
-                held.Takes.Pop();
-        }
-
+        if (earlier.Keys.Any(held => _held.GetValueOrDefault((held.Key, held.Request.IsShared)) != held))
+            throw new SqlException(SqlState.SerializationFailure, "could not restart a statement that has released an advisory lock");
+        Counts = earlier;
         ReleaseUnused(_held.Values);
     }
 
@@ -146,7 +139,8 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public void EndSession()
     {
         foreach (HeldLock held in _held.Values)
-            (held.Takes, held.IsOfTransaction) = ([], false);
+            held.IsOfTransaction = false;
+        Counts = [];
         _ofTransaction.Clear();
         ReleaseUnused(_held.Values);
     }
@@ -191,7 +185,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
     private void ReleaseUnused(IEnumerable<HeldLock> candidates)
     {
-        HeldLock[] unused = [.. candidates.Where(static held => held is { SessionCount: 0, IsOfTransaction: false })];
+        HeldLock[] unused = [.. candidates.Where(held => !held.IsOfTransaction && !Counts.ContainsKey(held))];
         foreach (HeldLock held in unused)
             _held.Remove((held.Key, held.Request.IsShared));
         if (unused.Length > 0)
