@@ -48,6 +48,28 @@ public sealed class DdlBesideReadersTests() : SchemaPerTestFixture("""
         Assert.That(await reader.RunAsync($"delete from {table}; commit").StateAsync(), Is.EqualTo("done"));
     }
 
+    [TestCase("select counted()", "alter table t alter a type numeric", "delete from t")]
+    [TestCase("select listed()", "drop table p2", "delete from p")]
+    [TestCase("table t", "truncate t", "insert into base values (counted())")]
+    [TestCase("select from p where id = 8", "drop table p9", "delete from p")]
+    [TestCase("table named", "alter function f rename to g; create function f() returns int return 2; "
+        + "create or replace view named as select id from t where id = f()", "delete from named")]
+    public async Task A_snapshot_remembers_what_it_has_read_indirectly(string read, string change, string write)
+    {
+        await using ShardForgeConnection migration = await OpenAsync(2, """
+            create function counted() returns bigint stable language sql as 'select count(*) from t';
+            create function listed() returns bigint stable language plpgsql as 'begin return (select count(*) from p); end';
+            create function f() returns int return 1; create view named as select id from t where id = f();
+            create table mid partition of p default partition by list (id); create table p9 partition of mid for values in (9)
+            """);
+        await using ShardForgeConnection reader = await OpenAsync(1, "begin isolation level repeatable read");
+        string first = await reader.RunAsync(read);
+        await migration.RunAsync(change);
+
+        Assert.That(await reader.RunAsync(read), Is.EqualTo(first));
+        Assert.That(await reader.RunAsync(write).StateAsync(), Is.EqualTo("40001"));
+    }
+
     [Test]
     public async Task A_snapshot_cannot_write_to_a_newer_view_that_was_replaced_after_it_was_read()
     {

@@ -160,10 +160,17 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
     [TestCase("assert pg_advisory_unlock(77)", "insert into root values (1); do 'begin assert pg_advisory_unlock(77); end'", "done", 0)]
     [TestCase("perform pg_advisory_unlock_all()", "insert into root values (1)", "40001", 0)]
     [TestCase("raise notice 'a'", "select fetched()", "done", 1)]
-    public async Task A_restarted_statement_repeats_no_notice_and_no_unlock(string steps, string write, string state, int noticeCount)
+    [TestCase("raise notice '%', nextval('s'); raise notice 'a'; perform pg_sleep(0)", "insert into root values (1)", "done", 3)]
+    [TestCase("assert lastval() = 1; perform nextval('s')", "select nextval('s'); insert into root values (1)", "done", 0)]
+    [TestCase("move c; assert found", "declare c cursor for select 1; insert into root values (1)", "done", 0)]
+    [TestCase("open c for select 1", "insert into root values (1)", "done", 0)]
+    [TestCase("close c", "declare c cursor for select 1; insert into root values (1)", "40001", 0)]
+    [TestCase("move c", "declare c cursor for select from other for update; insert into root values (1)", "40001", 0)]
+    public async Task A_restarted_statement_finds_its_session_as_it_was(string steps, string write, string state, int noticeCount)
     {
         await using ShardForgeConnection migration = await OpenAsync(1, $"""
-            create sequence s; create function said() returns trigger language plpgsql as $$ begin {steps}; return null; end $$;
+            create sequence s;
+            create function said() returns trigger language plpgsql as $$ declare c refcursor := 'c'; begin {steps}; return null; end $$;
             create trigger said before insert on root execute function said();
             create function fetched(out i int) language plpgsql as $$ declare c refcursor; begin
                 insert into other values (1); open c for insert into root values (1) returning id; fetch c into i; assert i = 1; end $$

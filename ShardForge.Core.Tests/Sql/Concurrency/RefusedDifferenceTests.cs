@@ -8,8 +8,8 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     create table t (id int primary key, writer bigint default txid_current()); insert into t values (1);
     create domain list as int[]; create domain d as int;
     create function setting() returns text language plpgsql stable as $$ begin return current_setting('app.x', true); end $$;
+    create function changed() returns text language plpgsql as $$ begin return set_config('app.x', 'a', true); end $$;
     create view v as select id, current_setting('app.x', true) as direct, setting(), now()::text as shown from t;
-    create function opened(inout c refcursor) language plpgsql as $$ begin open c for delete from t returning id; end $$;
     create function wrap(anyelement) returns anyarray language plpgsql as $$ begin return array[$1]; end $$;
     create function entered(int) returns int language plpgsql immutable set search_path from current as $$ begin return $1::d; end $$
     """)
@@ -28,12 +28,17 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("select array['{1}'::list]")]
     [TestCase("select array(select '{1}'::list)")]
     [TestCase("select wrap('{1}'::list)")]
-    [TestCase("select opened('c')")]
-    [TestCase("begin; select opened('c'); close c; commit")]
-    [TestCase("begin; select opened('c'); table t")]
     [TestCase("create index on t ((id::d + 1)); alter domain d add check (value > 1)")]
     [TestCase("create index on t (id) where id::d > 0; alter domain d add check (value > 1) not valid")]
     [TestCase("create index on t (entered(id)); alter domain d add check (value > 1)")]
+    [TestCase("select from t where concat('', xmin) = txid_current()::text")]
+    [TestCase("create view own as select from t where xmin::text::bigint + 0 = writer; table own")]
+    [TestCase("create index on t (writer); select from t a, t b where a.xmin::text::bigint = b.writer")]
+    [TestCase("select from t order by writer, xmin::text::bigint")]
+    [TestCase("select changed(), direct from v")]
+    [TestCase("update t set id = cardinality(array['{1,2}'::list])")]
+    [TestCase("create table u (x list check (cardinality(array[x]) = 1))")]
+    [TestCase("create table u (x list); create index on u (cardinality(array[x]))")]
     public async Task Is_refused(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);
@@ -46,13 +51,28 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("select count(*) from (select direct, set_config('app.x', 'a', true), id from v) s")]
     [TestCase("select count(*) from (select set_config('app.y', 'a', true), * from v) s")]
     [TestCase("select cardinality(array['{1}'::list]::int[])")]
-    [TestCase("begin; do $$ begin perform opened('c'); end $$; fetch c; commit")]
-    [TestCase("begin; savepoint s; do $$ begin perform opened('c'); end $$; rollback to s; select id from t; commit")]
     [TestCase("create index on t ((id::d + 1)); alter domain d add check (value > 0); delete from t returning id")]
+    [TestCase("select id from t where xmin::text::bigint <> (id & 4294967295) and xmin::text::bigint > '0'")]
+    [TestCase("select id from (select id, xmin::text::bigint as mark from t) s order by id, mark")]
+    [TestCase("select id from t group by id having max(xmin::text::bigint) > 0")]
+    [TestCase("select count(*) from (select changed(), e from (select current_setting('server_encoding') e) i) s")]
+    [TestCase("select count(*) from (select set_config('timezone', 'UTC', true), e from (select concat(id, '') e from t) i) s")]
+    [TestCase("select to_json(array(select '{1,2}'::list)) -> 0 ->> 0")]
     public async Task Runs(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);
 
         Assert.That(await session.RunAsync(text), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task A_stored_xmin_is_found_by_its_index()
+    {
+        await using ShardForgeConnection session = await OpenAsync(1, """
+            create table history (mark bigint primary key); insert into history select generate_series(1, 5000); analyze history
+            """);
+
+        Assert.That(await session.RunAsync("explain select from t join history on mark = t.xmin::text::bigint where id = 1"),
+            Does.Not.Contain("Seq Scan"));
     }
 }

@@ -245,7 +245,7 @@ public sealed class PlpgsqlTests
 
     [TestCase("close c", "open c for select f(); fetch c into n", "24000")]
     [TestCase("execute 'close all'", "open c for select f(); fetch c into n; close c", "done")]
-    [TestCase("open c for select 1", "open c for insert into t values (f()) returning a", "42P03")]
+    [TestCase("open c for select 1", "open c for insert into t values (f()) returning a; fetch c into n", "42P03")]
     public async Task The_query_of_a_cursor_cannot_close_or_open_that_cursor(string inner, string outer, string state)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

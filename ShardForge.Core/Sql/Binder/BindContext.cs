@@ -180,6 +180,9 @@ internal abstract class BindContext
         }
     }
 
+    /// <summary>Whether a whole statement is being planned, and not an expression of a definition.</summary>
+    public bool IsStatement { get; set; }
+
     public bool IsInStoredText => _storedDepth > 0;
 
     /// <summary>Binds a rule's text, or with null the statement's own. Unlike views, they alternate and do not nest.</summary>

@@ -55,6 +55,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                 $"{DescribeClause(call)} specified, but {call.Name.Name} is not an aggregate function", call.Position);
         }
 
+        plan.Types.Domains.NoteCall(call);
         BoundExpression[] arguments = [.. call.Arguments.Select(argument => expressions.Bind(argument.Value, scope))];
         RowMarks.CheckCall(plan, call, arguments);
         if (plan.TryBindWaitingCall(call, arguments, scope) is { } waiting)
@@ -180,7 +181,6 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             bool isHypothetical = HypotheticalRank.Has(call.Name.Name);
             (ResolvedFunction function, arguments) = isHypothetical ? BindHypothetical(call, arguments) : BindArguments(call, arguments);
             CheckOrderedSet(call);
-            RowMarks.CheckCall(plan, call, arguments);
             SortKey[] order = [.. call.OrderBy.Select(item =>
                     SortKeyBinder.Bind(plan, item, expressions.BindOnce(item.Value, scope, key => Array.Find(arguments, key.Matches)))),
                 .. call.WithinGroup.Select((item, i) => SortKeyBinder.Bind(plan, item, arguments[call.Arguments.Count + i]))];

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -11,12 +12,15 @@ internal delegate void ValueCheck(SqlValue value, EvaluationRun run);
 /// <summary>Binds domain constraints, including those of domains that are array elements or fields of a composite type.</summary>
 internal sealed class DomainBinder(BindContext plan)
 {
+    private HashSet<Expression>? _jsonArrays;
+
     /// <summary>Wraps a value in the constraint checks of <paramref name="type"/>. The value must already have the base type.</summary>
     public BoundExpression Constrain(BoundExpression value, SqlType type)
     {
         // Elements and fields that have their own domain already are not checked again when their array or row enters a domain.
         bool hasCheckedParts = type.IsDomain && value.DeclaredType == type.Underlying && value is not ConstantValue && !plan.RefusesSteps
-            && (type.Underlying.Parent is not null || (value is RowValue or SlotValue && !plan.Types.HasUncheckedRows));
+            && (type.Underlying.Parent is not null || (value is RowValue or SlotValue && !plan.Types.HasUncheckedRows)
+                || (value is ParameterValue && plan.Parameters is { Variables: not null, AreUnchecked: false }));
         ValueCheck? check = hasCheckedParts ? BindCheck(type, type, checksParts: false) : GetCheck(type);
         return check is not null || type.Parent is not null ? new DomainValue(type, value, check) : value;
     }
@@ -30,11 +34,30 @@ internal sealed class DomainBinder(BindContext plan)
     public static SqlType ArrayOf(SqlType value) => !value.Base.IsArray ? value.Array : value.IsArray ? value : value.Base;
 
     /// <summary>Does the same for ARRAY[…] and ARRAY(…), where PostgreSQL does not stack the values of a domain.</summary>
-    /// <remarks>Only a select list or a routine can show that. The views and constraints of released versions have to stay usable.</remarks>
-    public SqlType ConstructedFrom(SqlType value, Scope scope) =>
-        value.IsDomain && value.Base.IsArray && plan is { View: null, Written: null, RefusesSteps: false }
-        && (scope.Aggregates is not null || plan.Parameters.Variables is not null)
-            ? throw SqlException.NotSupported("An array of a domain over an array") : ArrayOf(value);
+    public SqlType ConstructedFrom(SqlType value, Expression array)
+    {
+        // The views, constraints and indexes of released versions have to stay usable.
+        if (!value.IsDomain || !value.Base.IsArray || plan.View is not null || plan.RefusesSteps
+            || (plan.IsInStoredText && plan.Parameters.Arguments is null) || _jsonArrays?.Contains(array) == true)
+            return ArrayOf(value);
+        if (plan.Names is null && plan.Written is null && (plan.IsStatement || plan.Parameters.Variables is not null))
+            throw NestedArrays();
+        plan.Names?.StacksDomain = true;
+        return ArrayOf(value);
+    }
+
+    public static SqlException NestedArrays(int position = 0) =>
+        SqlException.NotSupported("An array of a domain over an array", position);
+
+    /// <summary>Notes each ARRAY(…) that a call turns into JSON, where stacked arrays look like nested ones.</summary>
+    public void NoteCall(FunctionCall call)
+    {
+        if (call.Name.Name is "to_json" or "to_jsonb" or "array_to_json" or "json_build_object" or "jsonb_build_object")
+        {
+            (_jsonArrays ??= new(ReferenceEqualityComparer.Instance))
+                .UnionWith(call.Arguments.Select(static each => each.Value).OfType<ArrayQuery>());
+        }
+    }
 
     /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
     public SetFunctionBody Constrain(SetFunctionBody body, SqlType[] columns)

@@ -297,10 +297,10 @@ internal sealed class ExpressionBinder
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
         (left, right) = (left is null ? null : Types.WithInferredType(left), Types.WithInferredType(right));
-        if (left is not null)
-            (left, right) = (RowMarks.Guard(_plan, right, name, left), RowMarks.Guard(_plan, left, name, right));
         BoundExpression[] operands = left is null ? [right] : [left, right];
         ResolvedFunction resolved = ExtensionResolver.ResolveOperator(_plan, name, left?.Type, right.Type, operands);
+        for (int i = 0; left is not null && i < 2; i++)
+            operands[i] = RowMarks.Guard(_plan, i == 0 ? right : left, name, operands[i], resolved.Arguments[i]);
         BoundExpression value = Call(resolved, operands, name.Position);
         return HstoreFunctions.Populates(resolved.Function.Extension, name.Symbol)
             ? Types.Domains.Constrain(value, left!.DeclaredType) : value;
@@ -491,7 +491,8 @@ internal sealed class ExpressionBinder
         BoundExpression[] sides = [Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
             element.IsRow ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
         resolved = CollationBinder.Apply(resolved, sides, comparison.Position);
-        return new ArrayComparisonValue(sides[0], RowMarks.Guard(_plan, left, comparison.Operator, sides[1]), resolved, comparison.IsAll);
+        sides[1] = RowMarks.Guard(_plan, left, comparison.Operator, sides[1], sides[1].Type);
+        return new ArrayComparisonValue(sides[0], sides[1], resolved, comparison.IsAll);
     }
 
     // ---- conditional expressions
@@ -579,7 +580,7 @@ internal sealed class ExpressionBinder
         if (array.Elements.Count == 0)
             return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
         BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
-        return Types.Fold(new ArrayValue(Types.Domains.ConstructedFrom(DomainBinder.CommonTypeOf(values[0].Type, values), scope), values));
+        return Types.Fold(new ArrayValue(Types.Domains.ConstructedFrom(DomainBinder.CommonTypeOf(values[0].Type, values), array), values));
     }
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>

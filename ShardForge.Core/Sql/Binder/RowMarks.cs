@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -9,69 +10,88 @@ using ShardForge.Sql.Types.Overloads;
 namespace ShardForge.Sql.Binder;
 
 /// <summary>Refuses the uses of <c>xmin</c> that take it for a transaction id. It is a random mark, and only equals other marks.</summary>
-/// <remarks>A view that a released version has stored is exempt, so that it can still be read and dumped.</remarks>
+/// <remarks>A stored view is refused only for the values that it meets, so that one of a released version can be read and dumped.</remarks>
 internal static class RowMarks
 {
     private const string Comparing = "Comparing xmin with a transaction id";
 
-    /// <summary>Returns whether a value is the <c>xmin</c> of a table, perhaps through casts and subqueries.</summary>
-    public static bool Is(BoundExpression value)
+    /// <summary>Returns the table whose <c>xmin</c> a value is, perhaps through casts, arithmetic and subqueries, or null.</summary>
+    public static Table? FindTable(BoundExpression value) => value switch
     {
-        while (value is CastValue cast)
-            value = cast.Operand;
-        return value is SlotValue { IsRowMark: true };
-    }
+        SlotValue slot => slot.MarkedTable,
+        CastValue or DomainValue or CoalesceValue or FunctionValue { Function.Name: "+" or "-" or "%" or "&" or "||" } =>
+            FindTable(value.Operands[0]),
+        _ => null,
+    };
 
     /// <summary>Refuses to order by <c>xmin</c> as a number. Its text has no meaningful order in PostgreSQL either.</summary>
-    public static void RefuseOrder(BindContext plan, BoundExpression value, int position)
+    /// <remarks>Nothing is left to order if <paramref name="equal"/>, the groups or the earlier sort keys, has the primary key.</remarks>
+    public static void RefuseOrder(BindContext plan, BoundExpression value, IEnumerable<BoundExpression> equal, int position)
     {
-        if (IsChecked(plan, value) && !value.Type.IsString && value.Type != SqlTypes.Xid)
+        if (!value.Type.IsString && value.Type != SqlTypes.Xid && FindTable(value) is { } table && plan is { View: null, Written: null }
+            && !table.PrimaryKey.Columns.All(key => equal.Any(each => FindColumn(plan, each) is ({ } owner, { } column)
+                && owner.Id == table.Id && column.Id == key.ColumnId)))
             throw SqlException.NotSupported("The order of xmin values", position);
     }
 
     public static void CheckCall(BindContext plan, FunctionCall call, BoundExpression[] arguments)
     {
-        if (arguments is not [var first, ..] || !IsChecked(plan, first))
-            return;
-        if (call.Name.Name is "min" or "max")
-            RefuseOrder(plan, first, call.Position);
-        else if (call.Name.Name is "txid_status" or "pg_xact_status" or "txid_visible_in_snapshot" or "pg_visible_in_snapshot")
+        if (call.Name.Name is "txid_status" or "pg_xact_status" or "txid_visible_in_snapshot" or "pg_visible_in_snapshot"
+            && plan.Written is null && Array.Exists(arguments, IsReadBy))
             throw SqlException.NotSupported("Using xmin as a transaction id", call.Position);
     }
 
     /// <summary>Returns <paramref name="other"/>. If it is compared with <c>xmin</c>, it fails when it holds a transaction id.</summary>
-    public static BoundExpression Guard(BindContext plan, BoundExpression mark, OperatorName name, BoundExpression other)
+    /// <remarks><paramref name="wanted"/> is the type that the operator takes on that side.</remarks>
+    public static BoundExpression Guard(BindContext plan, BoundExpression mark, OperatorName name, BoundExpression other, SqlType wanted)
     {
-        if (!IsChecked(plan, mark) || name.Symbol is not ("=" or "<>" or "<" or "<=" or ">" or ">="))
+        if (name.Symbol is not ("=" or "<>" or "<" or "<=" or ">" or ">=") || plan.Written is not null)
             return other;
-        if (IsRemainder(other) || (plan.TransactionIdSlots is { } ids && SlotFinder.Any(other, ids.Contains)))
+        if (plan is { TransactionIdSlots: { } ids, View: null } && IsReadBy(mark) && SlotFinder.Any(other, ids.Contains))
             throw SqlException.NotSupported(Comparing, name.Position);
+        if (FindTable(mark) is null)
+            return other;
+        other = other.Type == SqlTypes.Unknown ? plan.Types.CastImplicitly(other, wanted, name.Position) : other;
 
         // The ids below 3 are special in PostgreSQL, and applications test for them.
         if (name.Symbol is not ("=" or "<>") && !(other is ConstantValue { Value: var bound }
             && (other.Type == SqlTypes.Int4 || other.Type == SqlTypes.Int8) && (bound.IsNull || bound.Integer <= 3)))
-            RefuseOrder(plan, mark, name.Position);
+            RefuseOrder(plan, mark, equal: [], name.Position);
 
-        // This is the concurrency check of an ORM, which keeps its fast path.
-        if (Is(other) || (mark.Type == SqlTypes.Xid && other is ParameterValue or ConstantValue && plan.Parameters.Variables is null))
+        // The concurrency check of an ORM keeps its fast path.
+        if (FindTable(other) is not null || IsIndexedCopy(plan, other)
+            || (mark.Type == SqlTypes.Xid && other is ParameterValue or ConstantValue && plan.Parameters.Variables is null))
             return other;
-        other = other.Type == SqlTypes.Unknown ? plan.Types.CastImplicitly(other, mark.Type, name.Position) : other;
-        SqlType type = other.Type;
+        BoundExpression[] watched = FindDividend(other) is { } whole && !VolatilityCheck.IsVolatile(whole) ? [other, whole] : [other];
         SqlFunction check = new()
         {
             Name = "row_mark",
-            Arguments = [type],
-            Result = type,
+            Arguments = Array.ConvertAll(watched, static each => each.Type),
+            Result = other.Type,
             Volatility = Volatility.Stable,
-            Bind = _ => (values, context) => IsId(values[0], type, context) ? throw SqlException.NotSupported(Comparing) : values[0],
+            Bind = static types => (values, context) =>
+                IsId(values[^1], types[^1], context) ? throw SqlException.NotSupported(Comparing) : values[0],
         };
-        return new FunctionValue(new ResolvedFunction(check, check.Arguments, type), [other]);
+        return new FunctionValue(new ResolvedFunction(check, check.Arguments, check.Result), watched);
     }
 
-    private static bool IsChecked(BindContext plan, BoundExpression value) => Is(value) && plan is { View: null, Written: null };
+    private static bool IsReadBy(BoundExpression value) => value is SlotValue { MarkedTable: not null } || value.Operands.Any(IsReadBy);
 
-    private static bool IsRemainder(BoundExpression value) => value is CastValue cast ? IsRemainder(StackGuard.Descend(cast.Operand))
-        : value is FunctionValue { Function.Name: "%" or "&" or "mod" };
+    private static BoundExpression? FindDividend(BoundExpression value) => value is CastValue ? FindDividend(value.Operands[0])
+        : value is FunctionValue { Function: { Name: "%" or "&" or "mod", Schema: null } } ? value.Operands[0] : null;
+
+    // A history table may have the mark in its key. A check of each value would turn its lookups into scans.
+    private static bool IsIndexedCopy(BindContext plan, BoundExpression value) => FindColumn(plan, value) is ({ } table, { } column)
+        && column.Type != SqlTypes.Xid8 && column.Default?.Contains("_current", StringComparison.Ordinal) != true
+        && table.Indexes.Any(index => index.Columns.Any(key => key.ColumnId == column.Id));
+
+    private static (Table?, Column?) FindColumn(BindContext plan, BoundExpression value)
+    {
+        while (value is SlotValue { Definition: { } inner })
+            value = inner.Value;
+        return value is SlotValue { Origin: { Number: > 0 } origin } && plan.Catalog.FindTable(Oids.IdOf(origin.Relation)) is { } table
+            ? (table, table.Columns.Where((_, i) => table.NumberOfColumn(i) == origin.Number).FirstOrDefault()) : default;
+    }
 
     /// <summary>Returns whether a value is a whole transaction id, or the low 32 bits of the one that the session got last.</summary>
     private static bool IsId(SqlValue value, SqlType type, EvaluationContext context) => !value.IsNull && (type.Element is { } element

@@ -99,7 +99,7 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
             ColumnName = table is null ? null : $"{table}.{Name}",
             Position = position,
             Origin = Original?.Origin ?? Origin,
-            IsRowMark = Original?.IsRowMark ?? IsRowMark,
+            MarkedTable = Original?.MarkedTable ?? MarkedTable,
             Definition = Original?.Definition ?? Definition,
         };
     }
@@ -133,8 +133,8 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public SubqueryColumn? Definition { get; set; }
 
-    /// <inheritdoc cref="SlotValue.IsRowMark"/>
-    public bool IsRowMark { get; set; }
+    /// <inheritdoc cref="SlotValue.MarkedTable"/>
+    public Table? MarkedTable { get; set; }
 
     /// <summary>
     /// Whether this is a system column such as <c>xmin</c>, which is hidden but can be referenced by name. It follows the table's own

@@ -9,9 +9,9 @@ namespace ShardForge.Sql.Binder;
 internal static class SortKeyBinder
 {
     /// <summary>Binds an ORDER BY item. By default NULLs sort last in ascending order and first in descending order.</summary>
-    public static SortKey Bind(BindContext plan, SortItem item, BoundExpression value)
+    public static SortKey Bind(BindContext plan, SortItem item, BoundExpression value, IEnumerable<BoundExpression>? earlier = null)
     {
-        RowMarks.RefuseOrder(plan, value, item.Value.Position);
+        RowMarks.RefuseOrder(plan, value, earlier ?? [], item.Value.Position);
         bool isDescending = item.IsDescending;
         if (item.Using is { } symbol)
         {

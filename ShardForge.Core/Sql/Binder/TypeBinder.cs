@@ -53,7 +53,7 @@ internal sealed class TypeBinder(BindContext plan)
             throw SqlException.NotSupported($"An array of {type.Name}", name.Position);
         type = reference.ArrayDimensions > 0 && !type.IsArray ? type.Array : type;
         return type.Base.Element is { IsArray: true }
-            ? throw SqlException.NotSupported("An array of a domain over an array", name.Position) : type.Oid == 0 ? null : type;
+            ? throw DomainBinder.NestedArrays(name.Position) : type.Oid == 0 ? null : type;
     }
 
     /// <summary>Resolves the column in a type reference such as <c>users.id%type</c>.</summary>

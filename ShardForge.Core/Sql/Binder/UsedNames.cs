@@ -7,6 +7,9 @@ namespace ShardForge.Sql.Binder;
 /// <remarks>Positions are those of the first token of a dotted name.</remarks>
 internal sealed class UsedNames
 {
+    /// <summary>Whether the text builds an array of a domain over an array, which a new definition may not.</summary>
+    public bool StacksDomain { get; set; }
+
     public List<UsedColumn> Columns { get; } = [];
 
     public List<UsedField> Fields { get; } = [];

@@ -10,6 +10,7 @@ using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -36,10 +37,22 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
         Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
         FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
             || text.Contains(" COLLATE ", StringComparison.Ordinal)
-            || (Catalog.Defined.Types.Definitions.Any() && text.Contains("::", StringComparison.Ordinal))
+            || (Catalog.Defined.Types.Definitions.Any() && text.AsSpan().ContainsAny(':', '['))
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
-            ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
+            ? Use(RefuseStacked(new StoredTexts(this).Bind(text, columns, type))).FixLiterals() : text,
     };
+
+    // A table of a released version may have such a text already, in which this statement at most changes names.
+    private BoundText RefuseStacked(BoundText bound)
+    {
+        return bound.Names.StacksDomain && !Catalog.Tables.SelectMany(static table => table.Columns
+                .Select(static each => each.Generated ?? each.Default).Concat(table.Checks.Select(static check => check.Condition)))
+            .Any(text => text is not null && WithoutNames(text).SequenceEqual(WithoutNames(bound.Text)))
+            ? throw DomainBinder.NestedArrays() : bound;
+
+        static IEnumerable<string> WithoutNames(string text) =>
+            Lexer.Read(text, null, out _).Select(static token => TokenReader.IsName(token) ? "" : token.Text);
+    }
 
     public DdlLocks Locks => new(this);
 

@@ -142,21 +142,25 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     /// <summary>
     /// Creates the state for a statement in the body of a called routine. That statement's foreign keys are checked at its own end.
     /// </summary>
-    public StatementRun ForRoutine(IRunnablePlan plan, SqlValue[] parameters, EvaluationContext context) => new()
+    public StatementRun ForRoutine(IRunnablePlan plan, SqlValue[] parameters, EvaluationContext context)
     {
-        Access = plan,
-        IsRowByRow = plan.CallsVolatileRoutine,
-        Parameters = parameters,
-        Context = context,
-        Store = (Store as StoreView)?.ViewFor(plan) ?? Store,
-        Sequences = Sequences,
-        Width = plan.Width,
-        FastPaths = plan.FastPaths,
-        TransactionId = TransactionId,
-        Cancellation = Cancellation,
-        Memory = Memory,
-        References = References?.CreateInner(plan.Catalog),
-    };
+        (Store as StoreView)?.NoteRead(plan);
+        return new()
+        {
+            Access = plan,
+            IsRowByRow = plan.CallsVolatileRoutine,
+            Parameters = parameters,
+            Context = context,
+            Store = (Store as StoreView)?.ViewFor(plan) ?? Store,
+            Sequences = Sequences,
+            Width = plan.Width,
+            FastPaths = plan.FastPaths,
+            TransactionId = TransactionId,
+            Cancellation = Cancellation,
+            Memory = Memory,
+            References = References?.CreateInner(plan.Catalog),
+        };
+    }
 
     /// <summary>
     /// Returns state that an operator cached for this execution, such as the result of an uncorrelated subquery, or null.

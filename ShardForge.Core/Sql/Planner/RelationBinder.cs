@@ -43,7 +43,7 @@ internal sealed class RelationBinder(PlanContext plan)
         {
             ScopeColumn xmin = ScopeColumn.OfSystem(plan.Layout, "xmin", SqlTypes.Xid);
             xmin.PermissionError = Array.Find(columns, static column => column.PermissionError is not null)?.PermissionError;
-            xmin.IsRowMark = true;
+            xmin.MarkedTable = table;
             columns = [.. columns, xmin];
         }
 

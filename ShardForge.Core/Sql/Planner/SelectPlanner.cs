@@ -154,7 +154,9 @@ internal sealed class SelectPlanner(PlanContext plan)
             : plan.Parameters.BindEarlier(inferred, () => plan.Expressions.BindCondition(select.Having, scope, "HAVING"));
         (scope.Windows, scope.SetFunctions) = (windows, sets);
         List<BoundExpression> keys = [];
-        List<SortKey> order = [.. syntax.OrderBy.Select(item => SortKeyBinder.Bind(plan, item, BindKey(item.Value, "ORDER BY")))];
+        List<SortKey> order = [.. syntax.OrderBy.Select(item => SortKeyBinder.Bind(plan, item, BindKey(item.Value, "ORDER BY"), keys))];
+        foreach (AggregateCall call in aggregates.Calls.Where(static call => call is { Function.Name: "min" or "max", Arguments: [_] }))
+            RowMarks.RefuseOrder(plan, call.Arguments[0], groups is { Sets: null } ? groups.Values : [], select.Position);
         List<BoundExpression> distinctOn = [.. select.DistinctOn.Select(value => BindKey(value, "SELECT DISTINCT ON"))];
 
         // A parameter that is sorted or grouped by cannot wait for its type.

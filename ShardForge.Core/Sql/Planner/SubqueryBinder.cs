@@ -44,7 +44,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
             case ArrayQuery array:
                 QueryPlan elements = PlanSingle(array.Query, scope);
                 SqlType element = elements.Columns[0].Value.DeclaredType;
-                return Add(scope, SubqueryKind.Array, array.Query, elements, plan.Types.Domains.ConstructedFrom(element, scope));
+                return Add(scope, SubqueryKind.Array, array.Query, elements, plan.Types.Domains.ConstructedFrom(element, array));
             case InQuery within:
                 BoundExpression found = BindComparison(
                     within.Operand, new OperatorName(within.Position, null, "="), isAll: false, within.Query, scope, expressions);

@@ -1,8 +1,6 @@
-using System.Collections.Immutable;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.SchemaChanges;
-using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -23,7 +21,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     private static readonly TransactionOptions s_definitions = SettingsView.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
-    private readonly ImmutableDictionary<SessionAdvisoryLocks.HeldLock, long> _locks = session.Locks.Counts;
+    private readonly RestartPoint _before = new(session);
     private TransactionStore? _store;
     private bool _startsAtLastKnown;
     private byte[]? _guessedRow;
@@ -65,7 +63,11 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     {
         await session.Released.ConfigureAwait(false);
         if (_store is not null)
+        {
             session.Tally.Retries++;
+            _before.Restore();
+        }
+
         if (_store?.Rows.Guessed is { } missed)
             session.Engine.Guesses.NoteMiss(missed.Table);
         session.Sequences.EndAttempt(drawsAgain: _store is { SkipsLocks: true });
@@ -80,7 +82,6 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         }
 
         session.DiscardUnsent(mark: null);
-        session.Locks.Restore(_locks);
         script.RestoreSettings();
         try
         {

@@ -1,6 +1,8 @@
 using System.Collections.Immutable;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Locks.Advisory;
+using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Sql.Session.Cursors;
 
 namespace ShardForge.Sql.Session;
 
@@ -12,6 +14,8 @@ internal readonly struct RestartPoint(SqlSession session)
     private readonly object? _notifications = session.UnsentMark;
     private readonly long _notices = session.Notices.AddedCount;
     private readonly ImmutableDictionary<SessionAdvisoryLocks.HeldLock, long> _locks = session.Locks.Counts;
+    private readonly ShownNumbers _numbers = session.Sequences.Shown;
+    private readonly Cursor.Place[] _cursors = session.Cursors.Remember();
 
     public void Restore()
     {
@@ -19,5 +23,7 @@ internal readonly struct RestartPoint(SqlSession session)
         session.DiscardNotifications(_notifications);
         session.Notices.DiscardSince(_notices);
         session.Locks.Restore(_locks);
+        session.Sequences.Shown = _numbers;
+        session.Cursors.Restore(_cursors);
     }
 }

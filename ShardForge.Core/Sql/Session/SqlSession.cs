@@ -260,7 +260,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public ValueTask<StatementResult> RunInAsync(ScriptRun script, int index, TransactionStore store, CancellationToken cancellationToken)
     {
         store.Tables?.BeginStatement();
-        if (store.AllowsFastPaths && LeasedSnapshot.Find(this, script, index) is ({ } plan, Timestamp leased)
+        if (store.HasCommittedCatalog && LeasedSnapshot.Find(this, script, index) is ({ } plan, Timestamp leased)
             && store.TryBeginAtLeased(Engine.Catalogs, plan.Catalog, leased))
         {
             return RunAsync(script, index, store, cancellationToken);
@@ -470,7 +470,6 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     {
         if (_activity is { IsTerminated: true })
             throw Lease.Terminate("terminating connection due to administrator command");
-        store.RequireFetched();
         if (store.Deferred.Count > 0)
         {
             store.Tables!.BeginStatement();

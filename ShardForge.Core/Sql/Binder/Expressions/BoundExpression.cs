@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -179,8 +180,8 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
 
     public ColumnOrigin Origin { get; init; }
 
-    /// <summary>Whether the slot holds the <c>xmin</c> of a table, or a cast of it.</summary>
-    public bool IsRowMark { get; init; }
+    /// <summary>The table whose <c>xmin</c> the slot holds, perhaps in another type, or null.</summary>
+    public Table? MarkedTable { get; init; }
 
     /// <summary>The defining expression if the slot is an output column of a subquery in FROM, and null otherwise.</summary>
     public SubqueryColumn? Definition { get; init; }

@@ -48,7 +48,8 @@ internal sealed class ConstantFoldingEffects(int width, int parameterCount)
         return expression switch
         {
             ConstantValue constant => new(constant.ChosenModifier ?? constant.Modifier, constant.Value),
-            SlotValue { Definition: { } inner } column when LooksInside && inner.CanBePulledUp() => FoldColumn(column.Slot, inner),
+            SlotValue { Definition: { Table.RelationOid: 0 } inner } column when LooksInside && inner.CanBePulledUp() =>
+                FoldColumn(column.Slot, inner),
             { Operands.Count: 0 } => new(expression.Modifier),
             CaseValue => FoldCase(expression.Operands),
             CoalesceValue => FoldCoalesce(expression.Operands),

@@ -1,42 +1,67 @@
+using System.Text.RegularExpressions;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder.Subqueries;
 
 /// <summary>Refuses a column of a view or subquery if it reads a setting that an earlier item of the same list changes.</summary>
 /// <remarks>PostgreSQL merges the two queries, and so computes the column after the change. Here it has been computed before.</remarks>
-internal static class StaleColumns
+internal static partial class StaleColumns
 {
     private const StringComparison AnyCase = StringComparison.OrdinalIgnoreCase;
 
     public static void Refuse(BindContext plan, Scope scope, SlotValue column)
     {
-        if (plan is { View: null, Written: null } && scope.Subqueries.Exists(step => step.ChangesSettings
-            && Reads(plan, column, step.Arguments is [var call] && OrderedCalls.IsSetConfig(call) ? NameIn(call) : null, seen: [])))
+        if (plan is { View: null, Written: null } && scope.Subqueries.Exists(static step => step.ChangesSettings)
+            && FindSettings(plan, column, seen: []).Any(name => scope.Subqueries.Exists(step => Changes(plan, step, name))))
             throw SqlException.NotSupported("Changing a setting before a subquery's column that reads it", column.Position);
     }
 
-    /// <remarks><paramref name="setting"/> is null if its name is not known.</remarks>
-    private static bool Reads(BindContext plan, BoundExpression value, string? setting, HashSet<int> seen)
+    private static bool Changes(BindContext plan, Subquery step, string? setting) => step.ChangesSettings
+        && (step.Arguments is [var call] && OrderedCalls.IsSetConfig(call)
+            ? setting is null || NameIn(call)?.Equals(setting, AnyCase) != false
+            : plan.CalledRoutines.Exists(
+                routine => Changed().Matches(routine.Body).Any(each => each.Groups[1].Value.Equals(setting, AnyCase))));
+
+    /// <summary>Returns the settings that a value reads, with null for a computed name.</summary>
+    private static string?[] FindSettings(BindContext plan, BoundExpression value, HashSet<int> seen)
     {
         StackGuard.Check();
-        return value.Operands.Any(operand => Reads(plan, operand, setting, seen)) || value switch
+        IEnumerable<string?> own = value switch
         {
-            SlotValue { Definition: { } inner } slot =>
-                seen.Add(slot.Slot) && inner.CanBePulledUp() && !inner.Table.IsNullable && Reads(plan, inner.Value, setting, seen),
-            FunctionValue { Function: { Name: "current_setting", Schema: null } } =>
-                setting is null || NameIn(value)?.Equals(setting, AnyCase) != false,
-            FunctionValue { Function: { Schema: not null } inlined } => IsNamedIn(inlined.Name),
-            RoutineValue call => IsNamedIn(call.Routine.Name),
-            ContextValue when value.Type.IsString => setting is "ROLE" or "SEARCH_PATH",
-            _ => setting is "TIMEZONE" or "DATESTYLE" or "INTERVALSTYLE" && value.Operands.Count > 0 && !VolatilityCheck.IsImmutable(value),
+            SlotValue { Definition: { Table.IsNullable: false } inner } slot when seen.Add(slot.Slot) && inner.CanBePulledUp() =>
+                FindSettings(plan, inner.Value, seen),
+            FunctionValue { Function: { Name: "current_setting", Schema: null } } => [NameIn(value)],
+            FunctionValue { Function: { Schema: not null } inlined } =>
+                (plan.Catalog.Defined.OverloadsOf(inlined.Name) ?? []).SelectMany(ReadBy),
+            RoutineValue call => ReadBy(call.Routine),
+            ContextValue when value.Type.IsString => ["role"],
+            CastValue { IsImmutable: false } or FunctionValue { Function.Volatility: Volatility.Stable } => ReadByConversion(value),
+            _ => [],
         };
+        return [.. own.Union(value.Operands.SelectMany(operand => FindSettings(plan, operand, seen)))];
+    }
 
-        bool IsNamedIn(string routine) => setting is not null
-            && plan.Catalog.Defined.OverloadsOf(routine)?.Any(each => each.Body.Contains($"'{setting}'", AnyCase)) == true;
+    private static IEnumerable<string?> ReadBy(Routine routine) => Read().Matches(routine.Body).Select(static each => each.Groups[1].Value);
+
+    private static IEnumerable<string?> ReadByConversion(BoundExpression value)
+    {
+        SqlType[] types = [value.Type, .. value.Operands.Select(static operand => operand.Type)];
+        if (types.Length > 1 && types.Contains(SqlTypes.TimestampTz))
+            yield return "timezone";
+        if (value is CastValue && value.Type.IsString && (types[1].Category == TypeCategory.DateTime || types[1] == SqlTypes.Interval))
+            yield return types[1] == SqlTypes.Interval ? "intervalstyle" : "datestyle";
     }
 
     private static string? NameIn(BoundExpression call) =>
-        call.Operands[0] is ConstantValue { Value.IsNull: false } name ? name.Value.Text.ToUpperInvariant() : null;
+        call.Operands[0] is ConstantValue { Value.IsNull: false } name ? name.Value.Text : null;
+
+    [GeneratedRegex(@"current_setting\s*\(\s*'([\w.]+)'", RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
+    private static partial Regex Read();
+
+    [GeneratedRegex(@"set(?:_config\s*\(\s*'|\s+(?:local\s+)?)([\w.]+)", RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
+    private static partial Regex Changed();
 }

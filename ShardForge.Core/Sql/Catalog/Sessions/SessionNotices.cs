@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+
 namespace ShardForge.Sql.Catalog.Sessions;
 
 /// <summary>
@@ -13,9 +15,12 @@ internal sealed class SessionNotices(SessionSettings settings)
 
     private List<ShardForgeNotice>? _waiting;
 
-    // The hashes of the statement's delivered notices, which another attempt does not repeat, and the number of the first.
+    // The hashes of the statement's delivered notices, and the number of the first.
     private List<int>? _delivered;
     private long _firstNumber;
+
+    // How often earlier attempts have delivered each hash. The present one does not repeat those notices.
+    private Dictionary<int, int>? _repeats;
 
     // The notices of functions, which the threads of a pushed-down scan may call for each row.
     private ShardForgeNotice[] _ofFunctions = [];
@@ -40,11 +45,13 @@ internal sealed class SessionNotices(SessionSettings settings)
     {
         if (Receiver is null || (notice.Severity != "INFO" && RankOf(notice.Severity) < RankOf(settings.Get("client_min_messages"))))
             return;
-        if (AddedCount++ - _firstNumber is >= 0 and long place && place < _delivered?.Count)
+        AddedCount++;
+        if (_repeats?.GetValueOrDefault(HashOf(notice)) > 0)
         {
-            if (_delivered[(int)place] == HashOf(notice))
-                return;
-            _delivered.RemoveRange((int)place, _delivered.Count - (int)place);
+            Deliver();
+            _repeats[HashOf(notice)]--;
+            _delivered!.Add(HashOf(notice));
+            return;
         }
 
         (_waiting ??= []).Add(notice);
@@ -61,8 +68,7 @@ internal sealed class SessionNotices(SessionSettings settings)
             Interlocked.CompareExchange(ref _ofFunctions, [.. known, new ShardForgeNotice("NOTICE", sqlState, message)], known);
     }
 
-    /// <summary>Discards the undelivered notices of the whole statement.</summary>
-    public void Discard() => (_waiting, _ofFunctions, AddedCount) = (null, [], _firstNumber);
+    public void Discard() => (AddedCount, _waiting, _ofFunctions) = (AddedCount - (_waiting?.Count ?? 0), null, []);
 
     /// <summary>Discards the undelivered notices that were added since <see cref="AddedCount"/> had a value.</summary>
     public void DiscardSince(long mark)
@@ -70,12 +76,17 @@ internal sealed class SessionNotices(SessionSettings settings)
         int count = (int)Math.Clamp(AddedCount - mark, 0, _waiting?.Count ?? 0);
         _waiting?.RemoveRange(_waiting.Count - count, count);
         AddedCount = mark;
+        while (_delivered?.Count > Math.Max(mark - _firstNumber, 0))
+        {
+            CollectionsMarshal.GetValueRefOrAddDefault(_repeats ??= [], _delivered[^1], out _)++;
+            _delivered.RemoveAt(_delivered.Count - 1);
+        }
     }
 
     public void EndStatement()
     {
         Deliver();
-        (_delivered, _firstNumber) = (null, AddedCount);
+        (_delivered, _repeats, _firstNumber) = (null, null, AddedCount);
     }
 
     public void Deliver()

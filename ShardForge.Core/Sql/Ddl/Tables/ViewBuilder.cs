@@ -43,7 +43,7 @@ internal sealed class ViewBuilder(DdlContext context)
             view = view with { Columns = [.. old!.Columns, .. view.Columns.Skip(old.Columns.Count)] };
         }
 
-        view = view with { Id = old?.Id ?? context.Change.TakeId(), Revision = (old?.Revision ?? 0) + 1 };
+        view = view with { Id = old?.Id ?? context.Change.TakeId(), Revision = (old?.Revision ?? 0) + (old?.Text == view.Text ? 0 : 1) };
         context.Change.Put(view);
         context.Change.Finish();
         return view.Id;
@@ -61,6 +61,8 @@ internal sealed class ViewBuilder(DdlContext context)
             Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
         foreach (OutputColumn column in query.Columns)
             Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);
+        if (bound.StacksDomain)
+            throw DomainBinder.NestedArrays();
         if (plan.Parameters.Types.Count > 0)
             throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", name.Position);
         if (plan.ModifyingCtes.Count > 0)

@@ -21,7 +21,7 @@ internal static class DependencyRelations
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
     private const uint CollationClass = 3_456, EventTriggerClass = 3_466, ConstraintClass = 2_606, RuleClass = 2_618;
 
-    private sealed record Edge((uint Class, uint Oid) From, NamedObject To, int Column = 0);
+    private sealed record Edge((uint Class, uint Oid) From, NamedObject To, int OwnColumn, int Column = 0);
 
     private sealed record DefaultEdge(ColumnEntry From, uint Sequence);
 
@@ -32,6 +32,7 @@ internal static class DependencyRelations
             IsCached = true,
             ["classid"] = static edge => Number(edge.From.Class),
             ["objid"] = static edge => Number(edge.From.Oid),
+            ["objsubid"] = static edge => Number(edge.OwnColumn),
             ["refclassid"] = static edge => Number(ClassOf(edge.To)),
             ["refobjid"] = static edge => Number(edge.To.Oid),
             ["refobjsubid"] = static edge => Number(edge.Column),
@@ -85,11 +86,13 @@ internal static class DependencyRelations
                 from part in graph.PartsOf(item).Where(static part => !IsCreatedLater(part))
                 from needed in part.Needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
                     .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid)).OfType<NamedObject>()
-                select new Edge((needed.Definition is Routine ? AddressOf(part) : null) ?? (ClassOf(item), item.Oid), needed);
+                select new Edge((needed.Definition is Routine ? AddressOf(part) : null) ?? (ClassOf(item), item.Oid), needed,
+                    part.Removal is Alter { Actions: [DropColumn drop] } && needed.Definition is not Routine
+                        ? item.Relation?.GetColumn(drop.Column).Number ?? 0 : 0);
             ILookup<uint, int>? columns = item.Definition is not Routine { BodyKind: not RoutineBodyKind.Text } routine ? null
                 : texts.Bind(routine).FindColumns(server.Catalog.Objects)
                     .ToLookup(static column => column.Relation.Oid, static column => column.Number);
-            foreach (Edge edge in edges.DistinctBy(static each => (each.From, each.To.Oid)).SelectMany(
+            foreach (Edge edge in edges.DistinctBy(static each => (each.From, each.OwnColumn, each.To.Oid)).SelectMany(
                 each => (columns?[each.To.Oid] ?? []).Distinct().DefaultIfEmpty(), static (each, column) => each with { Column = column }))
             {
                 if (item.Relation?.View is { } view && IsNeededByRuleOnly(view, edge.To))

@@ -47,7 +47,7 @@ internal static class RuleRelations
 
     // Column 0 stands for a relation of which the view reads no column.
     private static IEnumerable<Edge> EdgesOf(RelationEntry view, CatalogObjects objects) =>
-        from source in view.View!.Sources
+        from source in view.View!.Sources.Union(view.View.Reads.Where(static read => read.IsUsed).Select(static read => read.Relation))
         from column in view.View!.Reads.Where(read => read.IsUsed && read.Relation == source)
             .Select(read => objects.GetRelation(source).FindColumn(read.Column)?.Number ?? 0).Distinct().DefaultIfEmpty()
         select new Edge(view.Oid, Oids.Of(source), column, 'n');

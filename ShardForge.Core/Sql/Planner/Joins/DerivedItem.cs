@@ -45,7 +45,7 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     {
         foreach ((ScopeColumn column, OutputColumn output) in names.Columns.Zip(query.Columns))
         {
-            column.IsRowMark = RowMarks.Is(output.Value);
+            column.MarkedTable = RowMarks.FindTable(output.Value);
             if (!isBarrier && query is { HasSideEffects: false, Source: { } source })
                 column.Definition = new SubqueryColumn(output.Value, () => source.CanBePulledUp, names);
         }

@@ -120,6 +120,7 @@ internal sealed class PartitionTree(PlanContext plan, TableItem root)
         // DDL on a level between the table and its leaves locks that level first, so a statement that locks rows must do so too.
         if (root.KeySlot >= 0 && table.Id != root.Table.Id && _scanned.Add(table.Id))
             plan.AddTarget(table.Id, plan.TableLocks.Find(each => each.Id == root.Table.Id).Mode);
+        plan.NoteRelation(table.Id);
         PartitionMap map = PartitionMap.Of(plan.Catalog, table.Id);
         PartitionFilter filter = FindFilter(new IndexMatch(ItemOf(table), table.GetPartitionKey()), conditions);
         bool[] marks = filter.Apply(map, seed: null, EvaluationRun.ForConstants);

@@ -14,8 +14,6 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
 {
     private const int RememberedDrawsMax = 8;
 
-    private readonly Dictionary<long, long> _last = [];
-
     // The first numbers of this attempt of an autocommit statement, with the ids of their sequences' states.
     private readonly List<(long StateId, long Number)> _drawn = [];
 
@@ -36,7 +34,9 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     private ClusterSequences Cluster => session.Engine.Sequences;
 
     /// <summary>The id of the sequence that <c>lastval</c> reads, or null if the session has taken no number.</summary>
-    public long? LastSequence { get; private set; }
+    public long? LastSequence => Shown.LastSequence;
+
+    public ShownNumbers Shown { get; set; } = ShownNumbers.None;
 
     public bool IsInBatch => _expected.Count > 0;
 
@@ -101,7 +101,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
             if (_taken.GetValueOrDefault(oid) is not { Sequence: { } sequence } taken)
                 continue;
             if (count > 0 && taken.Undo(count) is { } current)
-                _last[sequence.Id] = current;
+                Shown = Shown.With(sequence.Id, current);
             if (taken.TakeUnused() is not { Count: > 0 } unused)
                 continue;
             _drawn.Clear();
@@ -141,7 +141,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
 
         if (calls > 0)
             _expected[oid] = (calls - 1, numbers.Split(1).Left);
-        (LastSequence, _last[sequence.Id]) = (sequence.Id, numbers.First);
+        Shown = Shown.AfterDrawing(sequence.Id, numbers.First);
         TakenOf(sequence).NoteCall(numbers.First);
         if (_drawn.Count < RememberedDrawsMax)
             _drawn.Add((sequence.StateId, numbers.First));
@@ -180,7 +180,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         await Cluster.SetAsync(rule, isCached: sequence.Cache > 1, state, cancellationToken).ConfigureAwait(false);
         TakenOf(sequence).Forget();
         if (state.IsCalled)
-            _last[sequence.Id] = state.Last;
+            Shown = Shown.With(sequence.Id, state.Last);
     }
 
     /// <summary>Returns the sequence's current state, regardless of the statement's snapshot.</summary>
@@ -204,9 +204,8 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     /// </summary>
     public void Forget()
     {
-        _last.Clear();
         _taken.Clear();
-        LastSequence = null;
+        Shown = ShownNumbers.None;
     }
 
     public long GetCurrent(Sequence? sequence)
@@ -215,13 +214,12 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
             _taken.GetValueOrDefault(Oids.Of(shown))?.Keep();
         if (sequence is null)
         {
-            return LastSequence is { } id
-                ? _last[id] : throw new SqlException(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
+            return LastSequence is not null
+                ? Shown.LastNumber : throw new SqlException(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
         }
 
-        return _last.TryGetValue(sequence.Id, out long number)
-            ? number
-            : throw new SqlException(SqlState.NotInRequiredState,
+        return Shown.Find(sequence.Id)
+            ?? throw new SqlException(SqlState.NotInRequiredState,
                 $"currval of sequence \"{sequence.Name}\" is not yet defined in this session");
     }
 

@@ -51,10 +51,9 @@ internal sealed class ReadRelations(CatalogImage first)
             : !AreSame(then.FindView(id)!, present.FindView(id)));
 
     // In PostgreSQL, DDL that removes a partition waits for the readers of its parent too.
-    private bool WouldBeLocked(Table lost) => _read.Values.Any(read => read.Catalog.FindTable(read.Id) is { } table
-        && (table.Id == lost.Id || read.Catalog.LineOf(table).Any(each => each.Id == lost.Parent))
+    private bool WouldBeLocked(Table lost) => _read.Values.Any(read => (read.Id == lost.Id || read.Id == lost.Parent)
         && HasParentsOf(lost, read.Catalog.FindTable(lost.Id)));
 
     private static bool AreSame(View old, View? view) => view is not null && view.Sources.SequenceEqual(old.Sources)
-        && (view.Text == old.Text || (old.Revision > 0 && view.Revision == old.Revision));
+        && view.Revision == old.Revision && (old.Revision > 0 || view.Text == old.Text);
 }

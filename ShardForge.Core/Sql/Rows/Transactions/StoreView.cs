@@ -119,6 +119,13 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     public void Put(byte[] key, byte[]? value) => Owner.Write(key, value);
 
+    /// <summary>Remembers a plan's tables if the transaction has one snapshot. A routine that takes no locks must call this.</summary>
+    public void NoteRead(IStatementAccess plan)
+    {
+        if (HidesLaterStorages)
+            Owner.SnapshotCatalog.NoteRead(plan);
+    }
+
     public Guid NextRowId() => Owner.TakeRowId();
 
     private bool TryGetOwn(ReadOnlySpan<byte> key, out byte[]? value) =>

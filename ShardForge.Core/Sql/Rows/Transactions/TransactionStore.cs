@@ -4,7 +4,6 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions.Ids;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Storage;
@@ -140,15 +139,6 @@ internal sealed class TransactionStore : StoreView
     /// <summary>The transaction's own catalog, or null if it has written no catalog row.</summary>
     public UncommittedCatalog? Uncommitted { get; private set; }
 
-    /// <summary>A cursor over a change that has run at OPEN. PostgreSQL runs it at the first FETCH, so nothing may see it before.</summary>
-    public object? UnfetchedChange { get; set; }
-
-    public void RequireFetched()
-    {
-        if (UnfetchedChange is not null)
-            throw SqlException.NotSupported("Using a table or committing before the first FETCH from a cursor that changes rows");
-    }
-
     public bool HasChangedCatalog => Schema is not null && Transaction.Writes.Contains(CatalogRows.VersionKey);
 
     /// <summary>Derives a 32-bit id. The low half of an operation id is a per-node counter, so the random high half is mixed in.</summary>
@@ -243,9 +233,8 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Records the version of a row that was read without a lock or a snapshot. Its index entries are no newer.</summary>
     public void NoteRowVersion(Timestamp written) => _rowVersion = Timestamp.Later(_rowVersion, written);
 
-    /// <summary>Whether statements use the current committed catalog and need no other checks, like autocommit statements.</summary>
-    public bool AllowsFastPaths =>
-        Schema is null && UnfetchedChange is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
+    /// <summary>Whether statements are planned against the current committed catalog, like autocommit statements.</summary>
+    public bool HasCommittedCatalog => Schema is null && Level is not (SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable);
 
     /// <summary>The catalog with which the current statement is planned. <paramref name="onlyReads"/> is set for a plain SELECT.</summary>
     public async ValueTask<CatalogImage> ReadCatalogAsync(
@@ -261,12 +250,9 @@ internal sealed class TransactionStore : StoreView
     /// <exception cref="StatementOutdatedException">A table may have changed since the statement was planned.</exception>
     public async ValueTask LockTablesAsync(IStatementAccess plan, CancellationToken cancellationToken)
     {
-        if (plan.TableLocks.Length > 0)
-            RequireFetched();
         if (plan.Writes)
             await Tables!.TakeAsync(plan, cancellationToken).ConfigureAwait(false);
-        if (HidesLaterStorages)
-            SnapshotCatalog.NoteRead(plan);
+        NoteRead(plan);
     }
 
     /// <summary>Decides whether a client statement with this plan takes row locks, and how it reads.</summary>
@@ -397,14 +383,14 @@ internal sealed class TransactionStore : StoreView
     public Action SaveState()
     {
         Action? undoDeferred = DeferredChecks?.SetSavepoint();
-        object? schema = Schema?.Mark, unfetched = UnfetchedChange;
+        object? schema = Schema?.Mark;
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
         Timestamp loadedUpTo = PrivateAt;
         (int droppedCount, int rangeCount, int claimCount) = (DroppedKeys.Count, UnchangedRanges.Count, _claims?.Count ?? 0);
         return () =>
         {
-            (Rows.Traces, UnfetchedChange) = (traces, unfetched);
+            Rows.Traces = traces;
             _claims?.RollBackTo(claimCount);
             Uncommitted?.Writes = catalogRows;
             if (undoDeferred is null)

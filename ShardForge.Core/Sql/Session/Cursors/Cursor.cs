@@ -75,8 +75,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     {
         if (source.HasFailed)
             throw new SqlException(SqlState.NotInRequiredState, $"portal \"{Name}\" cannot be run");
-        if (Transaction?.UnfetchedChange == this)
-            Transaction.UnfetchedChange = null;
+        if (source.RunsWhole)
+            await source.HoldAsync(cancellationToken).ConfigureAwait(false);
         long count = Math.Max(fetch.Count ?? long.MaxValue, -long.MaxValue);
         if (count != 0 && fetch.Direction is FetchDirection.Forward or FetchDirection.Backward)
         {
@@ -95,6 +95,21 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
         return Counted(await MoveToAsync(Advance(from, count), cancellationToken).ConfigureAwait(false));
 
         static (List<SqlValue[]>, long) Counted(List<SqlValue[]> rows) => (rows, rows.Count);
+    }
+
+    /// <summary>Where a cursor stood before a statement that may restart.</summary>
+    public readonly record struct Place(Cursor Cursor, long Position, long StepCount);
+
+    public Place Remember() => new(this, _position, source.StepCount);
+
+    /// <returns>False if the rows since that place are gone, or if reading them has made changes that the restart takes back.</returns>
+    public bool TryReturnTo(Place place)
+    {
+        if ((source.Writes && source.StepCount != place.StepCount)
+            || (_position != place.Position && Math.Max(place.Position, 1) <= _droppedCount))
+            return false;
+        _position = place.Position;
+        return true;
     }
 
     /// <summary>Returns the number of columns that the plan of a cursor over a table has for WHERE CURRENT OF alone.</summary>

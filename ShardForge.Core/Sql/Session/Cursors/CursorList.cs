@@ -69,6 +69,17 @@ internal sealed class CursorList(SessionTransaction transaction)
         };
     }
 
+    public Cursor.Place[] Remember() => _cursors.Count == 0 ? [] : [.. All.Select(static cursor => cursor.Remember())];
+
+    /// <summary>Ends the newer cursors and moves the others back, because the statement that has used them restarts.</summary>
+    public void Restore(Cursor.Place[] places)
+    {
+        if (!Array.TrueForAll(places, place => Find(place.Cursor.Name) == place.Cursor && place.Cursor.TryReturnTo(place)))
+            throw new SqlException(SqlState.SerializationFailure, "could not restart a statement that has closed or advanced a cursor");
+        foreach (Cursor cursor in _cursors.Values.Except(places.Select(static place => place.Cursor)))
+            cursor.IsRolledBack = true;
+    }
+
     public Cursor? Find(string name) => _cursors.TryGetValue(name, out Cursor? cursor) && !cursor.IsRolledBack
         && (cursor.Transaction is not { } own || own == transaction.Store || (transaction.Store is null && own.Transaction.IsOpen))
             ? cursor : null;

@@ -18,9 +18,7 @@ internal sealed class CursorSource : IAsyncDisposable
     private long _heldPosition;
 
     public CursorSource(StatementPlan plan, Func<CancellationToken, StatementRun> createRun)
-        : this(createRun, run => ResultRows.ReadAsync(plan, run))
-    {
-    }
+        : this(createRun, run => ResultRows.ReadAsync(plan, run)) => Writes = plan.Writes;
 
     public CursorSource(Func<CancellationToken, StatementRun> createRun, Func<StatementRun, IAsyncEnumerable<List<SqlValue[]>>> read)
     {
@@ -29,6 +27,15 @@ internal sealed class CursorSource : IAsyncDisposable
     }
 
     public StatementMemory Memory => _run.Memory;
+
+    /// <summary>Whether reading may lock or change rows.</summary>
+    public bool Writes { get; init; }
+
+    /// <summary>Whether the first FETCH has to call <see cref="HoldAsync"/>.</summary>
+    public bool RunsWhole { get; init; }
+
+    /// <summary>How often the query has been asked for a batch.</summary>
+    public long StepCount { get; private set; }
 
     /// <summary>Whether the query has failed, so that no more rows can be read.</summary>
     public bool HasFailed { get; private set; }
@@ -43,6 +50,7 @@ internal sealed class CursorSource : IAsyncDisposable
         if (_held is not null)
             return _held.Read(ref _heldPosition);
         HasFailed = IsRunning = true;
+        StepCount++;
         bool hasMore;
         try
         {

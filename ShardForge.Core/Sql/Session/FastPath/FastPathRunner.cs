@@ -23,7 +23,7 @@ internal static class FastPathRunner
     public static void Keep(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
     {
         PreparedText text = script.Text;
-        if (text.Statements is not [{ AsOf: null }] || !store.AllowsFastPaths)
+        if (text.Statements is not [{ AsOf: null }] || !store.HasCommittedCatalog)
             return;
         string settings = session.Settings.View.Key;
         if (text.KeyQuery?.IsOf(plan) != true)
@@ -58,7 +58,7 @@ internal static class FastPathRunner
 
     /// <summary>Runs a query in the open transaction by its fast path, which may have to ask other nodes.</summary>
     public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
-        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.AllowsFastPaths
+        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
             ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
 
     /// <summary>Runs an autocommit query such as <c>select 1</c> under the catalog lease, without a timestamp.</summary>
@@ -125,7 +125,7 @@ internal static class FastPathRunner
             return query.TryRunNow(session, parameters, store: null, room);
         }
 
-        if (FindStore(session) is not { } store || !store.AllowsFastPaths)
+        if (FindStore(session) is not { } store || !store.HasCommittedCatalog)
             return null;
         List<SqlValue[]>? rows = query.TryRunNow(session, parameters, store, room);
         session.Transaction.IsUsed |= rows is not null;

@@ -45,7 +45,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     /// Whether the cached plan is valid for this session, transaction and parameter types. If not, the general path is used.
     /// </summary>
     public bool Fits(SqlSession session, StatementParameter[] parameters, TransactionStore store) =>
-        Fits(session, parameters) && store.AllowsFastPaths;
+        Fits(session, parameters) && store.HasCommittedCatalog;
 
     /// <summary>Whether an autocommit execution may begin at the last timestamp that this node knows, instead of a new one (R82).</summary>
     /// <remarks>A temporary table is read without locks, and a hidden key takes its order from the transaction's timestamp.</remarks>

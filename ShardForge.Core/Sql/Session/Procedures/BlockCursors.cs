@@ -36,7 +36,7 @@ internal readonly struct BlockCursors(BlockRunner runner)
         CursorSource source = CreateSource(rows, view);
         try
         {
-            if (rows.MustFinish || binding is null)
+            if (binding is null)
                 await source.HoldAsync(runner.Context.Cancellation).ConfigureAwait(false);
 
             // A function that the statement has called may have used the name meanwhile.
@@ -63,8 +63,6 @@ internal readonly struct BlockCursors(BlockRunner runner)
             Transaction = view.Owner,
         };
         Session.Cursors.Add(cursor);
-        if (rows.MustFinish)
-            view.Owner.UnfetchedChange = cursor;
         runner.Variables.Set(slot, SqlValue.From(cursor.Name));
         await runner.Sql.EndAsync().ConfigureAwait(false);
     }
@@ -81,9 +79,9 @@ internal readonly struct BlockCursors(BlockRunner runner)
         SqlSession session = Session;
         BlockContext call = runner.Context;
         EvaluationContext context = call.Evaluation with { Frame = call.Frame with { Outer = null, Routine = null, Caller = null } };
-        return rows.Binding?.Plan is { WritesPartitions: false } plan
-            ? new CursorSource(plan, stop => CreateRun(stop).ForRoutine(plan, rows.Parameters, context))
-            : new CursorSource(CreateRun, _ => rows.Rows);
+        return rows.Binding?.Plan is not { } plan ? new CursorSource(CreateRun, _ => rows.Rows)
+            : rows.MustFinish ? CursorChange.CreateSource(plan, rows.Parameters, CreateRun)
+            : new CursorSource(plan, stop => CreateRun(stop).ForRoutine(plan, rows.Parameters, context));
 
         StatementRun CreateRun(CancellationToken stop) => session.CreateRun(call.Catalog, view.Owner, context, stop).With(view);
     }

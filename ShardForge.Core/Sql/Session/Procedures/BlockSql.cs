@@ -9,6 +9,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -197,13 +198,15 @@ internal sealed class BlockSql
         if (_store is not null && !await RoutineCall.TryLockAsync(_store, binding.Plan!, _context.Cancellation).ConfigureAwait(false))
             return null;
         StatementPlan plan = binding.Plan!.ConstantError is { } error ? throw error : binding.Plan;
+        if (use == RowsUse.Cursor && plan.WritesPartitions
+            && !await CursorChange.TryLockPartitionsAsync(_store!, plan, _context.Cancellation).ConfigureAwait(false))
+            return null;
         if (use == RowsUse.Now)
             _store?.ChooseReading(plan);
         SqlValue[] parameters = sql is null ? Array.ConvertAll(arguments, static each => each.Value)
             : _runner.Variables.Copy(binding.Slots);
         StatementRun run = use == RowsUse.Loop && Run.Store is StoreView { IsFrozen: false } view ? Run.With(view.Freeze()) : Run;
-        IAsyncEnumerable<List<SqlValue[]>>? batches =
-            (use == RowsUse.Cursor && !plan.WritesPartitions) || (use != RowsUse.Now && binding.Shape is null)
+        IAsyncEnumerable<List<SqlValue[]>>? batches = use == RowsUse.Cursor || (use != RowsUse.Now && binding.Shape is null)
             ? AsyncEnumerable.Empty<List<SqlValue[]>>()
             : await RoutineStatement.TryStartAsync(plan, run.ForRoutine(plan, parameters, _context.Evaluation), restarts)
                 .ConfigureAwait(false);
@@ -219,8 +222,7 @@ internal sealed class BlockSql
     /// <summary>Adds an INSERT to the call's batch, if it can take the <c>batched_insert</c> fast path. Otherwise does nothing.</summary>
     public bool TryBatch(BatchedStatement statement)
     {
-        if (_store is not { UnfetchedChange: null } store || Session.Transaction.IsReadOnly || !Session.Lease.IsCertain
-            || _runner.IsInSubtransaction
+        if (_store is not { } store || Session.Transaction.IsReadOnly || !Session.Lease.IsCertain || _runner.IsInSubtransaction
             || _context.Plans.FindPlan(statement.Sql, _runner) is not { Plan: { Rows.Node: InsertNode insert } plan } binding
             || (plan.FastPaths & FastPaths.BatchedInsert) == FastPaths.None || plan.Catalog != store.Catalog
             || (_runner.Inserts?.Last != insert && !store.Tables!.TryReuse(plan)))
@@ -249,7 +251,7 @@ internal sealed class BlockSql
     /// <summary>Begins a statement on the <c>single_row_write</c> fast path, if that needs no wait. Otherwise does nothing.</summary>
     private BlockBinding? FindRowChange(EmbeddedSql sql)
     {
-        if (_store is not { AllowsFastPaths: true } store || Session.Transaction.IsReadOnly || !Session.Lease.IsCertain
+        if (_store is not { HasCommittedCatalog: true } store || Session.Transaction.IsReadOnly || !Session.Lease.IsCertain
             || _context.Plans.FindPlan(sql, _runner) is not { Change: { } change, Plan: { } plan } binding)
             return null;
         SetSavepoints();
