@@ -9,6 +9,7 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     create domain list as int[]; create domain d as int;
     create function setting() returns text language plpgsql stable as $$ begin return current_setting('app.x', true); end $$;
     create function changed() returns text language plpgsql as $$ begin return set_config('app.x', 'a', true); end $$;
+    create function moved(c refcursor) returns void language plpgsql stable as $$ begin move c; end $$;
     create view v as select id, current_setting('app.x', true) as direct, setting(), now()::text as shown from t;
     create function wrap(anyelement) returns anyarray language plpgsql as $$ begin return array[$1]; end $$;
     create function entered(int) returns int language plpgsql immutable set search_path from current as $$ begin return $1::d; end $$
@@ -39,6 +40,14 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("update t set id = cardinality(array['{1,2}'::list])")]
     [TestCase("create table u (x list check (cardinality(array[x]) = 1))")]
     [TestCase("create table u (x list); create index on u (cardinality(array[x]))")]
+    [TestCase("select from t a, t b order by a.id, b.xmin::text::bigint")]
+    [TestCase("select set_config('search_path', 'public', true), e from (select current_schema e from t) s")]
+    [TestCase("select set_config('datestyle', 'ISO, DMY', true), e from (select (id || '/2/2020')::date e from t) s")]
+    [TestCase("do 'declare c refcursor; begin open c for delete from t returning id; perform moved(c); end'")]
+    [TestCase("do 'declare c refcursor; begin create temp table o (); open c for delete from t returning 1; "
+        + "alter table o rename to t; move c; end'")]
+    [TestCase("alter table t enable row level security; "
+        + "do 'declare c refcursor; begin open c for delete from t returning id; set local role pg_write_all_data; move c; end'")]
     public async Task Is_refused(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);
@@ -58,6 +67,7 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("select count(*) from (select changed(), e from (select current_setting('server_encoding') e) i) s")]
     [TestCase("select count(*) from (select set_config('timezone', 'UTC', true), e from (select concat(id, '') e from t) i) s")]
     [TestCase("select to_json(array(select '{1,2}'::list)) -> 0 ->> 0")]
+    [TestCase("select sign(max(xmin::text::bigint)) from t where id = 1 and xmin::text::bigint % 10 < 10")]
     public async Task Runs(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);

@@ -52,7 +52,8 @@ internal sealed class DomainBinder(BindContext plan)
     /// <summary>Notes each ARRAY(…) that a call turns into JSON, where stacked arrays look like nested ones.</summary>
     public void NoteCall(FunctionCall call)
     {
-        if (call.Name.Name is "to_json" or "to_jsonb" or "array_to_json" or "json_build_object" or "jsonb_build_object")
+        if (call.Name.Name is "to_json" or "to_jsonb" or "array_to_json" or "json_build_object" or "jsonb_build_object"
+            or "json_build_array" or "jsonb_build_array")
         {
             (_jsonArrays ??= new(ReferenceEqualityComparer.Instance))
                 .UnionWith(call.Arguments.Select(static each => each.Value).OfType<ArrayQuery>());

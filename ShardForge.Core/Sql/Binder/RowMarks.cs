@@ -1,4 +1,5 @@
 using System.Globalization;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -19,7 +20,10 @@ internal static class RowMarks
     public static Table? FindTable(BoundExpression value) => value switch
     {
         SlotValue slot => slot.MarkedTable,
-        CastValue or DomainValue or CoalesceValue or FunctionValue { Function.Name: "+" or "-" or "%" or "&" or "||" } =>
+        CastValue or DomainValue or CoalesceValue or FunctionValue { Function.Name: "+" or "-" or "||" } => FindTable(value.Operands[0]),
+        FunctionValue { Function.Name: "%" or "&", Operands: [_, var divisor] }
+            when divisor is not ConstantValue { Value.IsNull: false } small
+                || small.Type != SqlTypes.Int8 || small.Value.Integer >= int.MaxValue =>
             FindTable(value.Operands[0]),
         _ => null,
     };
@@ -30,8 +34,19 @@ internal static class RowMarks
     {
         if (!value.Type.IsString && value.Type != SqlTypes.Xid && FindTable(value) is { } table && plan is { View: null, Written: null }
             && !table.PrimaryKey.Columns.All(key => equal.Any(each => FindColumn(plan, each) is ({ } owner, { } column)
-                && owner.Id == table.Id && column.Id == key.ColumnId)))
+                && owner.Id == table.Id && column.Id == key.ColumnId && AliasesOf(each) == AliasesOf(value))))
             throw SqlException.NotSupported("The order of xmin values", position);
+    }
+
+    /// <summary>Does so for <c>min</c> and <c>max</c>. A column that WHERE sets to one value counts like one of the groups.</summary>
+    public static void RefuseExtremes(BindContext plan, AggregateList aggregates, GroupList? groups, List<BoundExpression> conditions)
+    {
+        foreach (AggregateCall call in aggregates.Calls.Where(static call => call is { Function.Name: "min" or "max", Arguments: [_] }))
+        {
+            RefuseOrder(plan, call.Arguments[0], conditions
+                .Where(static each => each is FunctionValue { Function.Name: "=" } && SlotFinder.All([each]).Take(2).Count() == 1)
+                .SelectMany(static each => each.Operands).Concat(groups is { Sets: null } ? groups.Values : []), position: 0);
+        }
     }
 
     public static void CheckCall(BindContext plan, FunctionCall call, BoundExpression[] arguments)
@@ -74,6 +89,10 @@ internal static class RowMarks
         };
         return new FunctionValue(new ResolvedFunction(check, check.Arguments, check.Result), watched);
     }
+
+    /// <summary>Names the reference that a column comes from, which tells the sides of a self-join apart.</summary>
+    private static string AliasesOf(BoundExpression value) => value is not SlotValue slot ? AliasesOf(value.Operands[0])
+        : $"{slot.ColumnName?.Split('.')[0]}.{(slot.Definition is { } inner ? AliasesOf(StackGuard.Descend(inner.Value)) : "")}";
 
     private static bool IsReadBy(BoundExpression value) => value is SlotValue { MarkedTable: not null } || value.Operands.Any(IsReadBy);
 

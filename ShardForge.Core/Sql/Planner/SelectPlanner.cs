@@ -41,6 +41,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         SizeLimits.CheckEntries(output.Columns.Count, "target lists", select.Position);
         if (output.IsGrouped)
         {
+            RowMarks.RefuseExtremes(plan, output.Aggregates, output.Groups, conditions);
             GroupCheck.CheckRecursion(items, select);
             new GroupCheck(plan, output.Groups, items, scope).Check(output.Values, output.GroupedFunctions.Arguments);
         }
@@ -155,8 +156,6 @@ internal sealed class SelectPlanner(PlanContext plan)
         (scope.Windows, scope.SetFunctions) = (windows, sets);
         List<BoundExpression> keys = [];
         List<SortKey> order = [.. syntax.OrderBy.Select(item => SortKeyBinder.Bind(plan, item, BindKey(item.Value, "ORDER BY"), keys))];
-        foreach (AggregateCall call in aggregates.Calls.Where(static call => call is { Function.Name: "min" or "max", Arguments: [_] }))
-            RowMarks.RefuseOrder(plan, call.Arguments[0], groups is { Sets: null } ? groups.Values : [], select.Position);
         List<BoundExpression> distinctOn = [.. select.DistinctOn.Select(value => BindKey(value, "SELECT DISTINCT ON"))];
 
         // A parameter that is sorted or grouped by cannot wait for its type.

@@ -12,7 +12,7 @@ internal readonly struct RestartPoint(SqlSession session)
 {
     private readonly SessionSettings.State _settings = session.Settings.Current;
     private readonly object? _notifications = session.UnsentMark;
-    private readonly long _notices = session.Notices.AddedCount;
+    private readonly long _notices = session.Notices.AddedCount, _cursorNames = session.Cursors.NameCount;
     private readonly ImmutableDictionary<SessionAdvisoryLocks.HeldLock, long> _locks = session.Locks.Counts;
     private readonly ShownNumbers _numbers = session.Sequences.Shown;
     private readonly Cursor.Place[] _cursors = session.Cursors.Remember();
@@ -25,5 +25,6 @@ internal readonly struct RestartPoint(SqlSession session)
         session.Locks.Restore(_locks);
         session.Sequences.Shown = _numbers;
         session.Cursors.Restore(_cursors);
+        session.Cursors.NameCount = _cursorNames;
     }
 }

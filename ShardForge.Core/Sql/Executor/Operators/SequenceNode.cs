@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -55,7 +56,13 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
                 return values[1];
             case "currval" or "lastval":
                 if (sequence is null && session.Sequences.LastSequence is { } last)
+                {
+                    if (!run.Context.Server!.Catalog.Contents.Sequences.ContainsKey(last)
+                        && run.Transaction.Catalog?.Contents.Sequences.ContainsKey(last) != true)
+                        throw SessionSequences.NoLastValue();
                     Authorization.Check(run.Context, last, Privileges.Usage | Privileges.Select);
+                }
+
                 return SqlValue.From(session.Sequences.GetCurrent(sequence));
             default:
                 SequenceState state = await session.Sequences.ReadAsync(sequence!, run.Cancellation).ConfigureAwait(false);

@@ -208,16 +208,14 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         Shown = ShownNumbers.None;
     }
 
+    public static SqlException NoLastValue() => new(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
+
     public long GetCurrent(Sequence? sequence)
     {
         if ((sequence?.Id ?? LastSequence) is { } shown)
             _taken.GetValueOrDefault(Oids.Of(shown))?.Keep();
         if (sequence is null)
-        {
-            return LastSequence is not null
-                ? Shown.LastNumber : throw new SqlException(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
-        }
-
+            return LastSequence is not null ? Shown.LastNumber : throw NoLastValue();
         return Shown.Find(sequence.Id)
             ?? throw new SqlException(SqlState.NotInRequiredState,
                 $"currval of sequence \"{sequence.Name}\" is not yet defined in this session");

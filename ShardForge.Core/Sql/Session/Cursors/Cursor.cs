@@ -118,9 +118,14 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// <summary>Reads all remaining rows, and lets the cursor outlive its transaction.</summary>
     public async ValueTask HoldAsync(CancellationToken cancellationToken)
     {
+        if (source.RunsWhole)
+            throw NotReadOnly();
         await source.HoldAsync(cancellationToken).ConfigureAwait(false);
         Transaction = null;
     }
+
+    public static SqlException NotReadOnly() =>
+        new(SqlState.NotInRequiredState, "cannot perform transaction commands inside a cursor loop that is not read-only");
 
     public SqlValue[] Show(SqlValue[] row) => Table is null ? row : row[..Columns.Count];
 

@@ -10,10 +10,11 @@ namespace ShardForge.Sql.Session.Cursors;
 internal sealed class CursorList(SessionTransaction transaction)
 {
     private readonly Dictionary<string, Cursor> _cursors = new(StringComparer.Ordinal);
-    private long _nameCount;
 
     /// <summary>The portals of a wire-protocol session, or null for a session in the node's process.</summary>
     public IPortals? Portals { get; set; }
+
+    public long NameCount { get; set; }
 
     public void CheckNew(DeclareCursor declare)
     {
@@ -46,13 +47,13 @@ internal sealed class CursorList(SessionTransaction transaction)
     {
         string name;
         do
-            name = $"<unnamed portal {++_nameCount}>";
-        while (_cursors.ContainsKey(name));
+            name = $"<unnamed portal {++NameCount}>";
+        while (Find(name) is not null);
         return name;
     }
 
     /// <summary>Counts a FOR loop over a query, which in PostgreSQL uses up a name.</summary>
-    public void SkipName() => _nameCount++;
+    public void SkipName() => NameCount++;
 
     public void Add(Cursor cursor) => _cursors.Add(cursor.Name, cursor);
 

@@ -49,6 +49,8 @@ internal sealed record BlockBinding(CatalogImage Catalog, CatalogDependencies Lo
 
     public StatementPlan? Plan { get; init; }
 
+    public Statement? Statement { get; init; }
+
     /// <summary>The <c>single_row_write</c> fast path of the plan, or null if it has none.</summary>
     public RowChange? Change { get; init; }
 
@@ -68,9 +70,9 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
 {
     private readonly HashSet<int> _slots = [];
     private readonly CatalogDependencies _lookups = new();
-    private readonly SqlType[] _types = runner.Variables.Types;
+    private readonly SqlType[] _types = [.. runner.Variables.Types];
 
-    public VariableConflict Conflict => runner.Context.Plans.Conflict;
+    public VariableConflict Conflict { get; } = runner.Context.Plans.Conflict;
 
     public (int Number, int Parts)? Find(IReadOnlyList<string> name, bool isRequired)
     {
@@ -156,6 +158,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
             ? FindOutputs((FunctionCall)call.Call, planning.CalledRoutines.FindLast(static routine => routine.IsProcedure)!) : [];
         return WithPlan(Complete(), plan, planning) with
         {
+            Statement = statement,
             CursorName = cursor,
             Outputs = outputs,
             Change = (plan.FastPaths & FastPaths.SingleRowWrite) == FastPaths.None ? null : new RowChange(plan, [], settings: ""),
@@ -170,7 +173,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
         StatementPlan plan = StatementPlan.CreateToRun(statement, planning);
         return plan.ParameterTypes.Length > types.Length
             ? throw new SqlException(SqlState.UndefinedParameter, $"there is no parameter ${plan.ParameterTypes.Length}")
-            : WithPlan(new BlockBinding(context.Catalog, new CatalogDependencies(), [], []), plan, planning);
+            : WithPlan(new BlockBinding(context.Catalog, new CatalogDependencies(), [], []) { Statement = statement }, plan, planning);
     }
 
     private static PlanContext CreatePlan(Statement statement, ParameterTable parameters, bool isOfCursor, BlockContext context) =>

@@ -33,7 +33,7 @@ internal readonly struct BlockCursors(BlockRunner runner)
         BlockRows rows = await runner.Sql.StartAsync(query, RowsUse.Cursor).ConfigureAwait(false);
         StoreView view = (StoreView)runner.Sql.Run.View.Freeze();
         BlockBinding? binding = rows.Binding;
-        CursorSource source = CreateSource(rows, view);
+        CursorSource source = CreateSource(query, rows, view);
         try
         {
             if (binding is null)
@@ -51,7 +51,7 @@ internal readonly struct BlockCursors(BlockRunner runner)
 
         ResultColumn[] columns = binding is not null ? ResultRows.Describe(binding.Plan!)[..^Cursor.CountHiddenColumns(binding.CursorTable)]
             : [.. rows.Shape!.Fields!.Select(static field => new ResultColumn(field.Name, field.Type, field.Modifier))];
-        Cursor cursor = new(columns, source, canScroll)
+        Cursor cursor = new(columns, source, rows.MustFinish ? canScroll ?? false : canScroll)
         {
             Table = binding?.CursorTable,
             LocksRows = binding?.LocksRows ?? false,
@@ -74,13 +74,19 @@ internal readonly struct BlockCursors(BlockRunner runner)
     }
 
     // The cursor may outlive this call and its statement, so it gets a call stack and a cancellation token of its own.
-    private CursorSource CreateSource(BlockRows rows, StoreView view)
+    private CursorSource CreateSource(EmbeddedSql? query, BlockRows rows, StoreView view)
     {
         SqlSession session = Session;
         BlockContext call = runner.Context;
         EvaluationContext context = call.Evaluation with { Frame = call.Frame with { Outer = null, Routine = null, Caller = null } };
+        if (rows.MustFinish)
+        {
+            CursorChange change = new(session, rows.Binding!, context, rows.Parameters,
+                query is null ? null : new BlockBinder(query, runner).CreateNames(areInRow: false));
+            return new CursorSource(CreateRun, change.RunAsync) { Writes = true, RunsWhole = true };
+        }
+
         return rows.Binding?.Plan is not { } plan ? new CursorSource(CreateRun, _ => rows.Rows)
-            : rows.MustFinish ? CursorChange.CreateSource(plan, rows.Parameters, CreateRun)
             : new CursorSource(plan, stop => CreateRun(stop).ForRoutine(plan, rows.Parameters, context));
 
         StatementRun CreateRun(CancellationToken stop) => session.CreateRun(call.Catalog, view.Owner, context, stop).With(view);
@@ -105,9 +111,18 @@ internal readonly struct BlockCursors(BlockRunner runner)
     public async ValueTask<(SqlValue[]? Row, long Count)> ReadAsync(Cursor cursor, Fetch fetch)
     {
         runner.Sql.SetSavepoints();
-        (List<SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, runner.Context.Cancellation).ConfigureAwait(false);
-        runner.Sql.Synchronize();
-        return (rows is [var first, ..] ? cursor.Show(first) : null, count);
+        EvaluationContext? outer = Session.RoutineContext;
+        Session.RoutineContext = runner.Context.Evaluation;
+        try
+        {
+            (List<SqlValue[]> rows, long count) = await cursor.FetchAsync(fetch, runner.Context.Cancellation).ConfigureAwait(false);
+            runner.Sql.Synchronize();
+            return (rows is [var first, ..] ? cursor.Show(first) : null, count);
+        }
+        finally
+        {
+            Session.RoutineContext = outer;
+        }
     }
 
     public ValueTask CloseAsync(int slot) => Session.Cursors.CloseAsync(NameIn(slot));

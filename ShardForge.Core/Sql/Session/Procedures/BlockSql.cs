@@ -9,7 +9,6 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Transactions;
-using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -198,9 +197,6 @@ internal sealed class BlockSql
         if (_store is not null && !await RoutineCall.TryLockAsync(_store, binding.Plan!, _context.Cancellation).ConfigureAwait(false))
             return null;
         StatementPlan plan = binding.Plan!.ConstantError is { } error ? throw error : binding.Plan;
-        if (use == RowsUse.Cursor && plan.WritesPartitions
-            && !await CursorChange.TryLockPartitionsAsync(_store!, plan, _context.Cancellation).ConfigureAwait(false))
-            return null;
         if (use == RowsUse.Now)
             _store?.ChooseReading(plan);
         SqlValue[] parameters = sql is null ? Array.ConvertAll(arguments, static each => each.Value)

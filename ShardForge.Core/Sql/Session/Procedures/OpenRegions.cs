@@ -212,8 +212,7 @@ internal sealed class QueryLoop(BlockRunner runner, BlockRegion region, BlockTar
         return batch is not null;
     }
 
-    public override ValueTask HoldAsync() => !source.MustFinish ? ReadAllAsync() : throw new SqlException(
-        SqlState.NotInRequiredState, "cannot perform transaction commands inside a cursor loop that is not read-only");
+    public override ValueTask HoldAsync() => !source.MustFinish ? ReadAllAsync() : throw Cursor.NotReadOnly();
 
     private async ValueTask ReadAllAsync()
     {
