@@ -114,7 +114,7 @@ internal static class RowMarks
 
     /// <summary>Returns whether a value is a whole transaction id, or the low 32 bits of the one that the session got last.</summary>
     private static bool IsId(SqlValue value, SqlType type, EvaluationContext context) => !value.IsNull && (type.Element is { } element
-        ? Array.Exists(value.Array.Elements, each => IsId(each, element, context))
+        ? Array.Exists(value.Array.Elements, each => IsId(each, StackGuard.Descend(element), context))
         : ulong.TryParse(type.Format.Format(value, context), CultureInfo.InvariantCulture, out ulong number)
             && (number >> 60 is > 0 and < 7 || number == (context.Server?.Session.LastTransactionId & uint.MaxValue)));
 }

@@ -29,6 +29,7 @@ internal static class NewerExpressions
         "hashint", "hashoid", "hashfloat", "hashname", "hashbpchar", "_hash", "hash_numeric", "textsend", "similar_escape", "_larger",
         "_smaller", "2xor", "4xor", "8xor", "range_union", "range_intersect", "range_minus", "range_overlaps", "range_contain",
         "range_adjacent", "texteq", "textne", "textcat", "byteacat", "interval_pl", "interval_mi", "int8inc",
+        .. SqlTypes.All.Select(static type => $"{type.Name}out"),
         .. from type in (string[])["int2", "int4", "int8", "float4", "float8", "numeric_"]
            from name in (string[])["eq", "ne", "lt", "le", "gt", "ge", "pl", "mi", "add", "sub", "mul", "div", "and", "or"]
            select type + name,

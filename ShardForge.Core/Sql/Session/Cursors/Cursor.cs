@@ -64,8 +64,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     public Timestamp ReadAt { get; init; }
 
-    /// <summary>The ids of the relations that the query reads.</summary>
-    public required long[] Relations { get; init; }
+    /// <summary>The ids of the relations that the query reads. A change that has run needs them no longer.</summary>
+    public required long[] Relations { get => source is { RunsWhole: true, StepCount: > 0, IsRunning: false } ? [] : field; init; }
 
     private long KnownCount => _droppedCount + _rows.Count;
 

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -16,6 +17,12 @@ internal static class InputOutputFunctions
             catalog.Add($"{prefix}in(cstring) {type.Name}", (arguments, context) => type.Format.Parse(arguments[0].Text, context));
             catalog.Add($"{prefix}out({type.Name}) cstring",
                 (arguments, context) => SqlValue.From(type.Format.Format(arguments[0], context)));
+        }
+
+        foreach (SqlType type in SqlTypes.All.Where(static each => each.Format is ObjectNameFormat))
+        {
+            catalog.Add($"{type.Name}out({type.Name}) cstring",
+                (arguments, context) => SqlValue.From(type.Format.Format(arguments[0], context)), Volatility.Stable);
         }
 
         foreach (SqlType type in (SqlType[])[SqlTypes.Bit, SqlTypes.VarBit, SqlTypes.Char, SqlTypes.VarChar, SqlTypes.Numeric,
