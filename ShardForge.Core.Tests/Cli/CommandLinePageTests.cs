@@ -60,7 +60,7 @@ public sealed partial class CommandLinePageTests
 
     private static async Task<List<ShardForgeCluster>> StartAsync(string root)
     {
-        Dictionary<string, EndPoint> members = new() { ["n1"] = FreeAddress(), ["n2"] = FreeAddress(), ["n3"] = FreeAddress() };
+        Dictionary<string, EndPoint> members = TestPorts.Members(3);
         List<ShardForgeCluster> nodes = [.. await Task.WhenAll(members.Select(member => ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
             ClusterName = "orders",
@@ -95,13 +95,6 @@ public sealed partial class CommandLinePageTests
 
     // Ignore spacing too, because the column widths of a table depend on its numbers.
     private static string Comparable(string text) => Blanks().Replace(Numbers().Replace(text, "0"), " ");
-
-    private static IPEndPoint FreeAddress()
-    {
-        using System.Net.Sockets.TcpListener listener = new(IPAddress.Loopback, 0);
-        listener.Start();
-        return (IPEndPoint)listener.LocalEndpoint;
-    }
 
     [GeneratedRegex(@"(?<stop><!-- stop -->\n)?<!-- run(: (?<file>[^=\n]+)=(?<content>[^\n]*?))? -->\n```console\n(?<shown>.*?)```",
         RegexOptions.Singleline | RegexOptions.ExplicitCapture)]

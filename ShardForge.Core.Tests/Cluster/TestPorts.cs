@@ -6,6 +6,10 @@ namespace ShardForge.Tests.Cluster;
 /// <summary>Finds free TCP ports on the loopback interface.</summary>
 internal static class TestPorts
 {
+    /// <summary>Returns distinct addresses for the members n1, n2 and so on.</summary>
+    public static Dictionary<string, EndPoint> Members(int count) => Free(count).Index()
+        .ToDictionary(static each => $"n{each.Index + 1}", static EndPoint (each) => new IPEndPoint(IPAddress.Loopback, each.Item));
+
     public static int[] Free(int count)
     {
         // All sockets stay bound until every port is known, so that the ports are distinct.

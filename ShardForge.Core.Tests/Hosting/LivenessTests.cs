@@ -1,11 +1,11 @@
 using System.Net;
-using System.Net.Sockets;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
 using ShardForge.Hosting;
 using ShardForge.Node;
 using ShardForge.Testing;
+using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Hosting;
 
@@ -17,13 +17,13 @@ public sealed class LivenessTests
     public async Task A_host_starts_while_its_node_waits_for_others_and_the_node_is_alive_and_not_ready()
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
-        IPEndPoint own = FreeAddress();
+        Dictionary<string, EndPoint> members = TestPorts.Members(3);
         builder.Services.AddShardForge(
             new ShardForgeConfig
             {
                 NodeId = "n1",
-                ListenEndPoint = own,
-                Members = new Dictionary<string, EndPoint> { ["n1"] = own, ["n2"] = FreeAddress(), ["n3"] = FreeAddress() },
+                ListenEndPoint = (IPEndPoint)members["n1"],
+                Members = members,
             },
             new ShardForgeHostingOptions { WaitUntilReady = false });
         builder.Services.AddHealthChecks().AddShardForge().AddShardForgeLiveness();
@@ -62,13 +62,5 @@ public sealed class LivenessTests
         NodeLivenessCheck check = new(node);
         return check.CheckHealthAsync(
             new HealthCheckContext { Registration = new HealthCheckRegistration("live", check, HealthStatus.Unhealthy, null) });
-    }
-
-    /// <summary>Returns a loopback address on which nothing listens.</summary>
-    private static IPEndPoint FreeAddress()
-    {
-        using TcpListener listener = new(IPAddress.Loopback, 0);
-        listener.Start();
-        return (IPEndPoint)listener.LocalEndpoint;
     }
 }

@@ -7,6 +7,9 @@ namespace ShardForge.Tests.Compatibility.Upgrade;
 /// <summary>A cluster of processes that run different builds. Clients work through each node, and their writes are recorded.</summary>
 internal sealed class MixedCluster : IAsyncDisposable
 {
+    // Ports are taken in turn, so that two nodes which have yet to start never get the same one.
+    private static int s_portCount = Random.Shared.Next(short.MaxValue);
+
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1), s_pause = TimeSpan.FromMilliseconds(100);
     private readonly string _root = Directory.CreateTempSubdirectory("shardforge-upgrade-").FullName;
     private readonly SortedDictionary<string, DriverProcess> _nodes = new(StringComparer.Ordinal);
@@ -147,7 +150,7 @@ internal sealed class MixedCluster : IAsyncDisposable
         const int First = 20_000, Count = 12_000;
         while (true)
         {
-            int port = First + Random.Shared.Next(Count);
+            int port = First + (Interlocked.Increment(ref s_portCount) % Count);
             try
             {
                 using Socket socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
