@@ -48,6 +48,7 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
         + "alter table o rename to t; move c; end'")]
     [TestCase("alter table t enable row level security; "
         + "do 'declare c refcursor; begin open c for delete from t returning id; set local role pg_write_all_data; move c; end'")]
+    [TestCase("select max(xmin::text::bigint) over () from t")]
     public async Task Is_refused(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);
@@ -68,6 +69,8 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("select count(*) from (select set_config('timezone', 'UTC', true), e from (select concat(id, '') e from t) i) s")]
     [TestCase("select to_json(array(select '{1,2}'::list)) -> 0 ->> 0")]
     [TestCase("select sign(max(xmin::text::bigint)) from t where id = 1 and xmin::text::bigint % 10 < 10")]
+    [TestCase("select sign(max(xmin::text::bigint) over (partition by id)) from t")]
+    [TestCase("select (to_json(array['{1,2}'::list, '{}'::list, null::list])::text = '[[1,2],[],null]')::int")]
     public async Task Runs(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);

@@ -46,17 +46,27 @@ internal sealed class DomainBinder(BindContext plan)
         return ArrayOf(value);
     }
 
+    /// <summary>Builds ARRAY[…]. If it becomes JSON, the values of a domain over an array do so first, and are not stacked.</summary>
+    public ArrayValue Construct(ArrayConstructor array, BoundExpression[] values)
+    {
+        SqlType element = CommonTypeOf(values[0].Type, values);
+        if (!element.IsDomain || !element.Base.IsArray || plan.Written is not null || _jsonArrays?.Contains(array) != true)
+            return new ArrayValue(ConstructedFrom(element, array), values);
+        ResolvedFunction toJson = OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, "to_json", [element.Base], array.Position);
+        return new ArrayValue(toJson.Result.Array, Array.ConvertAll(values, each => plan.Expressions.Call(toJson, [each], array.Position)));
+    }
+
     public static SqlException NestedArrays(int position = 0) =>
         SqlException.NotSupported("An array of a domain over an array", position);
 
-    /// <summary>Notes each ARRAY(…) that a call turns into JSON, where stacked arrays look like nested ones.</summary>
+    /// <summary>Notes each array that a call turns into JSON. There, a stacked ARRAY(…) looks like a nested one.</summary>
     public void NoteCall(FunctionCall call)
     {
         if (call.Name.Name is "to_json" or "to_jsonb" or "array_to_json" or "json_build_object" or "jsonb_build_object"
             or "json_build_array" or "jsonb_build_array")
         {
-            (_jsonArrays ??= new(ReferenceEqualityComparer.Instance))
-                .UnionWith(call.Arguments.Select(static each => each.Value).OfType<ArrayQuery>());
+            (_jsonArrays ??= new(ReferenceEqualityComparer.Instance)).UnionWith(
+                call.Arguments.Select(static each => each.Value).Where(static each => each is ArrayQuery or ArrayConstructor));
         }
     }
 

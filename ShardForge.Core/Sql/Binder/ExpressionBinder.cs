@@ -580,7 +580,7 @@ internal sealed class ExpressionBinder
         if (array.Elements.Count == 0)
             return new ConstantValue(SqlTypes.Unknown, SqlValue.From("{}"));
         BoundExpression[] values = ToCommonType("ARRAY", BindAll(array.Elements, scope), array.Position);
-        return Types.Fold(new ArrayValue(Types.Domains.ConstructedFrom(DomainBinder.CommonTypeOf(values[0].Type, values), array), values));
+        return Types.Fold(Types.Domains.Construct(array, values));
     }
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>

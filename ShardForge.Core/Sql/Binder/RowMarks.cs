@@ -113,6 +113,7 @@ internal static class RowMarks
     }
 
     /// <summary>Returns whether a value is a whole transaction id, or the low 32 bits of the one that the session got last.</summary>
+    /// <remarks>An id starts with a timestamp, so it is above 2^60. The largest numbers are left to applications as markers.</remarks>
     private static bool IsId(SqlValue value, SqlType type, EvaluationContext context) => !value.IsNull && (type.Element is { } element
         ? Array.Exists(value.Array.Elements, each => IsId(each, StackGuard.Descend(element), context))
         : ulong.TryParse(type.Format.Format(value, context), CultureInfo.InvariantCulture, out ulong number)

@@ -90,6 +90,8 @@ internal static class WindowBinder
                 Frame = BindFrame(plan, window.Frame, order, scope),
                 Slot = plan.Layout.Allocate(),
             };
+            if (call.Name.Name is "min" or "max" && arguments is [var compared])
+                RowMarks.RefuseOrder(plan, compared, bound.PartitionBy, call.Position);
             WindowCall? same = list.Calls.Find(bound.IsSame);
             if (same is null)
                 list.Calls.Add(bound);
