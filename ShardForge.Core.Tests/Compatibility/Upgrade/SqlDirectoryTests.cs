@@ -150,6 +150,46 @@ public sealed class SqlDirectoryTests
         }
     }
 
+    [Test]
+    public async Task Definitions_with_stacked_domains_and_bracketed_subscripts_stay_usable()
+    {
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.SqlRelease));
+        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync()))
+        {
+            await old.RunAsync("""
+                create domain list as int[];
+                create table t (id int primary key, x list check (0 < all (array[x])) check (array_ndims(array[x]) = 2),
+                    m int[] default array['{1,2}'::list, '{3,4}'::list] check (m[1:1][2:2] = '{{2}}'),
+                    g int generated always as ((array[x])[1][1]) stored);
+                create unique index on t ((array[x]));
+                create index on t (cardinality(array[x]));
+                create view v as select id, array[x] as a, (x[2:2])[1] as part from t;
+                create materialized view kept as select array(select x from t where id = 1) as a;
+                insert into t select i, array[i, 2] from generate_series(1, 500) i
+                """);
+        }
+
+        await cluster.StopAsync("n1", isKilled: false);
+        await cluster.RestartAsync("n1", Build.Present);
+        await using NpgsqlConnection owner = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync());
+        foreach ((string sql, string answer) in ((string, string)[])
+        [
+            ("insert into t values (0, '{1,2}')", "23505"),
+            ("insert into t values (0, '{0}')", "23514"),
+            ("insert into t values (0, '{7}') returning m::text || g", "{{1,2},{3,4}}7"),
+            ("select count(*) from t where cardinality(array[x]) = 1", "501"),
+            ("alter table t rename x to y; select a::text || part::text from v where id = 1", "{{1,2}}{}"),
+            ("refresh materialized view kept; select a::text from kept", "{{1,2}}"),
+            ("select count(*) from pg_constraint where pg_get_constraintdef(oid) like '%m[1:1][2:2]%'", "1"),
+            ("select count(*) from pg_indexes where indexdef like '%ARRAY[(y)::integer[]]%'", "2"),
+            ("reindex table t; select id from t where array[y] = array['{3,2}'::list]", "3"),
+            ("insert into t values (-1, '{7}')", "23505"),
+        ])
+        {
+            Assert.That(await owner.AnswerAsync(sql), Is.EqualTo(answer), sql);
+        }
+    }
+
     private static async Task<List<string>> AskAsync(NpgsqlConnection connection)
     {
         List<string> answers = [];

@@ -385,11 +385,12 @@ public sealed class ClusterLockTests
 
     [TestCase("create view v as select f(1)", "table v")]
     [TestCase("create table t (a text default f(1))", "insert into t default values returning a")]
-    [TestCase("create table t (a int); create index on t (f(a))", "select f(1)")]
+    [TestCase("create table t (a int); create index on t (f(a))",
+        "drop function f(int); insert into t values (1); select f(a) from t where f(a) = 'old'")]
     public async Task An_overload_does_not_take_the_calls_of_an_uncommitted_definition(string create, string query)
     {
         string path = await CreateSchemaAsync("create function f(numeric) returns text immutable return 'old'");
-        Assert.That(await RaceAsync(path, create, "create function f(int) returns text immutable return 'new'"), Is.EqualTo("0A000"));
+        Assert.That(await RaceAsync(path, create, "create function f(int) returns text immutable return 'new'"), Is.EqualTo("done"));
         Assert.That(await _cluster[2].RunAsync(path + query), Is.EqualTo("old"));
     }
 

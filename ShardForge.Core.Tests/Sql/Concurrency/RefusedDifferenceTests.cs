@@ -11,7 +11,6 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     create function changed() returns text language plpgsql as $$ begin return set_config('app.x', 'a', true); end $$;
     create function moved(c refcursor) returns void language plpgsql stable as $$ begin move c; end $$;
     create view v as select id, current_setting('app.x', true) as direct, setting(), now()::text as shown from t;
-    create function wrap(anyelement) returns anyarray language plpgsql as $$ begin return array[$1]; end $$;
     create function entered(int) returns int language plpgsql immutable set search_path from current as $$ begin return $1::d; end $$
     """)
 {
@@ -23,12 +22,6 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("select from t order by xmin::text::bigint desc")]
     [TestCase("select max(xmin::text::bigint) from t")]
     [TestCase("select txid_status(xmin::text::bigint) from t")]
-    [TestCase("select set_config('app.x', 'a', true), direct from v")]
-    [TestCase("select set_config('App.X', 'a', true), setting from (table v) s")]
-    [TestCase("select set_config('timezone', 'Asia/Tokyo', true), shown from v")]
-    [TestCase("select array['{1}'::list]")]
-    [TestCase("select array(select '{1}'::list)")]
-    [TestCase("select wrap('{1}'::list)")]
     [TestCase("create index on t ((id::d + 1)); alter domain d add check (value > 1)")]
     [TestCase("create index on t (id) where id::d > 0; alter domain d add check (value > 1) not valid")]
     [TestCase("create index on t (entered(id)); alter domain d add check (value > 1)")]
@@ -36,19 +29,15 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("create view own as select from t where xmin::text::bigint + 0 = writer; table own")]
     [TestCase("create index on t (writer); select from t a, t b where a.xmin::text::bigint = b.writer")]
     [TestCase("select from t order by writer, xmin::text::bigint")]
-    [TestCase("select changed(), direct from v")]
-    [TestCase("update t set id = cardinality(array['{1,2}'::list])")]
-    [TestCase("create table u (x list check (cardinality(array[x]) = 1))")]
-    [TestCase("create table u (x list); create index on u (cardinality(array[x]))")]
     [TestCase("select from t a, t b order by a.id, b.xmin::text::bigint")]
-    [TestCase("select set_config('search_path', 'public', true), e from (select current_schema e from t) s")]
-    [TestCase("select set_config('datestyle', 'ISO, DMY', true), e from (select (id || '/2/2020')::date e from t) s")]
     [TestCase("do 'declare c refcursor; begin open c for delete from t returning id; perform moved(c); end'")]
     [TestCase("do 'declare c refcursor; begin create temp table o (); open c for delete from t returning 1; "
         + "alter table o rename to t; move c; end'")]
     [TestCase("alter table t enable row level security; "
         + "do 'declare c refcursor; begin open c for delete from t returning id; set local role pg_write_all_data; move c; end'")]
     [TestCase("select max(xmin::text::bigint) over () from t")]
+    [TestCase("select from t order by greatest(0, xmin::text::bigint)")]
+    [TestCase("select max(case when id > 0 then xmin::text::bigint end) from t")]
     public async Task Is_refused(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);
@@ -71,6 +60,8 @@ public sealed class RefusedDifferenceTests() : SchemaPerTestFixture("""
     [TestCase("select sign(max(xmin::text::bigint)) from t where id = 1 and xmin::text::bigint % 10 < 10")]
     [TestCase("select sign(max(xmin::text::bigint) over (partition by id)) from t")]
     [TestCase("select (to_json(array['{1,2}'::list, '{}'::list, null::list])::text = '[[1,2],[],null]')::int")]
+    [TestCase("alter table t alter writer set not null, add unique (writer); select id from t order by writer, xmin::text::bigint")]
+    [TestCase("select max(case xmin::text::bigint when 0 then 0::bigint else 1 end) from t")]
     public async Task Runs(string text)
     {
         await using ShardForgeConnection session = await OpenAsync(1);

@@ -46,7 +46,8 @@ public sealed class ObjectTests
             "DomainValues", "DumpedDefinitions", "Enums", "Evaluation", "EventTriggers", "Functions", "InlinedFunctions",
             "InternalTriggers", "Operators", "ParameterTypes", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules", "SettingOrder",
             "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches", "WholeRows", "AssignedParts",
-            "PolymorphicDomains", "SettingsByRow", "ColumnNumbers", "ChangingCursors", "AdministrationScripts")]
+            "PolymorphicDomains", "SettingsByRow", "ColumnNumbers", "ChangingCursors", "AdministrationScripts", "MergedColumns",
+            "NestedArrays", "Subscripts", "StoredCalls")]
         string name)
     {
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")

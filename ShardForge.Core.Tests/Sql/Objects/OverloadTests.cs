@@ -9,12 +9,15 @@ public sealed class OverloadTests
 {
     private const string Better = "create function size(int) returns text language sql immutable return 'small'";
 
-    [TestCase("create index on t (size(a))", Better, "ERROR 0A000")]
-    [TestCase("create view v as select size(a) from t", Better, "ERROR 0A000")]
+    [TestCase("create index on t (size(a))", Better, "done")]
+    [TestCase("create view v as select size(a) from t", Better, "done")]
+    [TestCase("create index on t (size(a))", "create function size(bigint, int default 0) returns int return 1", "ERROR 0A000")]
+    [TestCase("create function size() returns text return 'none'; create view v as select size()",
+        "create or replace function size(bigint default 0) returns text immutable return 'big'", "ERROR 0A000")]
     [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size", "ERROR 0A000")]
     [TestCase("create index on t (size(a::bigint))", Better, "done")]
     [TestCase("create index on t (size(a))", "create function size(text) returns int language sql return 1", "done")]
-    public async Task An_overload_that_would_rebind_a_stored_call_is_refused(string definition, string change, string answer)
+    public async Task An_overload_is_refused_only_if_casts_cannot_keep_a_stored_call(string definition, string change, string answer)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();

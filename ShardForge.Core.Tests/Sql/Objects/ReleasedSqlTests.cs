@@ -85,6 +85,11 @@ public sealed class ReleasedSqlTests
     [TestCase("create domain d as t", "0A000")]
     [TestCase("create function roles() returns setof pg_roles language sql as 'select * from pg_roles'", "0A000")]
     [TestCase("create function items() returns setof t language sql as 'select * from t'", "done")]
+    [TestCase("create domain d as int[]; create table u (a d[])", "0A000")]
+    [TestCase("create domain d as int[]; create view v as select cardinality(array['{1}'::d])", "0A000")]
+    [TestCase("create table u (a int[] check ((a[2:3])[1] > 0))", "0A000")]
+    [TestCase("create table u (a int[] check (a[2][1] > 0))", "done")]
+    [TestCase("create table u (a int[]); create index on u ((a::text[]))", "0A000")]
     public async Task What_older_nodes_cannot_evaluate_is_refused_during_an_upgrade(string statement, string expected)
     {
         await using ShardForgeCluster node = await OpenBesideOlderNodeAsync();

@@ -180,9 +180,6 @@ internal abstract class BindContext
         }
     }
 
-    /// <summary>Whether a whole statement is being planned, and not an expression of a definition.</summary>
-    public bool IsStatement { get; set; }
-
     public bool IsInStoredText => _storedDepth > 0;
 
     /// <summary>Binds a rule's text, or with null the statement's own. Unlike views, they alternate and do not nest.</summary>
@@ -278,6 +275,9 @@ internal abstract class BindContext
 
     /// <summary>Plans a query that returns the value of an expression over the outer row.</summary>
     public abstract IBoundQuery PlanValue(BoundExpression value);
+
+    /// <summary>Does the same after some steps, which share no cached result with their other uses.</summary>
+    public abstract IBoundQuery PlanSteps(IEnumerable<Subquery> steps, BoundExpression value);
 
     /// <summary>Binds a call of a user-defined function or procedure, or returns null if a built-in function is meant.</summary>
     public abstract BoundExpression? TryBindRoutine(FunctionCall call, Scope scope);

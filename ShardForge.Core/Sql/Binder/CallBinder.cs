@@ -55,7 +55,6 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
                 $"{DescribeClause(call)} specified, but {call.Name.Name} is not an aggregate function", call.Position);
         }
 
-        plan.Types.Domains.NoteCall(call);
         BoundExpression[] arguments = [.. call.Arguments.Select(argument => expressions.Bind(argument.Value, scope))];
         RowMarks.CheckCall(plan, call, arguments);
         if (plan.TryBindWaitingCall(call, arguments, scope) is { } waiting)

@@ -12,13 +12,12 @@ internal delegate void ValueCheck(SqlValue value, EvaluationRun run);
 /// <summary>Binds domain constraints, including those of domains that are array elements or fields of a composite type.</summary>
 internal sealed class DomainBinder(BindContext plan)
 {
-    private HashSet<Expression>? _jsonArrays;
-
     /// <summary>Wraps a value in the constraint checks of <paramref name="type"/>. The value must already have the base type.</summary>
     public BoundExpression Constrain(BoundExpression value, SqlType type)
     {
         // Elements and fields that have their own domain already are not checked again when their array or row enters a domain.
-        bool hasCheckedParts = type.IsDomain && value.DeclaredType == type.Underlying && value is not ConstantValue && !plan.RefusesSteps
+        bool hasCheckedParts = type.IsDomain && value.DeclaredType.IsCheckedAs(type.Underlying) && value is not ConstantValue
+            && !plan.RefusesSteps
             && (type.Underlying.Parent is not null || (value is RowValue or SlotValue && !plan.Types.HasUncheckedRows)
                 || (value is ParameterValue && plan.Parameters is { Variables: not null, AreUnchecked: false }));
         ValueCheck? check = hasCheckedParts ? BindCheck(type, type, checksParts: false) : GetCheck(type);
@@ -27,47 +26,32 @@ internal sealed class DomainBinder(BindContext plan)
 
     /// <summary>Returns the type of a choice among values of one base type. It is a domain only if all of them have that domain.</summary>
     public static SqlType CommonTypeOf(SqlType common, BoundExpression[] values) =>
-        values[0].DeclaredType is { Parent: not null } domain && values.All(value => value.DeclaredType == domain)
+        values[0].DeclaredType is { Parent: not null } domain && values.All(value => value.DeclaredType.IsCheckedAs(domain))
             ? domain.WithCollation(common.Collation, common.IsCollationExplicit) : common;
 
-    /// <summary>Returns the type of an array of values. Arrays are stacked, and lose a domain that is over the array itself.</summary>
-    public static SqlType ArrayOf(SqlType value) => !value.Base.IsArray ? value.Array : value.IsArray ? value : value.Base;
+    /// <summary>Returns the type of an array of values. Arrays are stacked, unless they have a domain.</summary>
+    public static SqlType ArrayOf(SqlType value) => value.IsArray ? value : value.Array;
 
-    /// <summary>Does the same for ARRAY[…] and ARRAY(…), where PostgreSQL does not stack the values of a domain.</summary>
-    public SqlType ConstructedFrom(SqlType value, Expression array)
-    {
-        // The views, constraints and indexes of released versions have to stay usable.
-        if (!value.IsDomain || !value.Base.IsArray || plan.View is not null || plan.RefusesSteps
-            || (plan.IsInStoredText && plan.Parameters.Arguments is null) || _jsonArrays?.Contains(array) == true)
-            return ArrayOf(value);
-        if (plan.Names is null && plan.Written is null && (plan.IsStatement || plan.Parameters.Variables is not null))
-            throw NestedArrays();
-        plan.Names?.StacksDomain = true;
-        return ArrayOf(value);
-    }
+    /// <summary>Returns whether ARRAY stacks the values of a domain too, as it does in the definitions of released versions.</summary>
+    public bool Stacks(Expression array) => array is ArrayConstructor { IsOfRelease: true } || plan.View?.IsOfRelease == true;
 
-    /// <summary>Builds ARRAY[…]. If it becomes JSON, the values of a domain over an array do so first, and are not stacked.</summary>
+    /// <summary>Returns the type of ARRAY[…] or ARRAY(…).</summary>
+    public SqlType ConstructedFrom(SqlType value, Expression array) =>
+        value is { IsDomain: true, Base.IsArray: true } && Stacks(array) ? value.Base : Note(ArrayOf(value));
+
+    /// <summary>Builds ARRAY[…]. Stacked values are cast to their base type, so that a dump says what is meant.</summary>
     public ArrayValue Construct(ArrayConstructor array, BoundExpression[] values)
     {
-        SqlType element = CommonTypeOf(values[0].Type, values);
-        if (!element.IsDomain || !element.Base.IsArray || plan.Written is not null || _jsonArrays?.Contains(array) != true)
-            return new ArrayValue(ConstructedFrom(element, array), values);
-        ResolvedFunction toJson = OverloadResolver.ResolveFunction(FunctionCatalog.BuiltIn, "to_json", [element.Base], array.Position);
-        return new ArrayValue(toJson.Result.Array, Array.ConvertAll(values, each => plan.Expressions.Call(toJson, [each], array.Position)));
+        SqlType type = ConstructedFrom(CommonTypeOf(values[0].Type, values), array);
+        return new ArrayValue(type, Array.ConvertAll(values, each => each.DeclaredType.IsDomain && each.Type == type
+            ? plan.Types.Convert(each, type, TypeModifier.None, CastContext.Explicit, array.Position)! : each));
     }
 
-    public static SqlException NestedArrays(int position = 0) =>
-        SqlException.NotSupported("An array of a domain over an array", position);
-
-    /// <summary>Notes each array that a call turns into JSON. There, a stacked ARRAY(…) looks like a nested one.</summary>
-    public void NoteCall(FunctionCall call)
+    /// <summary>Records the use of an array whose elements are arrays.</summary>
+    public SqlType Note(SqlType type)
     {
-        if (call.Name.Name is "to_json" or "to_jsonb" or "array_to_json" or "json_build_object" or "jsonb_build_object"
-            or "json_build_array" or "jsonb_build_array")
-        {
-            (_jsonArrays ??= new(ReferenceEqualityComparer.Instance)).UnionWith(
-                call.Arguments.Select(static each => each.Value).Where(static each => each is ArrayQuery or ArrayConstructor));
-        }
+        plan.Names?.NestsArrays |= type.Base.ElementDomain is not null;
+        return type;
     }
 
     /// <summary>Wraps a set-returning function, so that each result column is checked against the domain constraints of its type.</summary>
@@ -93,6 +77,7 @@ internal sealed class DomainBinder(BindContext plan)
     {
         if (!type.IsUserDefined)
             return null;
+        type = type.ElementDomain?.Array ?? type;
         if (plan.DomainChecks.TryGetValue(type.Oid, out ValueCheck? check))
             return check;
 

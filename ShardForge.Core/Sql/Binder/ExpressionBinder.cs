@@ -480,6 +480,8 @@ internal sealed class ExpressionBinder
             SqlType wanted = left.Type.Template is null && comparison.Operator.Symbol is not ("@@" or "@@@")
                 && _plan.Operators.Find(comparison.Operator.Symbol, schemas: null) is null ? left.Type
                 : ExtensionResolver.ResolveOperator(_plan, comparison.Operator, left.Type, SqlTypes.Unknown).Arguments[1];
+            if (wanted.IsArray && left.DeclaredType.IsDomain)
+                wanted = left.DeclaredType;
             array = Types.CastImplicitly(array, (wanted == SqlTypes.Unknown ? SqlTypes.Text : wanted).Array, comparison.Array.Position);
         }
 
@@ -489,7 +491,7 @@ internal sealed class ExpressionBinder
         if (resolved.Result != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", comparison.Position);
         BoundExpression[] sides = [Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
-            element.IsRow ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
+            element.IsRow || element.IsArray ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
         resolved = CollationBinder.Apply(resolved, sides, comparison.Position);
         sides[1] = RowMarks.Guard(_plan, left, comparison.Operator, sides[1], sides[1].Type);
         return new ArrayComparisonValue(sides[0], sides[1], resolved, comparison.IsAll);
@@ -591,9 +593,13 @@ internal sealed class ExpressionBinder
         BoundExpression[] values = [.. array.Elements.Select(element => element is ArrayConstructor { Elements.Count: > 0 } inner
             ? BindArray(inner, type, fields, scope) : Bind(element, scope))];
         type = CollationDerivation.Of(values.Select(static value => value.Type), array.Position).ApplyTo(type);
-        SqlType part = values.Any(static value => value.Type.IsArray) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
+        SqlType part = values.Any(IsDimension) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
         return Types.Fold(new ArrayValue(type, [.. values.Select(value =>
             Types.Convert(value, part, fields, CastContext.Explicit, array.Position)
                 ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
+
+        // PostgreSQL has no cast from a domain over an array to a number. The released versions stack such values.
+        bool IsDimension(BoundExpression value) => value.Type.IsArray
+            && (value.DeclaredType.IsArray || Types.Domains.Stacks(array) || type.Element is { IsArray: false, IsString: false });
     }
 }

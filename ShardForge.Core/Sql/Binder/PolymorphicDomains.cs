@@ -47,7 +47,8 @@ internal static class PolymorphicDomains
         BoundExpression[] arguments = [.. given.Select((each, i) =>
             each.Type == SqlTypes.Unknown && i < declared.Count && Find(declared[i], declared, given) is { } domain
                 ? ConvertUntyped(plan, each, domain, needsDomain: PolymorphicTypes.Is(result) || plan.Written is not null) : each)];
-        return Find(result, declared, arguments) is { } type && type.Base == resolved.Result
+        return Find(result, declared, arguments) is { } type
+            && (type.Base == resolved.Result || (type.Base.ElementDomain is not null && type.Base.Element == resolved.Result.Element))
             ? (resolved with { Result = type }, arguments) : (resolved, arguments);
     }
 

@@ -25,16 +25,19 @@ internal static class RowMarks
             when divisor is not ConstantValue { Value.IsNull: false } small
                 || small.Type != SqlTypes.Int8 || small.Value.Integer >= int.MaxValue =>
             FindTable(value.Operands[0]),
+        GreatestLeastValue or CaseValue => value.Operands.Where(each => each.Type == value.Type)
+            .Select(FindTable).FirstOrDefault(static table => table is not null),
         _ => null,
     };
 
     /// <summary>Refuses to order by <c>xmin</c> as a number. Its text has no meaningful order in PostgreSQL either.</summary>
-    /// <remarks>Nothing is left to order if <paramref name="equal"/>, the groups or the earlier sort keys, has the primary key.</remarks>
+    /// <remarks>Nothing is left to order if <paramref name="equal"/>, the groups or the earlier sort keys, has a unique key.</remarks>
     public static void RefuseOrder(BindContext plan, BoundExpression value, IEnumerable<BoundExpression> equal, int position)
     {
         if (!value.Type.IsString && value.Type != SqlTypes.Xid && FindTable(value) is { } table && plan is { View: null, Written: null }
-            && !table.PrimaryKey.Columns.All(key => equal.Any(each => FindColumn(plan, each) is ({ } owner, { } column)
-                && owner.Id == table.Id && column.Id == key.ColumnId && AliasesOf(each) == AliasesOf(value))))
+            && !table.Indexes.Any(index => index.IsKey && index.Columns.All(key => equal.Any(each =>
+                FindColumn(plan, each) is ({ } owner, { IsNotNull: true } column)
+                && owner.Id == table.Id && column.Id == key.ColumnId && AliasesOf(each) == AliasesOf(value)))))
             throw SqlException.NotSupported("The order of xmin values", position);
     }
 
@@ -91,7 +94,8 @@ internal static class RowMarks
     }
 
     /// <summary>Names the reference that a column comes from, which tells the sides of a self-join apart.</summary>
-    private static string AliasesOf(BoundExpression value) => value is not SlotValue slot ? AliasesOf(value.Operands[0])
+    private static string AliasesOf(BoundExpression value) => value is not SlotValue slot
+        ? string.Join(',', value.Operands.Where(static each => FindTable(each) is not null).Select(AliasesOf).Distinct())
         : $"{slot.ColumnName?.Split('.')[0]}.{(slot.Definition is { } inner ? AliasesOf(StackGuard.Descend(inner.Value)) : "")}";
 
     private static bool IsReadBy(BoundExpression value) => value is SlotValue { MarkedTable: not null } || value.Operands.Any(IsReadBy);

@@ -133,6 +133,9 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
 
     public SubqueryColumn? Definition { get; set; }
 
+    /// <summary>For a hidden column that the outer query has added to a subquery, its value in the subquery's row.</summary>
+    public BoundExpression? InnerValue { get; init; }
+
     /// <inheritdoc cref="SlotValue.MarkedTable"/>
     public Table? MarkedTable { get; set; }
 
@@ -249,9 +252,18 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     {
         StackGuard.Check();
         if (NeverNull is null && CanMarkRows)
-            Columns = [.. Columns, NeverNull = new ScopeColumn(layout, "", SqlTypes.Boolean, TypeModifier.None) { IsHidden = true }];
+            NeverNull = AddHidden(layout, new ConstantValue(SqlTypes.Boolean, SqlValue.From(true)));
         return NeverNull is null ? [.. Joined.SelectMany(table => table.RequestNeverNull(layout))] : [(this, NeverNull)];
     }
+
+    public ScopeColumn AddHidden(RowLayout layout, BoundExpression value)
+    {
+        Columns = [.. Columns, new ScopeColumn(layout, "", value.Type, TypeModifier.None) { IsHidden = true, InnerValue = value }];
+        return Columns[^1];
+    }
+
+    public IEnumerable<BoundExpression> InnerValuesAfter(int count) =>
+        Columns.Skip(count).Select(static column => column.InnerValue).OfType<BoundExpression>();
 
     /// <summary>Returns the index of the column that has a slot, or -1 if there is none.</summary>
     public int FindSlot(int slot)
@@ -326,6 +338,11 @@ internal sealed class Scope(Scope? outer)
 
     public CallOrder Calls { get; set; }
 
+    /// <summary>While a list that changes settings is bound, replaces its columns; see <see cref="MergedColumn"/>.</summary>
+    public Func<SlotValue, SlotValue>? MergeColumn { get; set; }
+
+    public SlotValue Merge(SlotValue column) => MergeColumn?.Invoke(column) ?? column;
+
     /// <summary>The columns of this query that subqueries reference.</summary>
     public List<SlotValue> InnerReferences { get; } = [];
 
@@ -378,8 +395,9 @@ internal sealed class Scope(Scope? outer)
         {
             if (scope.Find(name.Parts, name.Position, name.IsStored, names) is not { } found)
                 continue;
+            found = found is SlotValue column ? scope.Merge(column) : found;
             ReferToAll(scope, found);
-            return found;
+            return scope != this && found is SlotValue around ? Merge(around) : found;
         }
 
         return null;
@@ -403,8 +421,8 @@ internal sealed class Scope(Scope? outer)
     }
 
     public SlotValue ReadForWholeRow(Scope owner, ScopeTable table, ScopeColumn column, int position) => Refer(owner,
-        column.Read(column.IsHidden ? null : table.Name, position, column is { IsHidden: true, IsNewerThanView: false },
-            isOfWholeRow: table.RelationOid != 0 || table.RowType is not null));
+        owner.Merge(column.Read(column.IsHidden ? null : table.Name, position, column is { IsHidden: true, IsNewerThanView: false },
+            isOfWholeRow: table.RelationOid != 0 || table.RowType is not null)));
 
     /// <summary>Records a reference from this query to a slot of <paramref name="owner"/>, which is this scope or an outer scope.</summary>
     public SlotValue Refer(Scope owner, SlotValue found)

@@ -87,7 +87,7 @@ internal static class VolatilityCheck
     /// <summary>Returns whether two copies of an expression may give different values, because a call or a subquery is volatile.</summary>
     public static bool MayDiffer(BoundExpression value) => value.Operands.Any(MayDiffer)
         || value is FunctionValue { Function.Volatility: Volatility.Volatile } or RoutineValue { Routine.Volatility: Volatility.Volatile }
-            or SlotValue { Subquery.HasSideEffects: true };
+            or SlotValue { Subquery.HasSideEffects: true } or SlotValue { Merged: not null };
 
     /// <summary>Returns whether two lists of equal length always give the same values. Null stands for a clause that is absent.</summary>
     public static bool AreSame(IEnumerable<BoundExpression?> left, IEnumerable<BoundExpression?> right) => left.Zip(right).All(
@@ -112,6 +112,7 @@ internal static class VolatilityCheck
     public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
     {
         // I/O casts and || are marked stable because the text form of some types depends on settings. For other types they are immutable.
+        CastValue { IsImmutable: false, Type.Element: { } to, Operand.Type.Element: { } from } => HasOneText(to) && HasOneText(from),
         CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
             HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
         _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),

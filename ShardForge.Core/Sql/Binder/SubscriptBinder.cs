@@ -19,15 +19,32 @@ internal sealed class SubscriptBinder(BindContext plan)
 
     public BoundExpression Bind(Expression expression, Scope scope)
     {
-        List<Expression> steps = [];
+        Stack<Subscript> written = [];
         Expression operand = expression;
-        while (operand is ArrayElement or ArraySlice)
+        for (; operand is Subscript subscript; operand = subscript.Operand)
+            written.Push(subscript);
+        BoundExpression whole = plan.Expressions.Bind(operand, scope);
+        List<Expression> steps = [];
+        while (written.TryPop(out Subscript? step))
         {
-            steps.Insert(0, operand);
-            operand = operand is ArrayElement element ? element.Operand : ((ArraySlice)operand).Operand;
+            steps.Add(step);
+
+            // If the result is a scalar, PostgreSQL refuses another subscript, and the released versions take it for the next dimension.
+            // Their views always do, because the types of their columns are stored.
+            if (written.Count > 0 && step.IsClosed && plan.View?.IsOfRelease != true && whole.Type.Element is { } element
+                && (element.IsArray || element == SqlTypes.Jsonb || element == SqlTypes.Point || element == SqlTypes.Name
+                    || element.Format is HstoreFormat || steps.Exists(static each => each is ArraySlice)))
+            {
+                (whole, steps) = (Bind(whole, steps, step, scope), []);
+                plan.Names?.NestsArrays = true;
+            }
         }
 
-        BoundExpression whole = plan.Expressions.Bind(operand, scope);
+        return Bind(whole, steps, expression, scope);
+    }
+
+    private BoundExpression Bind(BoundExpression whole, List<Expression> steps, Expression expression, Scope scope)
+    {
         if (whole.Type == SqlTypes.Jsonb)
             return plan.Types.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
         if (whole.Type.Format is HstoreFormat)

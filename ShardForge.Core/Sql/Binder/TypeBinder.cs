@@ -52,8 +52,7 @@ internal sealed class TypeBinder(BindContext plan)
         if (reference.ArrayDimensions > 0 && type is { IsUserDefined: false, Name: "oidvector" or "int2vector" })
             throw SqlException.NotSupported($"An array of {type.Name}", name.Position);
         type = reference.ArrayDimensions > 0 && !type.IsArray ? type.Array : type;
-        return type.Base.Element is { IsArray: true }
-            ? throw DomainBinder.NestedArrays(name.Position) : type.Oid == 0 ? null : type;
+        return type.Oid == 0 ? null : Domains.Note(type);
     }
 
     /// <summary>Resolves the column in a type reference such as <c>users.id%type</c>.</summary>
@@ -120,8 +119,12 @@ internal sealed class TypeBinder(BindContext plan)
         if (!type.IsUserDefined)
             return ConvertBase(operand, type, modifier, castContext, position);
 
+        if (type.ElementDomain is { } domain && operand.Type != type)
+            type = domain.Array;
+
         // A value is checked when it enters a domain, and never again. So a NULL from an outer join passes a NOT NULL domain.
-        if (operand.DeclaredType == type && (operand is DomainValue || (type.Parent is not null && operand is not ConstantValue)))
+        if (operand.DeclaredType.IsCheckedAs(type)
+            && (operand is DomainValue || (type.Parent is not null && operand is not ConstantValue)))
             return operand;
         BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
 
@@ -171,10 +174,16 @@ internal sealed class TypeBinder(BindContext plan)
                 return operand;
         }
 
-        return CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast)
-            ? Fold(new CastValue(operand, type.Collation is null ? cast : cast with { Target = type }, modifier,
-                castContext == CastContext.Explicit))
-            : null;
+        if (CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast))
+        {
+            return Fold(new CastValue(operand, type.Collation is null ? cast : cast with { Target = type }, modifier,
+                castContext == CastContext.Explicit));
+        }
+
+        // The programs of released versions may store ARRAY[…] of a domain over an array as two dimensions.
+        return castContext == CastContext.Assignment && operand is ArrayValue { Type: { ElementDomain: not null, Element: { } row } }
+            && operand.Operands[0].Type == row
+            ? ConvertBase(new ArrayValue(row, operand.Operands), type, modifier, castContext, position) : null;
     }
 
     private ConstantValue ParseLiteral(ConstantValue literal, SqlType type, int modifier, bool isExplicit, int position)

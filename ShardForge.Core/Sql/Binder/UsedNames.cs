@@ -7,8 +7,8 @@ namespace ShardForge.Sql.Binder;
 /// <remarks>Positions are those of the first token of a dotted name.</remarks>
 internal sealed class UsedNames
 {
-    /// <summary>Whether the text builds an array of a domain over an array, which a new definition may not.</summary>
-    public bool StacksDomain { get; set; }
+    /// <summary>Whether the text has an array of a domain over an array, or subscripts a part of an array.</summary>
+    public bool NestsArrays { get; set; }
 
     public List<UsedColumn> Columns { get; } = [];
 

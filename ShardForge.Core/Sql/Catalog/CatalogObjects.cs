@@ -279,7 +279,7 @@ internal sealed class CatalogObjects
         : $"({text})::{NameOfAnyLength(column.Type)}";
 
     // A cast to "character" or "bit" would cut the value to a length of 1.
-    private static string NameOfAnyLength(SqlType type) =>
+    public static string NameOfAnyLength(SqlType type) =>
         (type.Element ?? type) is var single && (single == SqlTypes.Char || single == SqlTypes.Bit)
             ? $"\"{single.Name}\"{(single == type ? "" : "[]")}" : type.NameIn(EvaluationContext.Default with { SearchPath = [] });
 

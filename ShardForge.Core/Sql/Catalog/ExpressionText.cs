@@ -179,7 +179,7 @@ internal static class ExpressionText
                 AppendList(text, extreme.IsGreatest ? "GREATEST(" : "LEAST(", extreme.Arguments, ")");
                 break;
             case ArrayConstructor array:
-                AppendList(text, "ARRAY[", array.Elements, "]");
+                AppendList(text, !array.IsOfRelease && array.Elements.Any(MayHaveDomain) ? "ARRAY [" : "ARRAY[", array.Elements, "]");
                 break;
             case RowConstructor row:
                 AppendList(text, "ROW(", row.Fields, ")");
@@ -197,6 +197,18 @@ internal static class ExpressionText
         }
     }
 
+    private static bool MayHaveDomain(Expression element) => element is not (StringLiteral or NumberLiteral or NullLiteral)
+        && !(element is CastExpression { Type.Name: { Schema: null or "pg_catalog" } type } && SqlTypes.TryGet(type.Name, out _));
+
+    /// <summary>Returns a stored expression as ordinary SQL. Released versions have stored <c>a[1][2]</c> as <c>((a)[1])[2]</c>.</summary>
+    public static string Respell(string stored) => stored.Contains("])[", StringComparison.Ordinal)
+        && Lexer.Read(stored, null, out _) is var tokens && !tokens.Exists(static token => token.Is("select"))
+        && tokens.Zip(tokens.Skip(1), tokens.Skip(2)).Any(static each => each.First.Is("]") && each.Second.Is(")") && each.Third.Is("["))
+            ? Write(SqlParser.ParseExpression(stored)) : stored;
+
+    private static object[] BoundsOf(Subscript subscript) => subscript is ArraySlice slice
+        ? ["[", slice.Lower ?? (object)"", " : ", slice.Upper ?? (object)"", "]"] : ["[", ((ArrayElement)subscript).Index, "]"];
+
     private static object[] PartsOf(Expression expression) => expression switch
     {
         BinaryOperation operation => [operation.Left, $" {Symbol(operation.Operator)} ", operation.Right, ")"],
@@ -212,9 +224,10 @@ internal static class ExpressionText
         ArrayComparison comparison =>
             [comparison.Left, $" {Symbol(comparison.Operator)} {(comparison.IsAll ? "ALL" : "ANY")} (", comparison.Array, "))"],
         FieldSelection field => [field.Operand, $").{Identifiers.Quote(field.Field)}"],
-        ArraySlice slice => [slice.Operand, ")[", slice.Lower ?? (object)"", " : ", slice.Upper ?? (object)"", "]"],
+        Subscript { Operand: Subscript { IsClosed: true } } outer => ["(", outer.Operand, "))", .. BoundsOf(outer)],
+        Subscript { Operand: Subscript inner } outer => [.. PartsOf(StackGuard.Descend(inner)), .. BoundsOf(outer)],
+        Subscript only => [only.Operand, ")", .. BoundsOf(only)],
         BitStringLiteral bits => [$"{(bits.IsHexadecimal ? 'X' : 'B')}'{bits.Digits}')"],
-        ArrayElement element => [element.Operand, ")[", element.Index, "]"],
         CollateExpression collate => [collate.Operand, " COLLATE ",
             collate.Collation.Schema is { } schema ? $"{Identifiers.Quote(schema)}." : "", Identifiers.Quote(collate.Collation.Name), ")"],
         _ => throw SqlException.NotSupported($"{expression.GetType().Name} in a definition", expression.Position),

@@ -103,6 +103,8 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
     /// <summary>The input parameter types, which together with the name identify the routine in its schema.</summary>
     public IEnumerable<uint> InputTypes => Parameters.Where(static each => each.IsInput).Select(static each => each.Type);
 
+    public IReadOnlyList<string?> InputNames => [.. Parameters.Where(static each => each.IsInput).Select(static each => each.Name)];
+
     /// <summary>Formats the signature as <c>regprocedure</c> does: <c>add(integer,integer)</c>.</summary>
     public string Describe(CatalogImage catalog, EvaluationContext context) => SearchPaths.Qualify(Schema, Name, context)
         + $"({string.Join(',', InputTypes.Select(type => catalog.Types.Get(type).NameIn(context)))})";

@@ -46,6 +46,9 @@ internal sealed record View
     /// <summary>Counts the view's definitions, and so tells a new query from a renamed object in its text. It is 0 if unknown.</summary>
     public long Revision { get; init; }
 
+    /// <summary>Whether a version that did not count definitions has stored the view.</summary>
+    public bool IsOfRelease => Revision == 0 && !IsCondition;
+
     /// <summary>Whether this only stands for the condition of a policy or trigger, while that is bound.</summary>
     public bool IsCondition { get; init; }
 

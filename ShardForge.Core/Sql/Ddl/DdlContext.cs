@@ -39,20 +39,8 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
             || text.Contains(" COLLATE ", StringComparison.Ordinal)
             || (Catalog.Defined.Types.Definitions.Any() && text.AsSpan().ContainsAny(':', '['))
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
-            ? Use(RefuseStacked(new StoredTexts(this).Bind(text, columns, type))).FixLiterals() : text,
+            ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
     };
-
-    // A table of a released version may have such a text already, in which this statement at most changes names.
-    private BoundText RefuseStacked(BoundText bound)
-    {
-        return bound.Names.StacksDomain && !Catalog.Tables.SelectMany(static table => table.Columns
-                .Select(static each => each.Generated ?? each.Default).Concat(table.Checks.Select(static check => check.Condition)))
-            .Any(text => text is not null && WithoutNames(text).SequenceEqual(WithoutNames(bound.Text)))
-            ? throw DomainBinder.NestedArrays() : bound;
-
-        static IEnumerable<string> WithoutNames(string text) =>
-            Lexer.Read(text, null, out _).Select(static token => TokenReader.IsName(token) ? "" : token.Text);
-    }
 
     public DdlLocks Locks => new(this);
 
@@ -70,6 +58,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     /// nor check it. Afterwards, <c>nextval('s')</c> or <c>f(1)</c> would mean another object.</remarks>
     public BoundText Use(BoundText text)
     {
+        Change.NestsArrays |= text.Names.NestsArrays;
         foreach (uint oid in text.Needs)
         {
             Change.UsedObjects.Add(oid);

@@ -38,6 +38,10 @@ internal abstract class PlanNode
         return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
 
+    /// <summary>Returns whether this operator or one below it may compute something that is not immutable.</summary>
+    public bool MayReadSettings() => AndAllBelow().Any(static node => node.Reads?.Concat(node.Assignments.Select(static each => each.Value))
+        .All(static value => value is null || VolatilityCheck.IsImmutable(value)) != true);
+
     /// <summary>Reads the rows that values are computed from, one at a time if they <see cref="StatementRun.FollowsSettings"/>.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> ReadForAsync(IReadOnlyList<BoundExpression> values, StatementRun run, SqlValue[] seed) =>
         run.FollowsSettings(values)

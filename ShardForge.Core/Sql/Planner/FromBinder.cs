@@ -122,18 +122,18 @@ internal sealed class FromBinder(PlanContext plan)
         int firstReference = outer.InnerReferences.Count;
         QueryPlan query = plan.Queries.Plan(LockingClauses.PushInto(source.Query, source.Alias?.Name, Locks), outer);
         string name = source.Alias?.Name ?? (scope.FindTable([Unnamed]) is null ? Unnamed : $"{Unnamed}_{scope.Tables.Count}");
-        DerivedItem item = CreateDerived(query, name, source.Alias);
+        DerivedItem item = CreateDerived(query, name, source.Alias, isBarrier: source.Query.Locks.Count > 0);
         item.LateralSlots = [.. SlotFinder.All(outer.InnerReferences.Skip(firstReference))];
         return item;
     }
 
-    public DerivedItem CreateDerived(QueryPlan query, string name, TableAlias? alias)
+    public DerivedItem CreateDerived(QueryPlan query, string name, TableAlias? alias, bool isBarrier = false)
     {
         CheckAliases(alias, query.Columns.Count, name);
         ScopeColumn[] columns = [.. query.Columns.Select((column, i) => new ScopeColumn(
             plan.Layout, alias is not null && i < alias.Columns.Count
                 ? alias.Columns[i] : column.Name, column.Value.DeclaredType, column.Value.Modifier))];
-        return DerivedItem.Create(query, new ScopeTable(name, columns), isBarrier: false);
+        return DerivedItem.Create(query, new ScopeTable(name, columns), isBarrier);
     }
 
     // ---- joins

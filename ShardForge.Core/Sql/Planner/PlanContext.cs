@@ -121,6 +121,10 @@ internal sealed class PlanContext : BindContext
 
     public override IBoundQuery PlanValue(BoundExpression value) => OrderedCallNode.Plan(this, value);
 
+    public override IBoundQuery PlanSteps(IEnumerable<Subquery> steps, BoundExpression value) => new QueryPlan(
+        new SubqueryNode(new SingleRowNode(), [.. steps.Select(static step => step with { Query = step.Plan with { } })]).Expect(1, 0),
+        [new OutputColumn("value", value)], IsCorrelated: true);
+
     public override BoundExpression? TryBindRoutine(FunctionCall call, Scope scope) => new RoutineBinder(this).TryBind(call, scope) switch
     {
         { Instance.Routine.ReturnsSet: true } routine => TableFunctionBinder.BindInSelect(routine, call, scope),

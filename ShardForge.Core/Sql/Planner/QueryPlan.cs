@@ -41,6 +41,8 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
         Node is not SequenceNode
         && Node.AndAllBelow().Any(static each => each is RoutineCallNode or SequenceNode or SessionCallNode or OrderedCallNode);
 
+    public bool MayReadSettings => Node.MayReadSettings();
+
     public AccessPath Access =>
         Source?.Whole ?? new AccessPath(Node, Node.Estimate?.Rows ?? RowsDefault, Node.Estimate?.Cost ?? RowsDefault);
 

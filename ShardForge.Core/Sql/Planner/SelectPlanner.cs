@@ -114,7 +114,8 @@ internal sealed class SelectPlanner(PlanContext plan)
         OrderedCalls.Begin(plan, scope, select);
         List<OutputColumn> columns = plan.Parameters.BindEarlier(inferredBeforeWhere, () => BindItems(select.Items, scope, keepsLiterals));
         if ((scope.Subqueries.Count + scope.Tables.Count > 0 || scope.IsCorrelated) && OrderedCalls.Restart(plan, scope, select, first: 0,
-            isCompared: select is not { GroupBy: [], IsDistinct: false, DistinctOn: [] } || scope.Aggregates!.Calls.Count > 0))
+            select is not { GroupBy: [], Having: null } || scope.Aggregates!.Calls.Count > 0 ? CallOrder.GroupedSteps
+                : select is { IsDistinct: false, DistinctOn: [] } ? CallOrder.StableSteps : CallOrder.Steps))
         {
             Begin();
             columns = BindItems(select.Items, scope, keepsLiterals);
@@ -122,7 +123,9 @@ internal sealed class SelectPlanner(PlanContext plan)
 
         scope.SetFunctions!.IsComplete = true;
         int inferred = plan.Parameters.InferredCount;
+        (Func<SlotValue, SlotValue>? merge, scope.MergeColumn) = (scope.MergeColumn, null);
         GroupList? groups = new GroupBinder(plan, scope, columns).Bind(select);
+        scope.MergeColumn = merge;
         if (scope.AsksForGrouping || groups is { Sets: not null } or { Pinned.Values.Count: > 0 })
         {
             // Bind the select list again, so that expressions which match GROUP BY read the group's slots. Output columns that GROUP BY
@@ -245,7 +248,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         }
 
         plan.Names?.Stars[all.Position] = columns;
-        return columns.Select(static each => new OutputColumn(each.Column.Name, each.Column.Read(each.Table.Name)));
+        return columns.Select(each => new OutputColumn(each.Column.Name, scope.Merge(each.Column.Read(each.Table.Name))));
     }
 
     // ---- order

@@ -136,7 +136,6 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     public static StatementPlan Create(Statement statement, PlanContext plan)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(plan.Evaluation.GetCancellation());
-        plan.IsStatement = true;
         return Rewriter.HasRules(statement, plan) ? new Rewriter(plan).Plan(statement)
             : Complete(statement, DeferredDenial.RaiseAfter(plan, () => PlanRows(statement, plan, new ModifyPlanner(plan))), plan);
     }

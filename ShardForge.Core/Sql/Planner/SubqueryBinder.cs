@@ -43,8 +43,11 @@ internal sealed class SubqueryBinder(PlanContext plan)
                 return Add(scope, SubqueryKind.Exists, exists.Query, PlanExists(exists.Query, scope), SqlTypes.Boolean);
             case ArrayQuery array:
                 QueryPlan elements = PlanSingle(array.Query, scope);
-                SqlType element = elements.Columns[0].Value.DeclaredType;
-                return Add(scope, SubqueryKind.Array, array.Query, elements, plan.Types.Domains.ConstructedFrom(element, array));
+                BoundExpression element = elements.Columns[0].Value;
+                SlotValue all =
+                    Add(scope, SubqueryKind.Array, array.Query, elements, plan.Types.Domains.ConstructedFrom(element.DeclaredType, array));
+                scope.Subqueries[^1] = scope.Subqueries[^1] with { Stacks = all.Type == element.Type };
+                return all;
             case InQuery within:
                 BoundExpression found = BindComparison(
                     within.Operand, new OperatorName(within.Position, null, "="), isAll: false, within.Query, scope, expressions);

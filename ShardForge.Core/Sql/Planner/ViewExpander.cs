@@ -20,8 +20,8 @@ internal static class ViewExpander
         if (locking.Locks.Count > view.Query.Locks.Count)
             Authorization.Check(plan, names.RelationOid, Privileges.Update);
         QueryPlan query = plan.BindStoredText(() => Plan(plan, view, locking));
-        return DerivedItem.Create(
-            query with { Columns = [.. query.Columns.Take(view.Columns.Count)] }, names, view.Has("security_barrier"));
+        return DerivedItem.Create(query with { Columns = [.. query.Columns.Take(view.Columns.Count)] }, names,
+            isBarrier: view.Has("security_barrier") || view.Query.Locks.Count > 0);
     }
 
     public static Column[] ColumnsOf(PlanContext plan, View view) => [.. view.Columns.Select((column, i) =>

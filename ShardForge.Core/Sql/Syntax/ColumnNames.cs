@@ -23,10 +23,8 @@ internal static class ColumnNames
                 return (column.Name, false);
             case FieldSelection field:
                 return (field.Field, false);
-            case ArrayElement element:
-                return Find(element.Operand);
-            case ArraySlice slice:
-                return Find(slice.Operand);
+            case Subscript part:
+                return Find(part.Operand);
             case FunctionCall call:
                 return (call.Form is JsonTestForm ? null : call.ColumnName ?? call.Name.Name, false);
             case CollateExpression collate:

@@ -55,6 +55,10 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// <summary>The element type of an array type, otherwise null.</summary>
     public SqlType? Element { get; init; }
 
+    /// <summary>For the base type of an array of a domain over an array, that domain. Otherwise null.</summary>
+    /// <remarks>No built-in type has arrays as elements, so this base type has the names and the OID of the domain's array.</remarks>
+    public SqlType? ElementDomain { get; private init; }
+
     /// <summary>The subtype of a range type, otherwise null.</summary>
     public SqlType? RangeElement { get; init; }
 
@@ -95,7 +99,7 @@ internal sealed class SqlType : IEquatable<SqlType>
             SqlType type = this;
             while (type.IsDomain)
                 type = type.Parent!;
-            return type;
+            return type.ElementDomain?.Array ?? type;
         }
     }
 
@@ -105,12 +109,13 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// <summary>Whether <see cref="Collation"/> comes from a COLLATE clause in the expression, and so overrides that of a column.</summary>
     public bool IsCollationExplicit { get; private init; }
 
-    public bool IsCollatable => (Base.Element ?? Base).IsString;
+    public bool IsCollatable => Base.Element?.IsCollatable ?? Base.IsString;
 
     /// <summary>The type as it was defined, without the collation of a column or an expression.</summary>
     public SqlType Plain
     {
-        get => field ?? (Element is { } element && !ReferenceEquals(element.Plain, element) ? element.Plain.Array : this);
+        get => field ?? ElementDomain?.Plain.Array.Base
+            ?? (Element is { } element && !ReferenceEquals(element.Plain, element) ? element.Plain.Array : this);
         private init;
     }
 
@@ -127,6 +132,8 @@ internal sealed class SqlType : IEquatable<SqlType>
             collation = null;
         if ((collation == Collation && isExplicit == IsCollationExplicit) || !IsCollatable)
             return this;
+        if (ElementDomain is { } domain)
+            return domain.WithCollation(collation, isExplicit).Array.Base;
         if (Element is { } element)
             return element.WithCollation(collation, isExplicit).Array;
         SqlType plain = Plain;
@@ -159,6 +166,9 @@ internal sealed class SqlType : IEquatable<SqlType>
 
     public bool IsDomain => Parent is not null && !IsArray;
 
+    /// <summary>Whether this is a given domain, or array of one, and so has passed its checks. An equal OID is not enough.</summary>
+    public bool IsCheckedAs(SqlType type) => this == type && ElementDomain is null;
+
     public bool IsRow => Format is RecordFormat;
 
     /// <summary>Returns the domain's own type modifier if this is a domain, otherwise the given one.</summary>
@@ -170,29 +180,33 @@ internal sealed class SqlType : IEquatable<SqlType>
     public bool Contains(Func<SqlType, bool> isWanted) => Contains(isWanted, []);
 
     private bool Contains(Func<SqlType, bool> isWanted, HashSet<uint> seen) => isWanted(this) || (seen.Add(Oid)
-        && ((Element ?? Parent ?? RangeElement ?? MemberRange)?.Contains(isWanted, seen)
+        && ((ElementDomain ?? Element ?? Parent ?? RangeElement ?? MemberRange)?.Contains(isWanted, seen)
             ?? Fields?.Any(each => each.Type.Contains(isWanted, seen)) ?? false));
 
     /// <summary>Returns the type's name, schema-qualified unless the schema is in the search path.</summary>
     public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName.Replace("\"bit\"", "bit", StringComparison.Ordinal)
-        : Element is { } element ? element.NameIn(context) + "[]"
+        : (ElementDomain ?? Element) is { } element ? element.NameIn(context) + "[]"
         : (context.SearchPath.Contains(Schema) ? "" : Identifiers.Quote(Schema) + ".") + Identifiers.Quote(Name);
 
     /// <summary>The array type whose elements have this type.</summary>
-    public SqlType Array => field ??= new SqlType
+    public SqlType Array =>
+        field ??= CreateArray(this, Parent is null ? null : Base.IsArray ? CreateArray(Base, parent: null) : Base.Array);
+
+    private SqlType CreateArray(SqlType element, SqlType? parent) => new()
     {
         Name = "_" + Name,
         Oid = ArrayOid,
         DisplayName = DisplayName + "[]",
         Category = TypeCategory.Array,
-        Element = this,
+        Element = element,
+        ElementDomain = element == this ? null : this,
         Schema = Schema,
         Template = Template?.Array,
         Collation = Collation,
         IsCollationExplicit = IsCollationExplicit,
-        Parent = Parent is null ? null : Base.Array,
+        Parent = parent,
         ParentModifier = ParentModifier,
-        Format = new ArrayFormat(this),
+        Format = new ArrayFormat(element) { ElementOid = Oid },
     };
 
     public bool IsArray => Element is not null;

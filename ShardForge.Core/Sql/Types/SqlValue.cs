@@ -183,7 +183,7 @@ internal sealed record SqlRecord(IReadOnlyList<SqlType> Types, SqlValue[] Values
         {
             (int depth, long bytes) = value.Reference switch
             {
-                SqlArray { ElementType.IsRow: true } rows => Measure(rows.Elements),
+                SqlArray { ElementType: { IsRow: true } or { IsArray: true } } rows => Measure(rows.Elements),
                 SqlRecord record => record.Extent,
                 _ => (0, 1L),
             };

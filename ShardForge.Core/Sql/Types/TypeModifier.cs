@@ -157,7 +157,7 @@ internal static class TypeModifier
     /// <summary>Returns the type's name with its modifier, as <c>format_type</c> does: <c>numeric(10,2)</c>.</summary>
     public static string Format(SqlType type, int modifier)
     {
-        if (modifier < 0)
+        if (modifier < 0 || type.ElementDomain is not null)
             return type.DisplayName;
         if (type.Element is { } element)
             return Format(element, modifier) + "[]";

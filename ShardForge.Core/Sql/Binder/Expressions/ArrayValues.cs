@@ -8,7 +8,8 @@ using ShardForge.Sql.Types.Overloads;
 namespace ShardForge.Sql.Binder.Expressions;
 
 /// <summary>
-/// The array constructor <c>array[a, b]</c>. If the elements are arrays, the result has one more dimension than they have.
+/// The array constructor <c>array[a, b]</c>. If the elements are arrays, the result has one more dimension than they have,
+/// unless its type is an array of their domain.
 /// </summary>
 internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> elements) : BoundExpression(type)
 {
@@ -22,7 +23,8 @@ internal sealed class ArrayValue(SqlType type, IReadOnlyList<BoundExpression> el
         SqlValue[] values = new SqlValue[elements.Count];
         for (int i = 0; i < values.Length; i++)
             values[i] = elements[i].Evaluate(row, run);
-        return values.Length > 0 && elements[0].Type.IsArray ? Nest(values) : SqlValue.From(SqlArray.Of(Type.Element!, values));
+        return values.Length > 0 && elements[0].Type.IsArray && (Type.ElementDomain is null || elements[0].Type == Type)
+            ? Nest(values) : SqlValue.From(SqlArray.Of(Type.Element!, values));
     }
 
     private SqlValue Nest(SqlValue[] values)

@@ -186,6 +186,9 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
     /// <summary>The defining expression if the slot is an output column of a subquery in FROM, and null otherwise.</summary>
     public SubqueryColumn? Definition { get; init; }
 
+    /// <summary>The column of a subquery in FROM that the outer query has computed into this slot, or null.</summary>
+    public SlotValue? Merged { get; init; }
+
     /// <summary>The subquery whose result the slot holds, or null.</summary>
     public WrittenSubquery? Subquery { get; init; }
 
@@ -195,5 +198,6 @@ internal sealed class SlotValue(SqlType type, int modifier, int slot) : BoundExp
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run) => row[Slot];
 
     protected override bool HasSameData(BoundExpression other) => (SlotValue)other is var theirs
-        && (theirs.Slot == Slot || (Subquery is not null && theirs.Subquery is not null && Subquery.Matches(theirs.Subquery)));
+        && ((theirs.Merged ?? theirs).Slot == (Merged ?? this).Slot
+            || (Subquery is not null && theirs.Subquery is not null && Subquery.Matches(theirs.Subquery)));
 }

@@ -48,7 +48,7 @@ internal sealed class ConstantFoldingEffects(int width, int parameterCount)
         return expression switch
         {
             ConstantValue constant => new(constant.ChosenModifier ?? constant.Modifier, constant.Value),
-            SlotValue { Definition: { Table.RelationOid: 0 } inner } column when LooksInside && inner.CanBePulledUp() =>
+            SlotValue { Definition: { Table.RelationOid: 0 } inner } column when LooksInside && inner.Query.CanBePulledUp =>
                 FoldColumn(column.Slot, inner),
             { Operands.Count: 0 } => new(expression.Modifier),
             CaseValue => FoldCase(expression.Operands),

@@ -11,7 +11,7 @@ internal sealed record ArrayBounds(BoundExpression? Lower, BoundExpression? Uppe
 internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<ArrayBounds> bounds)
     : BoundExpression(array.DeclaredType.Underlying)
 {
-    private readonly IReadOnlyList<ArrayBounds> _bounds = bounds;
+    public IReadOnlyList<ArrayBounds> Bounds { get; } = bounds;
 
     protected override IReadOnlyList<BoundExpression> Children { get; } =
         [array, .. bounds.SelectMany(static each => new[] { each.Lower, each.Upper }).OfType<BoundExpression>()];
@@ -25,10 +25,10 @@ internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<Array
         int dimensions = whole.Lengths.Length;
         int[] firsts = new int[dimensions];
         int[] lengths = [.. whole.Lengths];
-        for (int i = 0; i < _bounds.Count; i++)
+        for (int i = 0; i < Bounds.Count; i++)
         {
-            SqlValue lower = _bounds[i].Lower?.Evaluate(row, run) ?? SqlValue.From((long)int.MinValue);
-            SqlValue upper = _bounds[i].Upper?.Evaluate(row, run) ?? SqlValue.From((long)int.MaxValue);
+            SqlValue lower = Bounds[i].Lower?.Evaluate(row, run) ?? SqlValue.From((long)int.MinValue);
+            SqlValue upper = Bounds[i].Upper?.Evaluate(row, run) ?? SqlValue.From((long)int.MaxValue);
             if (lower.IsNull || upper.IsNull)
                 return SqlValue.Null;
             if (i >= dimensions)
@@ -60,7 +60,7 @@ internal sealed class ArraySliceValue(BoundExpression array, IReadOnlyList<Array
         return new SqlArray(whole.ElementType, lengths, [.. lengths.Select(static _ => 1)], elements);
     }
 
-    protected override bool HasSameData(BoundExpression other) => ((ArraySliceValue)other)._bounds.Zip(_bounds).All(static pair =>
+    protected override bool HasSameData(BoundExpression other) => ((ArraySliceValue)other).Bounds.Zip(Bounds).All(static pair =>
         pair.First.Lower is null == pair.Second.Lower is null && pair.First.Upper is null == pair.Second.Upper is null);
 }
 

@@ -18,6 +18,9 @@ internal enum CallOrder
     /// <summary>The list is bound again, and each call that reads or changes a setting is a step.</summary>
     Steps,
 
-    /// <summary>So is everything else that is not immutable, such as a cast that depends on the time zone.</summary>
+    /// <summary>The same in a query with groups or aggregates.</summary>
+    GroupedSteps,
+
+    /// <summary>Everything that is not immutable is a step, such as a cast that depends on the time zone.</summary>
     StableSteps,
 }

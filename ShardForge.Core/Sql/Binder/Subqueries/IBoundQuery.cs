@@ -21,4 +21,6 @@ internal interface IBoundQuery
 
     /// <summary>Whether the query runs a routine's statements or waits. A bare call of a sequence function does not count.</summary>
     bool RunsStatementsOrWaits { get; }
+
+    bool MayReadSettings { get; }
 }

@@ -15,33 +15,42 @@ internal static class OrderedCalls
     /// <summary>Binds a row of VALUES, the assignments of SET, or another list. <paramref name="list"/> is its syntax.</summary>
     public static T Bind<T>(BindContext plan, Scope scope, object list, Func<T> bind)
     {
-        (CallOrder before, int first) = (scope.Calls, scope.Subqueries.Count);
+        (CallOrder before, int first, Func<SlotValue, SlotValue>? merge) = (scope.Calls, scope.Subqueries.Count, scope.MergeColumn);
         Begin(plan, scope, list);
         T bound = bind();
-        if (Restart(plan, scope, list, first, isCompared: false))
+        if (Restart(plan, scope, list, first, CallOrder.StableSteps))
             bound = bind();
-        scope.Calls = before;
+        (scope.Calls, scope.MergeColumn) = (before, merge);
         return bound;
     }
 
-    public static void Begin(BindContext plan, Scope scope, object list) =>
+    public static void Begin(BindContext plan, Scope scope, object list)
+    {
         scope.Calls = plan.OrderedLists?.GetValueOrDefault(list, CallOrder.Plain) ?? CallOrder.Plain;
+        scope.MergeColumn =
+            scope.Calls >= CallOrder.Steps && plan is { ChangesSettings: true, MayAddSteps: true } ? Merger(plan, scope) : null;
+    }
+
+    // Outside the arguments of aggregates, a grouped query shows the values that it has grouped by.
+    private static Func<SlotValue, SlotValue> Merger(BindContext plan, Scope scope) => column =>
+        scope is { Calls: CallOrder.GroupedSteps, Aggregates: not null } ? column : new MergedColumn(plan).Bind(scope, column);
 
     /// <summary>Returns whether the list has to be bound again. If so, drops its steps, which start at <paramref name="first"/>.</summary>
     /// <remarks>
-    /// <paramref name="isCompared"/> is true if GROUP BY or DISTINCT look for equal expressions. Two steps are never equal, so only a list
-    /// that changes a setting gets them then, and only for the calls that name one.
+    /// <paramref name="most"/> is the order for a list that changes a setting. GROUP BY and DISTINCT look for equal expressions. Two steps
+    /// are never equal, so only such a list gets them then, and only for the calls that name a setting.
     /// </remarks>
-    public static bool Restart(BindContext plan, Scope scope, object list, int first, bool isCompared)
+    public static bool Restart(BindContext plan, Scope scope, object list, int first, CallOrder most)
     {
         plan.ChangesSettings |= scope.Calls == CallOrder.PlainChange;
         if (scope.Calls == CallOrder.PlainChange)
-            scope.Calls = isCompared ? CallOrder.Steps : CallOrder.StableSteps;
-        else if (scope.Calls == CallOrder.PlainRead && !isCompared && scope.Subqueries.FindIndex(first, TakesTime) >= 0)
+            scope.Calls = most;
+        else if (scope.Calls == CallOrder.PlainRead && most == CallOrder.StableSteps && scope.Subqueries.FindIndex(first, TakesTime) >= 0)
             scope.Calls = CallOrder.Steps;
         else
             return false;
         (plan.OrderedLists ??= new(ReferenceEqualityComparer.Instance))[list] = scope.Calls;
+        Begin(plan, scope, list);
         scope.Subqueries.RemoveRange(first, scope.Subqueries.Count - first);
         return true;
     }
@@ -62,12 +71,10 @@ internal static class OrderedCalls
         bool isNamed = changes || isClock || value is FunctionValue { Function: { Name: "current_setting", Schema: null } };
         if ((!isNamed && scope.Calls < CallOrder.Steps) || !plan.MayAddSteps)
             return value;
-        if (value is SlotValue { Definition: not null } column)
-            StaleColumns.Refuse(plan, scope, column);
         bool isStep = scope.Calls switch
         {
             CallOrder.StableSteps => value is not RowValue && !VolatilityCheck.IsImmutable(value),
-            CallOrder.Steps => isNamed || (plan.ChangesSettings && value is ContextValue),
+            CallOrder.Steps or CallOrder.GroupedSteps => isNamed || (plan.ChangesSettings && value is ContextValue),
             _ => changes && scope.Calls == CallOrder.OutsideList,
         };
         plan.ChangesSettings |= changes && isStep;

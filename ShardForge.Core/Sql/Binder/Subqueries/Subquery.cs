@@ -28,6 +28,9 @@ internal sealed record Subquery(SubqueryKind Kind, IBoundQuery Query, int Slot)
     /// </summary>
     public BoundExpression? Comparison { get; init; }
 
+    /// <summary>For ARRAY, whether the values are arrays that become further dimensions of the result.</summary>
+    public bool Stacks { get; init; }
+
     /// <summary>The columns of the enclosing query that the subquery references.</summary>
     public IReadOnlyList<SlotValue> References { get; init; } = [];
 

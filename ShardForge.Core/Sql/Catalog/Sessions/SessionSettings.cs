@@ -122,6 +122,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
     private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
     private SettingsView? _view;
 
+    // As in PostgreSQL, a parameter of the application stays known, with an empty value, after a rollback or RESET ALL.
+    private ImmutableHashSet<string> _introduced = [];
+
     // The identity that the session returns to when its transaction ends. It differs from Identity only after SET LOCAL.
     private SessionIdentity _lastingIdentity = SessionIdentity.Administrator;
 
@@ -181,10 +184,11 @@ internal sealed class SessionSettings(DatabaseId database = default)
             throw AccessErrors.Denied($"permission denied to set parameter \"{name}\"");
     }
 
-    public string Get(string name) => _values.TryGetValue(name.ToLowerInvariant(), out string? value) ? value : throw Unknown(name);
+    public string Get(string name) => Find(name) ?? throw Unknown(name);
 
     /// <returns>The value, or null if there is no such parameter.</returns>
-    public string? Find(string name) => _values.GetValueOrDefault(name.ToLowerInvariant());
+    public string? Find(string name) =>
+        _values.GetValueOrDefault(name.ToLowerInvariant()) ?? (_introduced.Contains(name.ToLowerInvariant()) ? "" : null);
 
     /// <summary>Sets a parameter, or resets it if <paramref name="values"/> is empty. <paramref name="isLocal"/> means SET LOCAL.</summary>
     public void Set(string name, IReadOnlyList<string> values, bool isLocal)
@@ -233,6 +237,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
             Values = before;
             throw;
         }
+
+        if (!before.ContainsKey(key) && _introduced.Count < SettingsMax)
+            _introduced = _introduced.Add(key);
     }
 
     public static string DefaultOf(string name) => s_defaults.GetValueOrDefault(name, "");

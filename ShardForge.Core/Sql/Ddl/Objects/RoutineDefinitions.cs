@@ -45,7 +45,10 @@ internal sealed class RoutineDefinitions(DdlContext context)
         Routine? old = FindSame(context.Catalog, routine);
         if (old is not null)
             CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
-        else
+
+        // A parameter that gains a default or a name lets a routine take more calls, as a new one does.
+        bool mayCapture = old?.Parameters.SequenceEqual(routine.Parameters) != true;
+        if (mayCapture)
             context.Change.OverloadedNames.Add((routine.Schema, routine.Name));
         routine = routine with { Id = old?.Id ?? context.Change.TakeId() };
         SqlType[] inputs = [.. routine.InputTypes.Select(context.Catalog.Types.Get)];
@@ -65,8 +68,8 @@ internal sealed class RoutineDefinitions(DdlContext context)
             CheckBody(routine, isPolymorphic ? null : inputs, after);
         if (!routine.IsCallable)
             OperatorDefinitions.RequireUnused(routine, after);
-        else if (old is null && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any())
-            StoredTexts.Verify(context, after, TextUsers.Reaching(context.Catalog, routine.Id, routine.Name));
+        else if (mayCapture && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any(each => each.Id != routine.Id))
+            await StoredTexts.KeepCallsAsync(context, after, routine).ConfigureAwait(false);
     }
 
     // An older node would take the routine for a function in SQL, or ignore its settings.

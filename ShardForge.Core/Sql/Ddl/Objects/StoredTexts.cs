@@ -20,9 +20,10 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// Binds and rewrites the SQL text that the catalog stores: defaults, CHECK constraints, index expressions, views and routine bodies.
 /// Dependencies are found by binding the text instead of being stored, so they cannot be stale.
 /// </summary>
-internal sealed class StoredTexts(DdlContext context)
+/// <remarks><paramref name="earlier"/> is the catalog that gives the texts their meaning, if it is not the current one.</remarks>
+internal sealed class StoredTexts(DdlContext context, CatalogImage? earlier = null)
 {
-    private readonly CatalogImage _catalog = context.Catalog;
+    private readonly CatalogImage _catalog = earlier ?? context.Catalog;
     private readonly EvaluationContext _evaluation = context.Evaluation.As(Role.Administrator) with { SkipsPrivilegeChecks = true };
     private (string Old, string New) _renamed;
 
@@ -206,13 +207,30 @@ internal sealed class StoredTexts(DdlContext context)
     /// </summary>
     public static void Verify(DdlContext before, DdlContext after, IReadOnlyCollection<long> objects)
     {
+        if (FindFault(before, after, objects) is { } detail)
+            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = detail };
+    }
+
+    /// <summary>Keeps stored calls with their routines after another overload was added, or else rejects that.</summary>
+    public static async ValueTask KeepCallsAsync(DdlContext before, DdlContext after, Routine added)
+    {
+        long[] captured = [.. TextUsers.Reaching(before.Catalog, added.Id, added.Name)
+            .Where(id => id != added.Id && FindFault(before, after, [id]) is not null)];
+        if (captured.Length == 0)
+            return;
+        new StoredTexts(after, before.Catalog)
+            .Rewrite([.. captured], text => CallPins.Add(text, added, before.Catalog), static (_, value) => value);
+        after.Change.Finish();
+        Verify(before, await after.ReloadAsync().ConfigureAwait(false), captured);
+    }
+
+    private static string? FindFault(DdlContext before, DdlContext after, IReadOnlyCollection<long> objects)
+    {
         (StoredTexts old, StoredTexts now) = (BindAll(before, objects), BindAll(after, objects));
-        string? detail = now.Faults.Count > old.Faults.Count ? now.Faults[^1].Message : old.Calls
+        return now.Faults.Count > old.Faults.Count ? now.Faults[^1].Message : old.Calls
             .Where(each => now.Calls.GetValueOrDefault(each.Key) < each.Value)
             .Select(each => before.Catalog.Defined.Routines[each.Key].Describe(before.Catalog, before.Evaluation))
             .Select(static called => $"A call of {called} would go to another function. Cast its arguments first.").FirstOrDefault();
-        if (detail is not null)
-            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change") { Detail = detail };
     }
 
     private static StoredTexts BindAll(DdlContext context, IReadOnlyCollection<long> objects)

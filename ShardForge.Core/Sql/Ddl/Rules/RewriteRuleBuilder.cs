@@ -77,6 +77,7 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
         // A column that one of the tables gains would change the condition of such a join.
         if (Lexer.Read(written.Text, null, out _).Exists(static token => token.Is("natural")))
             throw SqlException.NotSupported("NATURAL JOIN in a rule");
+        written = written.IsAction ? written : written with { Text = ArrayTexts.Mark(written.Text, context.Catalog) };
         written = written with { Text = SpellOut(Bind(written)) };
         BoundText text = context.Use(Bind(written));
         UsedColumn[] uses = [.. text.Names.Columns.Where(static used => used.Table.IsOfCondition)];

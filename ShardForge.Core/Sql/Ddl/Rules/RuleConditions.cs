@@ -27,6 +27,8 @@ internal sealed class RuleConditions(DdlContext context)
             throw SqlException.NotSupported("A system column in the condition of a trigger or policy");
         }
 
+        written = written with { Text = ArrayTexts.Mark(written.Text, context.Catalog) };
+
         // In a subquery, a column that another table gains could otherwise take over an unqualified name.
         if (RuleBinder.HasSubquery(written.Text))
         {

@@ -33,6 +33,8 @@ internal static class DdlCompletion
             await context.RequireNewestLevelAsync("Stored row types, and row types of system relations,").ConfigureAwait(false);
         }
 
+        if (change.NestsArrays || change.UsedObjects.Any(oid => context.Catalog.Defined.Types.Find(oid)?.Base.ElementDomain is not null))
+            await context.RequireNewestLevelAsync("Nested arrays and subscripts").ConfigureAwait(false);
         if (change.HasCollations)
             await context.RequireNewestLevelAsync("Collations").ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);

@@ -74,7 +74,7 @@ internal static class NewerExpressions
         || table.Columns.Select(static column => column.Generated).OfType<string>()
             .Concat(table.Indexes.SelectMany(static index => index.Expressions))
             .Any(text => IsNewer(text, table.Columns, Calls.InlinedAndImmutable, context)
-                || (Bind(text, table.Columns, context.Catalog, context).Value is { } value && TruncatesInZone(value)))
+                || (Bind(text, table.Columns, context.Catalog, context).Value is { } value && WasNotImmutable(value)))
         || table.Columns.Any(column => column.Generated is { } text && NeedsSession(text, column, table, context));
 
     /// <summary>Whether the cast of a generated value to its column's type depends on the session, which such a node refuses.</summary>
@@ -83,9 +83,10 @@ internal static class NewerExpressions
         && plan.Types.Convert(value, column.Type, column.Modifier, CastContext.Assignment, position: 0) is { } stored
         && !VolatilityCheck.IsImmutable(stored);
 
-    /// <summary>Whether <c>date_trunc</c> is called with a time zone, which such a node does not take to be immutable.</summary>
-    private static bool TruncatesInZone(BoundExpression value) =>
-        value is FunctionValue { Function: { Name: "date_trunc", Arguments.Count: 3 } } || value.Operands.Any(TruncatesInZone);
+    /// <summary>Whether <c>date_trunc</c> has a time zone or an array is cast by text, which such a node takes for stable.</summary>
+    private static bool WasNotImmutable(BoundExpression value) =>
+        value is FunctionValue { Function: { Name: "date_trunc", Arguments.Count: 3 } }
+            or CastValue { IsImmutable: false, Type.IsArray: true } || value.Operands.Any(WasNotImmutable);
 
     private static bool AreIn(UserType type, DdlContext context)
     {

@@ -183,7 +183,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 
         string SpellOut(string text) => !ordinals.Any(ordinal => ExpressionColumns.Mentions(text, table.Columns[ordinal].Name)) ? text
             : ExpressionText.Write(SqlParser.ParseExpression(
-                StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral)));
+                ArrayTexts.CloseSubscripts(StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral))));
     }
 
     /// <summary>Whether an expression means the same with either type.</summary>

@@ -43,7 +43,8 @@ internal sealed class ViewBuilder(DdlContext context)
             view = view with { Columns = [.. old!.Columns, .. view.Columns.Skip(old.Columns.Count)] };
         }
 
-        view = view with { Id = old?.Id ?? context.Change.TakeId(), Revision = (old?.Revision ?? 0) + (old?.Text == view.Text ? 0 : 1) };
+        view = old is null ? view with { Id = context.Change.TakeId() }
+            : view with { Id = old.Id, Revision = old.Revision + (old.Text == view.Text && !context.Change.NestsArrays ? 0 : 1) };
         context.Change.Put(view);
         context.Change.Finish();
         return view.Id;
@@ -61,8 +62,6 @@ internal sealed class ViewBuilder(DdlContext context)
             Authorization.CheckSchema(context.Evaluation, schema, Privileges.Usage);
         foreach (OutputColumn column in query.Columns)
             Authorization.CheckType(context.Evaluation, column.Value.DeclaredType);
-        if (bound.StacksDomain)
-            throw DomainBinder.NestedArrays();
         if (plan.Parameters.Types.Count > 0)
             throw new SqlException(SqlState.UndefinedParameter, "there is no parameter $1", name.Position);
         if (plan.ModifyingCtes.Count > 0)
@@ -72,6 +71,7 @@ internal sealed class ViewBuilder(DdlContext context)
         return new View
         {
             Id = 0,
+            Revision = 1,
             Schema = context.SchemaOf(name),
             Name = name.Name,
             Text = context.Use(new BoundText(text, plan)).Qualify(),

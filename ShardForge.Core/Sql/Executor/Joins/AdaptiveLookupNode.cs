@@ -19,6 +19,8 @@ namespace ShardForge.Sql.Executor.Joins;
 internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, double buildCost, JoinSide all, BoundExpression[] keys,
     IReadOnlyList<BoundExpression> conditions) : PlanNode, IKeyedJoin
 {
+    private bool? _readsSettings;
+
     private readonly object _unordered = new();
 
     public override IReadOnlyList<PlanNode> Inputs => [direct, all.Node];
@@ -29,10 +31,11 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     private bool IgnoresOrder { get; init; }
 
     /// <summary>Whether the inner rows may depend on a setting that the statement changes. Each change starts the rule anew.</summary>
-    public bool FollowsSettings { get; init; }
+    private bool FollowsSettings(StatementRun run) =>
+        run.Access is IRunnablePlan { ChangesSettings: true } && (_readsSettings ??= all.Node.MayReadSettings());
 
     public AdaptiveLookupNode WithDirect(PlanNode other, bool ignoresOrder) =>
-        new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder, FollowsSettings = FollowsSettings };
+        new(other, directRunsMax, buildCost, all, keys, conditions) { IgnoresOrder = ignoresOrder };
 
     public override IEnumerable<BoundExpression?> Reads => [.. keys, .. all.Keys, .. conditions];
 
@@ -104,7 +107,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
     {
         object owner = isInAnyOrder ? _unordered : this;
         State? state = run.FindResult<State>(owner);
-        SettingsView? settings = FollowsSettings ? run.Context.Server?.Session.Settings.View : null;
+        SettingsView? settings = FollowsSettings(run) ? run.Context.Server?.Session.Settings.View : null;
         if (state is not null && ReferenceEquals(state.Settings, settings))
             return state;
         state?.Dispose();

@@ -14,14 +14,16 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
 
     // Computed lazily, because the used columns are known only after the whole statement is planned.
     private int[] Slots =>
-        field ??= [.. names.Columns.Take(values.Count).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
+        field ??= [.. names.Columns.Take(Values.Count()).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
 
-    private BoundExpression[] Used => field ??= [.. values.Where((_, i) => names.Columns[i].FilledSlot >= 0)];
+    private BoundExpression[] Used => field ??= [.. Values.Where((_, i) => names.Columns[i].FilledSlot >= 0)];
+
+    private IEnumerable<BoundExpression> Values => values.Concat(names.InnerValuesAfter(values.Count));
 
     public override IEnumerable<BoundExpression?> Reads => [];
 
     public override IEnumerable<(int Slot, BoundExpression Value)> Assignments =>
-        values.Select((value, i) => (Slot: names.Columns[i].UsedSlot, value)).Where(static each => each.Slot >= 0);
+        Values.Select((value, i) => (Slot: names.Columns[i].UsedSlot, value)).Where(static each => each.Slot >= 0);
 
     public override string Describe() => $"Subquery Scan on {names.Name}";
 

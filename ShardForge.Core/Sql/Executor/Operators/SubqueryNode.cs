@@ -100,7 +100,9 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         foreach ((BoundExpression value, int slot) in query.Outer)
             row[slot] = value.Evaluate(row, run);
         PlanNode node = query.Query.Node;
-        if (query.Query.IsCorrelated)
+
+        // A stable call may have been bound before it was known that the statement changes settings.
+        if (query.Query.IsCorrelated || (node is ICallNode && run.Access is IRunnablePlan { ChangesSettings: true }))
         {
             // EXPLAIN ANALYZE counts an operator's rows as they are read.
             if (query.IsCall && node is ICallNode call && run.Profile is null)
@@ -160,7 +162,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         return query.Kind switch
         {
             SubqueryKind.Exists => SqlValue.From(false),
-            SubqueryKind.Array when columns[0].Value.Type is { IsArray: true } type =>
+            SubqueryKind.Array when query.Stacks && columns[0].Value.Type is var type =>
                 new ArrayValue(type, values.ConvertAll(value => new ConstantValue(type, value))).Evaluate(outer, run),
             SubqueryKind.Array => SqlValue.From(SqlArray.Of(columns[0].Value.Type, [.. values])),
             _ => values.FirstOrDefault(),

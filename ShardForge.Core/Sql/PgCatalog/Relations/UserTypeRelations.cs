@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;
@@ -63,7 +64,8 @@ internal static class UserTypeRelations
                 ["typtypmod"] = static entry => Number(entry.Parent?.Modifier ?? TypeModifier.None),
                 ["typcollation"] = static entry => Number(CollationRelations.CollationOf(entry.Type, entry.Catalog)),
                 ["typacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
-            }.With("typdefault", DefaultOf).With("typdefaultbin", DefaultOf),
+            }.With("typdefault", DefaultOf).With("typdefaultbin", static (entry, context) =>
+                DefaultOf(entry, context) is { IsNull: false } printed ? Text(ArrayTexts.CloseSubscripts(printed.Text)) : SqlValue.Null),
         ["pg_range"] = new SystemRows<SqlType>(static server => SqlTypes.All
             .Concat(server.Objects.Types.Select(type => server.Catalog.Types.Get(type.Oid)))
             .Where(static type => type.RangeElement is not null))

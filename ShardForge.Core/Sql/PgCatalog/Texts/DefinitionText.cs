@@ -58,7 +58,7 @@ internal static class DefinitionText
     /// <summary>
     /// Formats an expression. <paramref name="text"/> is a condition, or a default in the form of <see cref="ColumnEntry.Default"/>.
     /// </summary>
-    public static string OfExpression(string text, RelationEntry relation, bool isPretty, EvaluationContext context)
+    public static string OfExpression(string text, RelationEntry? relation, bool isPretty, EvaluationContext context)
     {
         StackGuard.Check();
         if (SqlParser.ParseExpression(text) is FunctionCall { Name: { Schema: null, Name: List } } list)
@@ -67,7 +67,7 @@ internal static class DefinitionText
                 list.Arguments.Select(each => OfExpression(ExpressionText.Write(each.Value), relation, isPretty, context)));
         }
 
-        return OperatorText.QualifyIfUnprinted(
-            StoredExpression.Write(text, relation.Table, context.Server!.Catalog, isPretty, context), text, relation.Table, context);
+        return OperatorText.QualifyIfUnprinted(StoredExpression.Write(text, relation?.Table, context.Server!.Catalog, isPretty, context),
+            ExpressionText.Respell(text), relation?.Table, context);
     }
 }

@@ -41,6 +41,8 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
 
     private void Check(BoundExpression value)
     {
+        value = (value as SlotValue)?.Merged ?? value;
+
         // Columns are compared by their slots and not by their types, because USING may expose a column with a wider type.
         if ((value is SlotValue column && GroupedSlots.Contains(column.Slot)) || groups?.Values.Any(group => group.Matches(value)) == true)
         {

@@ -5,7 +5,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
-using ShardForge.Sql.Types;
+using ShardForge.Sql.Planner.Sources;
 
 namespace ShardForge.Sql.Planner.Joins;
 
@@ -17,11 +17,13 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     private readonly List<(IReadOnlyList<BoundExpression> Conditions, AccessPath Access)> _planned = [];
     private readonly Dictionary<int, ColumnEstimate> _estimates = [];
 
-    // A whole-row reference may add a marker to the columns after this item was created.
+    // The outer query may add hidden columns after this item was created.
     private QueryPlan Query
     {
-        get => names is not { CanMarkRows: true, NeverNull: not null } || field.Columns.Count >= names.Columns.Count ? field
-            : field = field with { Columns = [.. field.Columns, new("", new ConstantValue(SqlTypes.Boolean, SqlValue.From(true)))] };
+        get => field.Columns.Count >= names.Columns.Count || names.Columns[^1].InnerValue is null ? field : field = field with
+        {
+            Columns = [.. field.Columns, .. names.InnerValuesAfter(field.Columns.Count).Select(static each => new OutputColumn("", each))],
+        };
         set;
     } = query;
 
@@ -41,13 +43,14 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     public override bool HasSideEffects => Query.HasSideEffects;
 
     /// <summary>Creates the item, and tells its columns what they are made of.</summary>
+    /// <remarks>A locking clause of its own makes a query a barrier. One that the outer query has passed down does not.</remarks>
     public static DerivedItem Create(QueryPlan query, ScopeTable names, bool isBarrier)
     {
         foreach ((ScopeColumn column, OutputColumn output) in names.Columns.Zip(query.Columns))
         {
             column.MarkedTable = RowMarks.FindTable(output.Value);
-            if (!isBarrier && query is { HasSideEffects: false, Source: { } source })
-                column.Definition = new SubqueryColumn(output.Value, () => source.CanBePulledUp, names);
+            if (!isBarrier && query.Source is { } source && (!query.HasSideEffects || source is SelectSource { IsVolatile: false }))
+                column.Definition = new SubqueryColumn(output.Value, source, names);
         }
 
         return new DerivedItem(query, names);

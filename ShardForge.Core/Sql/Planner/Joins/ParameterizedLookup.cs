@@ -47,14 +47,9 @@ internal sealed class ParameterizedLookup
         plan.Estimates.AffectPlan = true;
         PlanNode node = new AdaptiveLookupNode(_direct.Node, (long)Math.Max(build / _direct.Cost, 1), build,
             new JoinSide(all.Node, keys.Own, item.Tables), keys.Outer, keys.Rest)
-        {
-            FollowsSettings = plan.ChangesSettings && all.Node.AndAllBelow().Any(MayReadSettings),
-        }.WithDirect(_direct.Node, ignoresOrder: stopsAtFirst);
+            .WithDirect(_direct.Node, ignoresOrder: stopsAtFirst);
         _hashed = new AccessPath(node, _direct.Rows, probe) { Setup = 2 * build, IsOrdered = _direct.IsOrdered };
     }
-
-    private static bool MayReadSettings(PlanNode node) => node.Reads?.Concat(node.Assignments.Select(static each => each.Value))
-        .All(static value => value is null || VolatilityCheck.IsImmutable(value)) != true;
 
     /// <summary>Whether no index helps, so that each execution would read everything that a hash join reads once.</summary>
     public bool IsFullScan { get; }

@@ -52,7 +52,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {
-            return Enclose(stored);
+            return Enclose(ExpressionText.Respell(stored));
         }
     }
 
@@ -103,6 +103,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
         FunctionValue call when SyntaxOf(call) is FunctionCall { Name.Schema: SystemRelation.PgCatalog }
             && PrintSqlSyntax(call) is { } text => text,
+        FunctionValue call when SyntaxOf(call) is FunctionCall { Arguments: [.., { Name: not null }] } =>
+            NameOfBuiltIn(call.Function.Name) + PrintArguments(call, call.Operands, isVariadic: false),
         FunctionValue call => $"{NameOfBuiltIn(call.Function.Name)}({PrintAll(call.Operands)})",
         LogicValue logic =>
             Bracket(string.Join(logic.IsAnd ? " AND " : " OR ", PartsOf(logic).Select(each => PrintCondition(each, logic)))),
@@ -118,6 +120,9 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
             (array is SlotValue or CastValue { Operand: SlotValue { Type.Category: TypeCategory.Geometric } }
                 ? Print(array) : $"({Print(array)})")
             + string.Concat(expression.Operands.Skip(1).Select(subscript => $"[{Print(subscript)}]")),
+        ArraySliceValue { Operands: [var array, ..] } slice => (array is SlotValue ? Print(array) : $"({Print(array)})")
+            + string.Concat(slice.Bounds.Select(each =>
+                $"[{(each.Lower is null ? "" : Print(each.Lower))}:{(each.Upper is null ? "" : Print(each.Upper))}]")),
         ArrayComparisonValue any => Bracket(
             $"{PrintOperand(any.Operands[0])} {NameOf(any.Comparison)} {(any.IsAll ? "ALL" : "ANY")} "
             + $"({PrintOperand(any.Operands[1], isClear: any.Operands[1] is not (SlotValue or FunctionValue))})"),
@@ -237,11 +242,21 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
     // The arguments of a variadic parameter are bound as one array. The defaults of omitted arguments are left out.
     private string PrintArguments(BoundExpression call, IReadOnlyList<BoundExpression> arguments, bool isVariadic)
     {
+        if (SyntaxOf(call) is FunctionCall { Arguments: [.., { Name: not null }], IsVariadic: false } named
+            && ParameterNamesOf(call) is var known && named.Arguments.All(each => each.Name is null || known.Contains(each.Name)))
+        {
+            return $"({string.Join(", ", named.Arguments.Select((each, i) => each.Name is null
+                ? Print(arguments[i]) : $"{Identifiers.Quote(each.Name)} => {Print(arguments[known.IndexOf(each.Name)])}"))})";
+        }
+
         if (isVariadic && arguments is [.., var last])
             return $"({string.Join(", ", arguments.SkipLast(1).Select(Print).Append($"VARIADIC {Print(last)}"))})";
         int count = SyntaxOf(call) is FunctionCall written && written.Name.Name == NameOfCallee(call)
             && written.Arguments.All(static each => each.Name is null) ? written.Arguments.Count : arguments.Count;
         return $"({PrintAll(arguments.Take(count))})";
+
+        static List<string?> ParameterNamesOf(BoundExpression call) =>
+            [.. call is RoutineValue own ? own.Routine.InputNames : ((FunctionValue)call).Function.ArgumentNames];
 
         static string NameOfCallee(BoundExpression call) =>
             call is RoutineValue own ? own.Routine.Name : ((FunctionValue)call).Function.Name;

@@ -155,6 +155,7 @@ internal sealed class RoutineBinder(PlanContext plan)
             Name = routine.Name,
             Schema = routine.Schema,
             Arguments = instance.Inputs,
+            ArgumentNames = routine.InputNames,
             EndsWithVariadicArray = routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic),
             Result = instance.Result,
             IsStrict = routine.IsStrict,

@@ -68,7 +68,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         if (call.IsStored && OverloadResolver.CanResolve(builtIn, types))
             routines = [.. routines.Where(each => each.Extension is not null && types.Any(static type => type.Template is not null))];
         List<Candidate> candidates = [.. routines.GroupBy(static routine => routine.Schema)
-            .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => each.IsSpread))];
+            .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => (each.IsSpread, each.Routine.Id)))];
 
         // Among equal signatures, the first on the search path hides the others.
         IReadOnlyList<string> path = plan.SchemasOf(call.Name);
@@ -81,7 +81,10 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         ResolvedFunction best = resolved = OverloadResolver.ResolveFunction(visible, call.Name.ToString(), types, call.Position);
         if (candidates.Find(candidate => candidate.Signature == best.Function) is not { } chosen)
             return null;
-        if (candidates.Find(other => other != chosen && other.Routine.Schema == chosen.Routine.Schema && other.IsSpread == chosen.IsSpread
+
+        // The call in a view or policy was unique when it was defined, so it means the oldest of the routines.
+        if (plan is { View: null, Written: null } && candidates.Find(other => other != chosen
+            && other.Routine.Schema == chosen.Routine.Schema && other.IsSpread == chosen.IsSpread
             && other.Signature.Arguments.SequenceEqual(chosen.Signature.Arguments)) is { } rival)
         {
             // Overloads are chosen by base types, so a domain cannot decide.
@@ -163,9 +166,12 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
             BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place).Select(Convert)];
             yield return given.Length == 0
                 ? plan.BindStoredText(() => plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope))
-                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic
-                    ? new ArrayValue(DomainBinder.CommonTypeOf(given[0].Type, given).Array, given) : given[0];
+                : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic ? Collect(given, parameter) : given[0];
         }
+
+        ArrayValue Collect(BoundExpression[] given, RoutineParameter parameter) =>
+            new(plan.Catalog.Types.Get(parameter.Type).Base is { ElementDomain: not null } nested
+                ? nested : DomainBinder.CommonTypeOf(given[0].Type, given).Array, given);
 
         BoundExpression Convert(int i) => arguments[i].Type == SqlTypes.Unknown
             && PolymorphicDomains.Find(chosen.Signature.Arguments[i], chosen.Signature.Arguments, arguments) is { } domain

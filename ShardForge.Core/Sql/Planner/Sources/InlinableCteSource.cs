@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor.Ctes;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Joins;
@@ -20,6 +21,8 @@ internal sealed class InlinableCteSource(QuerySource query, CteScanNode shared) 
     private QuerySource Query => StackGuard.Descend(query);
 
     public override bool CanBePulledUp => Query.CanBePulledUp && shared.ReaderCount == 1;
+
+    public override List<Subquery> StepsOf(BoundExpression column) => Query.StepsOf(column);
 
     public override bool FiltersOneTable => CanBePulledUp && Query.FiltersOneTable;
 

@@ -6,17 +6,15 @@ using ShardForge.Sql.Planner.Joins;
 namespace ShardForge.Sql.Planner.Sources;
 
 /// <summary>A bound query that can be planned again with pushed-down conditions or a row goal.</summary>
-internal abstract class QuerySource
+internal abstract class QuerySource : IMergeableQuery
 {
     public abstract AccessPath Whole { get; }
 
     public bool HasWith { get; set; }
 
-    /// <summary>
-    /// Whether PostgreSQL would pull this subquery up, replacing its columns with their expressions. Valid once the whole statement is
-    /// bound.
-    /// </summary>
     public virtual bool CanBePulledUp => false;
+
+    public virtual List<Subquery> StepsOf(BoundExpression column) => [];
 
     /// <summary>Whether the query <see cref="CanBePulledUp"/> and is only a filtered scan of one table.</summary>
     public virtual bool FiltersOneTable => false;

@@ -94,6 +94,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     private bool IsPinned(int slot) => _pinned.Exists(each => each.Slot == slot);
 
+    public override List<Subquery> StepsOf(BoundExpression column) => new SubquerySet(queries).NeededBy([column]);
+
     public bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
 
     private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
@@ -154,7 +156,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
     {
         List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
-        BoundExpression[] keys = [.. output.Order.Select(static key => key.Value), .. distinct, .. Outputs.Where(PrecedesSort)];
+        BoundExpression[] keys = [.. Outputs.Where(PrecedesSort), .. distinct, .. output.Order.Select(static key => key.Value)];
         ILookup<bool, (BoundExpression Value, int Slot)> isEarly = _pinned.ToLookup(each => SlotFinder.All(keys).Contains(each.Slot));
         access = Pin(access, [.. isEarly[true]], pending).Compute(pending.Take(keys));
 

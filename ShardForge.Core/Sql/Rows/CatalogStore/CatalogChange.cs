@@ -230,6 +230,9 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>Whether the change stores a row type, which nodes of older builds cannot read.</summary>
     public bool HasRowTypes { get; private set; }
 
+    /// <summary>Whether the change stores a text with nested arrays or subscripts, which such nodes would misread.</summary>
+    public bool NestsArrays { get; set; }
+
     /// <summary>Builds a type, and notes the relations whose row types it contains, so that they are locked.</summary>
     private void Build(uint oid, UserType type) => _ = catalog.Types.With(oid, type).Find(oid)!.Contains(part =>
     {

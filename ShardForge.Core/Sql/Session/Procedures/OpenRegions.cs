@@ -131,7 +131,8 @@ internal sealed class ArrayLoop : BlockLoop
                 SqlState.ArraySubscriptError, $"slice dimension ({slice}) is out of the valid range 0..{_array.Lengths.Length}");
         }
 
-        if (targets is not [{ Path: [_, ..] }] && slice > 0 != (targets is [var only] && variables.Types[only.Slot].Base.IsArray))
+        SqlType? target = targets is [var only] ? variables.Types[only.Slot] : null;
+        if (targets is not [{ Path: [_, ..] }] && (slice > 0 ? target?.Base.IsArray != true : target?.IsArray == true))
         {
             throw Mismatch(
                 slice > 0 ? "FOREACH ... SLICE loop variable must be of an array type"

@@ -387,7 +387,11 @@ internal sealed class ExpressionParser(Grammar grammar)
         _tokens.Expect("(");
         Expression first = Parse();
         if (_tokens.Accept(")"))
-            return ParseParts(start, first);
+        {
+            return ParseParts(start,
+                first is Subscript part ? part with { IsInBrackets = true, IsClosed = part.IsInBrackets || !_grammar.IsStored } : first);
+        }
+
         _tokens.Expect(",");
         return ParseOverlaps(ParseRow(position, start, [first]));
     }
@@ -487,12 +491,12 @@ internal sealed class ExpressionParser(Grammar grammar)
     private ArrayConstructor ParseElements(int position)
     {
         int neighbours = _grammar.Height.Open(position);
-        _tokens.Expect("[");
+        bool isAdjacent = _tokens.Expect("[") == position + "array".Length;
         List<Expression> elements = [];
         if (!_tokens.Is("]"))
             elements = _tokens.Is("[") ? _tokens.List<Expression>(() => ParseElements(_tokens.Position)) : _tokens.List(Parse);
         _tokens.Expect("]");
         _grammar.Height.Close(neighbours);
-        return new ArrayConstructor(position, elements);
+        return new ArrayConstructor(position, elements) { IsOfRelease = isAdjacent && _grammar.IsStored };
     }
 }

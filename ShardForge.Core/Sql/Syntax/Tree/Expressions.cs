@@ -92,10 +92,19 @@ internal sealed record AllFields(int Position, Expression Operand) : Expression(
     internal Range Tokens { get; init; }
 }
 
-internal sealed record ArrayElement(int Position, Expression Operand, Expression Index) : Expression(Position);
+internal abstract record Subscript(int Position, Expression Operand) : Expression(Position)
+{
+    internal bool IsInBrackets { get; init; }
+
+    /// <summary>Whether a following subscript applies to the result, as in <c>(a[1:2])[1]</c>, and is not the next dimension.</summary>
+    /// <remarks>In a stored expression that takes two pairs of parentheses, because released versions have always written one.</remarks>
+    internal bool IsClosed { get; init; }
+}
+
+internal sealed record ArrayElement(int Position, Expression Operand, Expression Index) : Subscript(Position, Operand);
 
 /// <summary>An array slice such as <c>a[2:3]</c>. An omitted bound defaults to the array's own bound.</summary>
-internal sealed record ArraySlice(int Position, Expression Operand, Expression? Lower, Expression? Upper) : Expression(Position);
+internal sealed record ArraySlice(int Position, Expression Operand, Expression? Lower, Expression? Upper) : Subscript(Position, Operand);
 
 // ---- operators
 
@@ -161,7 +170,12 @@ internal sealed record CastExpression(int Position, Expression Operand, TypeRefe
 
 internal sealed record CollateExpression(int Position, Expression Operand, ObjectName Collation) : Expression(Position);
 
-internal sealed record ArrayConstructor(int Position, IReadOnlyList<Expression> Elements) : Expression(Position);
+internal sealed record ArrayConstructor(int Position, IReadOnlyList<Expression> Elements) : Expression(Position)
+{
+    /// <summary>Whether a stored expression has no space before the bracket, which is how released versions have written it.</summary>
+    /// <remarks>Later versions write <c>ARRAY [</c> wherever an element may have a domain, because they do not stack such values.</remarks>
+    internal bool IsOfRelease { get; init; }
+}
 
 internal sealed record RowConstructor(int Position, IReadOnlyList<Expression> Fields) : Expression(Position)
 {

@@ -14,6 +14,9 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
 
     private readonly SqlType _element = element;
 
+    /// <summary>The type that the binary format names.</summary>
+    public uint ElementOid { get; init; } = element.Oid;
+
     public override bool HasOrder => _element.Format.HasOrder;
 
     public override char Delimiter => _element.Format.Delimiter;
@@ -85,7 +88,7 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
         SqlArray array = value.Array;
         WriteInt32(output, array.Lengths.Length);
         WriteInt32(output, Array.Exists(array.Elements, element => element.IsNull) ? 1 : 0);
-        WriteInt32(output, (int)_element.Oid);
+        WriteInt32(output, (int)ElementOid);
         for (int i = 0; i < array.Lengths.Length; i++)
         {
             WriteInt32(output, array.Lengths[i]);
@@ -125,9 +128,9 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
         if (dimensionCount is < 0 or > DimensionsMax)
             throw new SqlException(SqlState.LimitExceeded,
                 $"number of array dimensions ({dimensionCount}) exceeds the maximum allowed ({DimensionsMax})");
-        if (elementOid != _element.Oid)
+        if (elementOid != ElementOid)
             throw new SqlException(SqlState.DatatypeMismatch,
-                $"binary data has array element type {elementOid} instead of expected {_element.Oid} ({_element})");
+                $"binary data has array element type {elementOid} instead of expected {ElementOid} ({_element})");
         int[] lengths = new int[dimensionCount];
         int[] lowerBounds = new int[dimensionCount];
         long count = dimensionCount == 0 ? 0 : 1;

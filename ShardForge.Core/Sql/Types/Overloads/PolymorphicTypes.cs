@@ -62,7 +62,7 @@ internal static class PolymorphicTypes
         result = declaredResult;
         SqlType? element = null;
         SqlType? compatible = null;
-        SqlType? range = null, compatibleRange = null;
+        SqlType? range = null, compatibleRange = null, array = null, compatibleArray = null;
         bool hasPolymorphic = false;
         for (int i = 0; i < declared.Count; i++)
         {
@@ -74,6 +74,8 @@ internal static class PolymorphicTypes
             SqlType? ownRange = declared[i] == SqlTypes.AnyMultirange ? actual[i].MemberRange : IsRange(declared[i]) ? actual[i] : null;
             if (ownRange is not null && (IsCompatible(declared[i]) ? compatibleRange ??= ownRange : range ??= ownRange) != ownRange)
                 return null;
+            if (IsArray(declared[i]) && actual[i].ElementDomain is not null)
+                (IsCompatible(declared[i]) ? ref compatibleArray : ref array) ??= actual[i];
             SqlType own = (IsArray(declared[i]) ? actual[i].Element : ownRange?.RangeElement) ?? actual[i];
             if (IsCompatible(declared[i]))
                 compatible = compatible is null || (own.Parent is not null && own == compatible) ? own : CommonType.Find([compatible, own]);
@@ -89,8 +91,9 @@ internal static class PolymorphicTypes
             return declared;
         if (declared.Contains(SqlTypes.AnyEnum) && element?.Category != TypeCategory.Enum)
             return null;
-        if ((element is { IsArray: true } && declared.Contains(SqlTypes.AnyArray))
-            || (compatible is { IsArray: true } && declared.Contains(SqlTypes.AnyCompatibleArray)))
+        if ((element is { IsArray: true } && array is null && declared.Contains(SqlTypes.AnyArray))
+            || (compatible is { IsArray: true } && compatibleArray?.Element != compatible
+                && declared.Contains(SqlTypes.AnyCompatibleArray)))
             return null;
         if (declared.Contains(SqlTypes.AnyRange) && (range ??= element is null ? null : RangeOf(element)) is null)
             return null;
@@ -107,27 +110,25 @@ internal static class PolymorphicTypes
         // If all polymorphic arguments are untyped literals, they resolve to text.
         element ??= SqlTypes.Text;
         compatible ??= SqlTypes.Text;
-        result = Replace(declaredResult, element, compatible, range, compatibleRange);
+        result = Replace(declaredResult);
         SqlType[] resolved = new SqlType[declared.Count];
         for (int i = 0; i < resolved.Length; i++)
-            resolved[i] = Replace(declared[i], element, compatible, range, compatibleRange);
+            resolved[i] = Replace(declared[i]);
         return resolved;
+
+        SqlType Replace(SqlType type)
+        {
+            if (!Is(type))
+                return type;
+            if (IsRange(type))
+                return IsCompatible(type) ? compatibleRange ?? RangeOf(compatible)! : range ?? RangeOf(element)!;
+            if (type == SqlTypes.AnyMultirange)
+                return SqlTypes.MultirangeOf(range)!;
+            if (IsArray(type))
+                return IsCompatible(type) ? compatibleArray ?? compatible.Array : array ?? element.Array;
+            return IsCompatible(type) ? compatible : element;
+        }
     }
 
     private static SqlType? RangeOf(SqlType element) => SqlTypes.All.FirstOrDefault(type => type.RangeElement == element);
-
-    private static SqlType Replace(SqlType declared, SqlType element, SqlType compatible, SqlType? range, SqlType? compatibleRange)
-    {
-        if (!Is(declared))
-            return declared;
-        if (IsRange(declared))
-            return IsCompatible(declared) ? compatibleRange ?? RangeOf(compatible)! : range ?? RangeOf(element)!;
-        if (declared == SqlTypes.AnyMultirange)
-            return SqlTypes.MultirangeOf(range)!;
-        if (declared == SqlTypes.AnyArray)
-            return element.Array;
-        if (declared == SqlTypes.AnyCompatibleArray)
-            return compatible.Array;
-        return IsCompatible(declared) ? compatible : element;
-    }
 }

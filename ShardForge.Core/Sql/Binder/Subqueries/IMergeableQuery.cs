@@ -1,0 +1,13 @@
+using ShardForge.Sql.Binder.Expressions;
+
+namespace ShardForge.Sql.Binder.Subqueries;
+
+/// <summary>What the binder needs to know of a subquery in FROM to look through it.</summary>
+internal interface IMergeableQuery
+{
+    /// <summary>Whether PostgreSQL would replace its columns with their expressions. A CTE's second reference ends that.</summary>
+    bool CanBePulledUp { get; }
+
+    /// <summary>Returns the steps that an output column needs, in their order.</summary>
+    List<Subquery> StepsOf(BoundExpression column);
+}
