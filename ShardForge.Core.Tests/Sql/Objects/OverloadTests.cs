@@ -1,6 +1,8 @@
 using ShardForge.Sql;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.Execution;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Objects;
 
@@ -8,6 +10,13 @@ namespace ShardForge.Tests.Sql.Objects;
 public sealed class OverloadTests
 {
     private const string Better = "create function size(int) returns text language sql immutable return 'small'";
+
+    private const string Schema = """
+        create function size(bigint) returns text language sql immutable return 'big';
+        create function other(int) returns text language sql immutable return 'other';
+        create table t (a int);
+        insert into t values (1)
+        """;
 
     [TestCase("create index on t (size(a))", Better, "done")]
     [TestCase("create view v as select size(a) from t", Better, "done")]
@@ -21,15 +30,28 @@ public sealed class OverloadTests
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();
-        await SqlAnswers.AnswerAsync(connection, """
-            create function size(bigint) returns text language sql immutable return 'big';
-            create function other(int) returns text language sql immutable return 'other';
-            create table t (a int);
-            insert into t values (1)
-            """);
+        await SqlAnswers.AnswerAsync(connection, Schema);
         Assert.That(await SqlAnswers.AnswerAsync(connection, definition), Is.EqualTo("done"));
 
         Assert.That(await SqlAnswers.AnswerAsync(connection, change), Is.EqualTo(answer));
         Assert.That(await SqlAnswers.AnswerAsync(connection, "select a from t where size(a::bigint) = 'big'"), Is.EqualTo("a integer\n1"));
+    }
+
+    [TestCase(Better, "done")]
+    [TestCase("alter function other rename to size", "0A000")]
+    public async Task An_overload_sees_the_index_that_it_has_waited_for_on_the_same_node(string change, string answer)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync(Schema);
+        await using ShardForgeConnection holder = await node.OpenAsync("begin; create unique index on t (size(a))");
+        await using ShardForgeConnection waiter = await node.Sql.OpenConnectionAsync();
+        (int holding, int waiting) = (await holder.PidAsync(), await waiter.PidAsync());
+
+        Task<string> outcome = waiter.RunAsync(change).StateAsync();
+        await node.UntilBlockedAsync(waiting, holding);
+        await holder.RunAsync("commit");
+
+        Assert.That(await outcome, Is.EqualTo(answer));
+        Assert.That(await node.RunAsync("insert into t values (1)").StateAsync(), Is.EqualTo("23505"));
     }
 }

@@ -98,8 +98,8 @@ public sealed class CitextTests
     }
 
     // The printer has no form for a slice, so these conditions are shown from their stored text.
-    [TestCase("alter table t add check (a = 'A' and b[1:2] is null)", "pg_get_constraintdef(oid) from pg_constraint where contype = 'c'")]
-    [TestCase("create index i on t (a) where a = 'A' and b[1:2] is null", "pg_get_indexdef('public.i'::regclass)")]
+    [TestCase("alter table t add check (a = 'A' and b::text is json)", "pg_get_constraintdef(oid) from pg_constraint where contype = 'c'")]
+    [TestCase("create index i on t (a) where a = 'A' and a::text is json", "pg_get_indexdef('public.i'::regclass)")]
     [TestCase("create function f(a citext) returns bool return a = 'A'", "pg_get_function_sqlbody('public.f'::regproc)")]
     [TestCase("create procedure f() begin atomic select 1; delete from t where a = 'A'; end", "pg_get_functiondef('public.f'::regproc)")]
     public async Task A_dumped_definition_names_the_schema_of_its_operators(string definition, string query)

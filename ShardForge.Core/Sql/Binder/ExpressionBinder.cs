@@ -491,7 +491,8 @@ internal sealed class ExpressionBinder
         if (resolved.Result != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "op ANY/ALL (array) requires operator to yield boolean", comparison.Position);
         BoundExpression[] sides = [Types.CastImplicitly(left, resolved.Arguments[0], comparison.Position),
-            element.IsRow || element.IsArray ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
+            element.IsRow || (element.IsArray && element == resolved.Arguments[1])
+                ? array : Types.CastImplicitly(array, resolved.Arguments[1].Array, comparison.Position)];
         resolved = CollationBinder.Apply(resolved, sides, comparison.Position);
         sides[1] = RowMarks.Guard(_plan, left, comparison.Operator, sides[1], sides[1].Type);
         return new ArrayComparisonValue(sides[0], sides[1], resolved, comparison.IsAll);

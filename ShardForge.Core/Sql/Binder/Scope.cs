@@ -397,7 +397,9 @@ internal sealed class Scope(Scope? outer)
                 continue;
             found = found is SlotValue column ? scope.Merge(column) : found;
             ReferToAll(scope, found);
-            return scope != this && found is SlotValue around ? Merge(around) : found;
+
+            // The output of an outer query may be grouped, and then the inputs of its columns are gone.
+            return scope != this && scope.Aggregates is null && found is SlotValue around ? Merge(around) : found;
         }
 
         return null;

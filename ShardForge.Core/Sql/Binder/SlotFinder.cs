@@ -112,7 +112,9 @@ internal static class VolatilityCheck
     public static bool IsImmutable(BoundExpression value) => value.Operands.All(IsImmutable) && value switch
     {
         // I/O casts and || are marked stable because the text form of some types depends on settings. For other types they are immutable.
-        CastValue { IsImmutable: false, Type.Element: { } to, Operand.Type.Element: { } from } => HasOneText(to) && HasOneText(from),
+        // A cast between arrays is that of their elements.
+        CastValue { IsImmutable: false, Type.Element: { } to, Operand.Type.Element: { } from } =>
+            HasOneText(to) && HasOneText(from) && to != SqlTypes.Money && from != SqlTypes.Money,
         CastValue { IsImmutable: false } or FunctionValue { Function: { Name: "||", Schema: null, Volatility: Volatility.Stable } } =>
             HasOneText(value.Type) && value.Operands.All(static operand => HasOneText(operand.Type)),
         _ => value is not (ContextValue or FunctionValue { Function.Volatility: not Volatility.Immutable }),

@@ -280,10 +280,11 @@ internal sealed class DdlLocks(DdlContext context)
             await TakeNameAsync(schema, name).ConfigureAwait(false);
 
         // The overloads of a name have a lock of their own, so that replacing a routine does not wait for its new callers.
+        // Only ACCESS EXCLUSIVE restarts the statement after a weak holder has committed, so that it sees that caller.
         foreach ((string schema, string name) in change.CalledNames)
             await TakeNameAsync(schema, $"{name}\0", TableLockMode.RowShare).ConfigureAwait(false);
         foreach ((string schema, string name) in change.OverloadedNames)
-            await TakeNameAsync(schema, $"{name}\0").ConfigureAwait(false);
+            await TakeNameAsync(schema, $"{name}\0", TableLockMode.AccessExclusive).ConfigureAwait(false);
     }
 
     private async ValueTask TakeForTableAsync(Table old, Table? table)

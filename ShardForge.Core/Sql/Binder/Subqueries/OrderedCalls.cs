@@ -33,7 +33,7 @@ internal static class OrderedCalls
 
     // Outside the arguments of aggregates, a grouped query shows the values that it has grouped by.
     private static Func<SlotValue, SlotValue> Merger(BindContext plan, Scope scope) => column =>
-        scope is { Calls: CallOrder.GroupedSteps, Aggregates: not null } ? column : new MergedColumn(plan).Bind(scope, column);
+        scope is { Calls: CallOrder.GroupedSteps, Aggregates: not null } ? column : new MergedColumn(plan, scope).Bind(column);
 
     /// <summary>Returns whether the list has to be bound again. If so, drops its steps, which start at <paramref name="first"/>.</summary>
     /// <remarks>

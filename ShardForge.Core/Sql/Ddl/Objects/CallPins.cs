@@ -8,11 +8,11 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// <summary>Casts the arguments of stored calls to their parameters' types, so that a new overload does not capture them.</summary>
 internal static class CallPins
 {
-    /// <summary>Returns a text with casts in its calls of the routines that have the same name as <paramref name="added"/>.</summary>
+    /// <summary>Returns a text with casts, where it has none, in its calls of the other overloads of <paramref name="added"/>.</summary>
     public static string Add(BoundText text, Routine added, CatalogImage catalog)
     {
         TokenEdits edits = new(text.Text);
-        foreach (UsedObject call in text.Objects.Where(used => used.LiteralType is null && !used.IsOfExtension
+        foreach (UsedObject call in text.Objects.Where(used => used.LiteralType is null && !used.IsOfExtension && used.Oid != added.Oid
             && (used.Schema, used.Name) == (added.Schema, added.Name)).DistinctBy(static used => used.Position))
         {
             if (catalog.Defined.Find(call.Oid) is Routine { IsAggregate: false, IsProcedure: false } routine
@@ -33,7 +33,8 @@ internal static class CallPins
                 continue;
             string? name = tokens[before + 2].Is("=>") || tokens[before + 2].Is(":=") ? tokens[before + 1].Text : null;
             if ((name is null ? parameters.ElementAtOrDefault(place) : Array.Find(parameters, each => each.Name == name))
-                is { Mode: not ParameterMode.Variadic } parameter && catalog.Types.Get(parameter.Type).Base is { IsPseudo: false } type)
+                is { Mode: not ParameterMode.Variadic } parameter && catalog.Types.Get(parameter.Type).Base is { IsPseudo: false } type
+                && !(tokens[at - 1].Text == type.Name && (tokens[at - 2].Is("::") || tokens[at - 3].Text == type.Schema)))
             {
                 edits.Append(name is null ? before : before + 2, "(");
                 edits.Append(at - 1, $")::{CatalogObjects.NameOfAnyLength(type)}");

@@ -90,7 +90,8 @@ internal sealed class RoutineDefinitions(DdlContext context)
         BoundText body = context.Use(StoredTexts.BindBody(routine, context.Catalog, context.Evaluation));
         foreach (UsedObject used in body.Objects.Where(static used => used.LiteralType is null))
             Authorization.CheckQualifier(_plan, used.Schema);
-        return body.Qualify();
+        return !body.Objects.Any(used => used.Name == routine.Name) ? body.Qualify() : CallPins.Add(
+            StoredTexts.BindBody(routine with { Body = body.Qualify() }, context.Catalog, context.Evaluation), routine, context.Catalog);
     }
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DdlContext after)

@@ -135,6 +135,8 @@ internal static class DefinitionFunctions
         if ((server.Catalog.Snapshot ?? server.SessionAs<IPgCatalogSession>().Transaction.Store?.SnapshotCatalog.Outdated) is { } snapshot)
             context = context with { Host = server = server.With(snapshot) };
         return PartitionRelations.TryPrintBound(arguments[0].Text, server, context) is { } bound ? Text(bound)
+            : OidOf(arguments[1]) == 0 && UserTypeRelations.TryPrintCheck(arguments[0].Text, FlagOf(arguments, 2), context) is { } check
+                ? Text(check)
             : server.Objects.TryGetRelation(OidOf(arguments[1]), out RelationEntry? relation) || OidOf(arguments[1]) == 0
                 ? Text(DefinitionText.OfExpression(arguments[0].Text, relation, FlagOf(arguments, 2), context)) : SqlValue.Null;
     }

@@ -101,7 +101,7 @@ internal static class UserTypeRelations
             ["confdeltype"] = static _ => Letter(' '),
             ["confmatchtype"] = static _ => Letter(' '),
             ["conislocal"] = static _ => Flag(true),
-            ["conbin"] = static check => Text(check.Rule.Condition),
+            ["conbin"] = static check => Text(TreeOf(check)),
         },
         ["information_schema.domains"] = WithTypeFacts(new SystemRows<Entry>(static server => TypesOf(server, UserTypeKind.Domain))
         {
@@ -203,13 +203,21 @@ internal static class UserTypeRelations
         .Where(check => Oids.Of(check.Rule.Id) == oid).Select(check => $"CHECK {Describe(check, isPretty, context)}")
             .FirstOrDefault();
 
-    private static string Describe(Check check, bool isPretty, EvaluationContext context)
+    /// <returns>The condition of the domain's CHECK constraint that has this <c>conbin</c>, or null if none has.</returns>
+    public static string? TryPrintCheck(string tree, bool isPretty, EvaluationContext context) =>
+        ChecksOf(context.Server!).Where(check => TreeOf(check) == tree).Select(check => Print(check, isPretty, context)).FirstOrDefault();
+
+    // pg_get_expr is not told the domain, and equal texts are printed differently for different base types.
+    private static string TreeOf(Check check) => FormattableString.Invariant($"{check.Rule.Condition} /* {check.Domain.Type.Oid} */");
+
+    private static string Describe(Check check, bool isPretty, EvaluationContext context) =>
+        $"({Print(check, isPretty, context)}){(check.Rule.IsValidated ? "" : " NOT VALID")}";
+
+    private static string Print(Check check, bool isPretty, EvaluationContext context)
     {
         PlanContext plan = CreatePlan(context);
         BoundExpression condition = DomainBinder.BindCondition(plan, check.Rule.Condition, check.Domain.Type.Base);
-        string text = new ExpressionPrinter(plan.Written!, new ScopeTable("", []), isPretty, context)
-            .Print(condition, check.Rule.Condition);
-        return $"({text}){(check.Rule.IsValidated ? "" : " NOT VALID")}";
+        return new ExpressionPrinter(plan.Written!, new ScopeTable("", []), isPretty, context).Print(condition, check.Rule.Condition);
     }
 
     private static PlanContext CreatePlan(EvaluationContext context) =>

@@ -22,6 +22,8 @@ internal sealed class InlinableCteSource(QuerySource query, CteScanNode shared) 
 
     public override bool CanBePulledUp => Query.CanBePulledUp && shared.ReaderCount == 1;
 
+    public override bool IsOwned(int slot) => Query.IsOwned(slot);
+
     public override List<Subquery> StepsOf(BoundExpression column) => Query.StepsOf(column);
 
     public override bool FiltersOneTable => CanBePulledUp && Query.FiltersOneTable;

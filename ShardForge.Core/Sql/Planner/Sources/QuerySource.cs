@@ -14,6 +14,8 @@ internal abstract class QuerySource : IMergeableQuery
 
     public virtual bool CanBePulledUp => false;
 
+    public virtual bool IsOwned(int slot) => false;
+
     public virtual List<Subquery> StepsOf(BoundExpression column) => [];
 
     /// <summary>Whether the query <see cref="CanBePulledUp"/> and is only a filtered scan of one table.</summary>

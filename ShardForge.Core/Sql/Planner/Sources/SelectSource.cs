@@ -96,7 +96,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public override List<Subquery> StepsOf(BoundExpression column) => new SubquerySet(queries).NeededBy([column]);
 
-    public bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
+    public override bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
 
     private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
         || (value is SlotValue slot ? !IsOwned(slot.Slot) : value.Operands.All(operand => IsMadeOf(operand, parts)));

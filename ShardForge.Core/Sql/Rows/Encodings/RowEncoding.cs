@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// 'Ann' in column 2, 12.50 in column 3, written by transaction 123:
 /// 01 | 7B 00 00 00 | 02 | 00 | 02 03 | | 03 06 | 41 6E 6E 02 04 E2
 ///   format      01, 11 or 21: numbers, ids and offsets take 1, 2 or 4 bytes, little-endian
-///   xmin        the low 32 bits of the transaction's id
+///   xmin        the mark of the transaction that wrote the row
 ///   ids         column ids, each list in ascending order; an id is never reused for another column
 /// </code>
 /// A column in neither list was added after the row was written, and has the default that was recorded at that time. This is why NULLs are
@@ -107,7 +107,7 @@ internal readonly ref struct RowReader
             throw Corrupt();
     }
 
-    /// <summary>The low 32 bits of the id of the transaction that wrote the row (<c>xmin</c>).</summary>
+    /// <summary>The mark of the transaction that wrote the row (<c>xmin</c>).</summary>
     public uint Transaction => BinaryPrimitives.ReadUInt32LittleEndian(_row[1..]);
 
     /// <summary>
