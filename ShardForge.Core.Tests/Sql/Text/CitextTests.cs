@@ -97,7 +97,7 @@ public sealed class CitextTests
         Assert.That(await connection.RunAsync("select public.f('a')"), Is.EqualTo("1"));
     }
 
-    // The printer has no form for a slice, so these conditions are shown from their stored text.
+    // The printer has no form for IS JSON, so these conditions are shown from their stored text.
     [TestCase("alter table t add check (a = 'A' and b::text is json)", "pg_get_constraintdef(oid) from pg_constraint where contype = 'c'")]
     [TestCase("create index i on t (a) where a = 'A' and a::text is json", "pg_get_indexdef('public.i'::regclass)")]
     [TestCase("create function f(a citext) returns bool return a = 'A'", "pg_get_function_sqlbody('public.f'::regproc)")]
