@@ -1,5 +1,8 @@
 using ShardForge.Metadata;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
 
@@ -32,6 +35,18 @@ public sealed class ReleasedSqlTests
         await using ShardForgeConnection session = await node.OpenAsync($"create table t (id int); prepare q as {query}");
 
         Assert.That(await session.RunAsync("select parameter_types::text from pg_prepared_statements"), Is.EqualTo("{integer}"));
+    }
+
+    [TestCase("(ARRAY[value] <@ '{1}')", "array[value] <@ '{1}'", false, true)]
+    [TestCase("(ARRAY[value] <@ '{1}')", "array[value] <@ '{1}'", true, false)]
+    [TestCase("(ARRAY[value] <@ '{1}')", "array[value] <@ '{2}'", false, false)]
+    [TestCase("(((value)[1])[2] > 0)", "value[1][2] > 0", true, true)]
+    [TestCase("(((value)[1 : 2])[1] IS NULL)", "(value[1:2])[1] is null", false, false)]
+    public void A_released_check_equals_a_new_one_of_the_same_meaning(string stored, string written, bool hasArrayDomains, bool expected)
+    {
+        Expression check = ((SelectBody)((Query)SqlParser.Parse($"select {written}")[0].Statement).Body).Items[0].Value;
+
+        Assert.That(ExpressionText.AreSame(stored, ExpressionText.Write(check), hasArrayDomains), Is.EqualTo(expected));
     }
 
     [Test]

@@ -106,7 +106,8 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
             && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts.Select(static part => part with { Id = null }))
-            && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other => other.Condition == check.Condition)),
+            && theirs.Checks.All(check => !check.IsValidated
+                || ours.Checks.Any(other => ExpressionText.AreSame(other.Condition, check.Condition, HasArrayDomainBesides(theirs)))),
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
         (Routine ours, Routine theirs) => ours.Body == theirs.Body && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)
@@ -115,6 +116,10 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             (ours.Provider, ours.Locale, ours.IsDeterministic) == (theirs.Provider, theirs.Locale, theirs.IsDeterministic),
         _ => true,
     };
+
+    // In a domain's own check, VALUE has the underlying type.
+    private bool HasArrayDomainBesides(UserType domain) =>
+        target.Defined.Types.Definitions.Any(each => each.Oid != domain.Oid && target.Types.Get(each.Oid).Base.IsArray);
 
     private SchemaObject Renumber(SchemaObject item) => item switch
     {

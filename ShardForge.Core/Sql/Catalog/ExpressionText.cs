@@ -206,6 +206,12 @@ internal static class ExpressionText
         && tokens.Zip(tokens.Skip(1), tokens.Skip(2)).Any(static each => each.First.Is("]") && each.Second.Is(")") && each.Third.Is("["))
             ? Write(SqlParser.ParseExpression(stored)) : stored;
 
+    /// <summary>Compares stored expressions, of which a released version may have written one.</summary>
+    /// <remarks>The two spellings of ARRAY differ in meaning only where there is a domain over an array.</remarks>
+    public static bool AreSame(string left, string right, bool hasArrayDomains) => hasArrayDomains ? Respell(left) == Respell(right)
+        : Lexer.Read(Respell(left), null, out _).Select(static token => (token.Kind, token.Text))
+            .SequenceEqual(Lexer.Read(Respell(right), null, out _).Select(static token => (token.Kind, token.Text)));
+
     private static object[] BoundsOf(Subscript subscript) => subscript is ArraySlice slice
         ? ["[", slice.Lower ?? (object)"", " : ", slice.Upper ?? (object)"", "]"] : ["[", ((ArrayElement)subscript).Index, "]"];
 
