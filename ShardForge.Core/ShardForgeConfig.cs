@@ -199,6 +199,9 @@ public sealed partial record ShardForgeConfig
     /// <summary>How much memory and how many threads the storage engines of all shards on this node use together.</summary>
     public StorageResourceOptions StorageResources { get; init; } = new();
 
+    /// <summary>The feature level of a new cluster. Tests lower it to get a cluster like one that was upgraded.</summary>
+    internal int InitialFeatureLevel { get; init; } = Metadata.FeatureLevels.Supported;
+
     /// <summary>The settings as text, without the <see cref="ClusterSecret"/>.</summary>
     public override string ToString()
     {

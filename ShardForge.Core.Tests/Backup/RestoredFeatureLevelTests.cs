@@ -45,5 +45,6 @@ public sealed class RestoredFeatureLevelTests
         Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Namespaces));
     }
 
-    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+    private static Task<ShardForgeCluster> OpenAsync() =>
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = FeatureLevels.First });
 }

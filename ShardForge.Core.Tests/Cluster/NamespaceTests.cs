@@ -294,7 +294,8 @@ public sealed class NamespaceTests
     [Test]
     public async Task R42_The_first_row_raises_the_feature_level_and_waits_until_all_nodes_support_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.First });
         await node.PutAsync(Bytes("k"), Bytes("v"));
         ClusterFeatures present = node.Node.Transactions.Features;
         Func<int> older = static () => FeatureLevels.Expiry;

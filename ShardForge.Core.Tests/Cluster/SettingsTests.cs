@@ -34,7 +34,8 @@ public sealed class SettingsTests
     [Test]
     public async Task An_invalid_setting_is_rejected_and_changes_nothing()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.First });
         ConfigurationException unknown = Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.windw", "1h"))!;
         Assert.That(unknown.Message, Does.Contain("history.window"));
         Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.window", "long"));

@@ -102,7 +102,8 @@ public sealed class TimeToLiveTests
     [Test]
     public async Task R42_No_value_with_a_TTL_is_written_until_every_node_supports_expiry()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.First });
         ClusterFeatures present = node.Node.Transactions.Features;
         node.Node.Transactions.Features = new ClusterFeatures(
             static () => FeatureLevels.First, static () => FeatureLevels.First, static (_, _) => new(false));

@@ -295,7 +295,7 @@ internal sealed class MetadataServiceTests
     public async Task R42_a_single_node_that_lost_its_saved_state_is_not_too_old_for_its_own_cluster()
     {
         await using MetadataNodes nodes = new();
-        await nodes.StartAsync(1, static options => options with { Link = null });
+        await nodes.StartAsync(1, static options => options with { Link = null, InitialFeatureLevel = FeatureLevels.First });
         await NextAsync(nodes["n1"]);
         Assert.That(
             await nodes["n1"].RaiseFeatureLevelAsync(FeatureLevels.Supported, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);

@@ -188,6 +188,10 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             cancellationToken);
 
     /// <inheritdoc/>
+    public Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.FinishUpgrade, DryRun = dryRun }, AdminJson.Default.AdminAction, cancellationToken);
+
+    /// <inheritdoc/>
     public Task<AdminAction> CompactAsync(CancellationToken cancellationToken = default) =>
         AskAsync(new() { Command = AdminCommand.Compact }, AdminJson.Default.AdminAction, cancellationToken);
 

@@ -134,6 +134,8 @@ internal enum AdminCommand
     OpenDatabase,
     TablesInDatabase,
     RestoreDatabase,
+
+    FinishUpgrade,
 }
 
 /// <summary>The result of a backup or restore.</summary>

@@ -153,6 +153,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
                 await admin.LocateAsync(Needed(request.Key, "key"), cancellationToken).ConfigureAwait(false), json.KeyLocation),
             AdminCommand.Watch => await WatchAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Compact => Answer(await admin.CompactAsync(cancellationToken).ConfigureAwait(false), json.AdminAction),
+            AdminCommand.FinishUpgrade =>
+                Answer(await admin.FinishUpgradeAsync(request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.StartArchive => await StartArchiveAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Archives => Answer(await admin.GetArchivesAsync(cancellationToken).ConfigureAwait(false),
                 json.IReadOnlyListArchiveStatus),

@@ -123,6 +123,10 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         };
     }
 
+    public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default) =>
+        await UpgradeFinish.RunAsync(StateOrThrow(), host.GetStatus().NodeId, host.Sql.Client.Context.Features, dryRun, cancellationToken)
+            .ConfigureAwait(false);
+
     public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
         host.Sql.Client.Context.Tasks.RunCancellableAsync(
             "consistency check", detail: null, (job, token) => ConsistencyCheck.RunAsync(host.Sql, job, token), cancellationToken);

@@ -37,6 +37,13 @@ public sealed record ClusterOverview
         init;
     }
 
+    /// <inheritdoc cref="ClusterStatus.Recommendations"/>
+    public IReadOnlyList<string> Recommendations
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The retention holds that keep old versions beyond the history window.</summary>
     public IReadOnlyList<HoldStatus> Holds { get; init; } = [];
 }

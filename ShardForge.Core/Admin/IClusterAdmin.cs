@@ -141,6 +141,17 @@ public interface IClusterAdmin
     Task<AdminAction> DrainNodeAsync(string nodeId, bool ends = false, bool dryRun = false, CancellationToken cancellationToken = default);
 
     /// <summary>
+    /// Finishes a rolling upgrade: raises the cluster to this version's feature level, so that it uses the new formats and features. Older
+    /// versions cannot open its data afterwards. The call does nothing if the cluster has that level already.
+    /// </summary>
+    /// <param name="dryRun">True to describe what would happen without changing anything.</param>
+    /// <param name="cancellationToken">Cancels the wait, not the change.</param>
+    /// <exception cref="InvalidOperationException">A node still runs an older version. Nothing was changed. A dry run returns the reason
+    /// instead of throwing.</exception>
+    Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation cannot finish an upgrade.");
+
+    /// <summary>
     /// Verifies the checksums of every replica file on this node while it keeps serving (a scrub). This reads all of the node's data.
     /// </summary>
     /// <param name="cancellationToken">Cancels the operation.</param>

@@ -49,6 +49,7 @@ internal sealed class OverviewBuilder
             Shards = shards,
             Problems = _status.Problems,
             ProblemDetails = _status.ProblemDetails,
+            Recommendations = _status.Recommendations,
             Holds = _status.Holds,
         };
     }
@@ -66,7 +67,7 @@ internal sealed class OverviewBuilder
             IsLeaving = _state?.FindNode(id) is { IsLeaving: true },
             Labels = node.Labels,
             Gateways = node.Gateways,
-            Version = report?.Version,
+            Version = FeatureLevels.VersionOf(report?.Version, _state?.FindNode(id)?.SupportedFeatureLevel ?? 0),
             SettingsRevision = report?.SettingsRevision,
             Leaders = _status.Shards.Count(shard => string.Equals(shard.LeaderNodeId, id, StringComparison.Ordinal)),
             Replicas = _status.Shards.SelectMany(static shard => shard.Replicas)

@@ -6,7 +6,7 @@ namespace ShardForge.Metadata;
 /// </summary>
 internal static class FeatureLevels
 {
-    /// <summary>The level of a newly formed cluster, which every build supports.</summary>
+    /// <summary>The level of version 0.1, which every build supports.</summary>
     public const int First = 1;
 
     /// <summary>Expiring values (TTL, R27) in versions, locks, requests and scan pages.</summary>
@@ -26,6 +26,23 @@ internal static class FeatureLevels
     /// <summary>PostgreSQL's lock model: table locks, four row lock modes, the wait-for graph and ordered sequences.</summary>
     public const int Locks = 4;
 
+    /// <summary>
+    /// Everything that version 0.4 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
+    /// and an upgraded one gets here when the user finishes the upgrade or asks for such a feature.
+    /// </summary>
+    public const int Release04 = 5;
+
     /// <summary>The highest level that this build supports.</summary>
-    public const int Supported = Locks;
+    public const int Supported = Release04;
+
+    /// <summary>Returns the version that a node runs. Nodes before 0.3 report none, and 0.3.0 reports itself as 0.2.0.</summary>
+    /// <param name="reported">The version that the node reports, or null.</param>
+    /// <param name="level">The highest level that the node supports.</param>
+    public static string? VersionOf(string? reported, int level) => (reported, level) switch
+    {
+        (null or "0.2.0", First) => "0.1.0",
+        (null or "0.2.0", Expiry or Namespaces) => "0.2.0",
+        (null or "0.2.0", Locks) => "0.3.0",
+        _ => reported,
+    };
 }

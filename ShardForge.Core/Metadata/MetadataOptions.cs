@@ -90,6 +90,9 @@ internal sealed record MetadataOptions
     /// <summary>The feature level that this build supports. Only upgrade tests lower it.</summary>
     public int SupportedFeatureLevel { get; init; } = FeatureLevels.Supported;
 
+    /// <summary>The feature level of a cluster that this node forms, if all its founders support it.</summary>
+    public int InitialFeatureLevel { get; init; } = FeatureLevels.Supported;
+
     /// <summary>Throws if the options contradict each other or the node's data directory.</summary>
     /// <param name="record">The formation record on disk, or null.</param>
     /// <exception cref="ConfigurationException">An option is invalid. The exception names it.</exception>

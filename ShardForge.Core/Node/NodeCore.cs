@@ -209,6 +209,7 @@ internal sealed class NodeCore
             ReplicationFactor = Config.ReplicationFactor,
             PartitionRule = Config.PartitionRule,
             HistoryWindow = Config.HistoryWindow,
+            InitialFeatureLevel = Config.InitialFeatureLevel,
             NewClusterId = Random.NextGuid(),
             Directory = Directory.Path,
             FileSystem = Location.Files,

@@ -112,6 +112,11 @@ internal static partial class NodeEvents
         Message = "Node {Node}: could not move or delete cold data, and will try again")]
     public static partial void LogColdRoundFailed(this ILogger logger, string node, Exception error);
 
+    [LoggerMessage(EventId = 1040, Level = LogLevel.Information,
+        Message = "Node {Node}: all nodes are upgraded, and the cluster still has feature level {Level}. "
+            + "When you no longer need a rollback, run `shardforge upgrade finish` to get level {Supported}")]
+    public static partial void LogUpgradeUnfinished(this ILogger logger, string node, int level, int supported);
+
     [LoggerMessage(EventId = 1060, Level = LogLevel.Information,
         Message = "Node {Node}: its log was moved from {From} to {To}")]
     public static partial void LogLogMoved(this ILogger logger, string node, string from, string to);

@@ -229,7 +229,8 @@ internal sealed class NodeRuntime
         _core.Disks.BecameFull += Monitor.Evacuation.Wake;
         StartRepair();
 
-        _status = new StatusReport(_core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written, Monitor.Problems);
+        _status = new StatusReport(
+            _core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written, Monitor.Problems, Monitor.Upgrade);
         _splits = new ShardSplits(_core, _maps, _replicas, Router, Transactions);
         _core.Network.Register(PeerService.Shard,
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)

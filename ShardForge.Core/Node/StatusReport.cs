@@ -15,7 +15,7 @@ namespace ShardForge.Node;
 /// <summary>Builds the cluster status and the list of problems, for the status API, error messages and the log.</summary>
 internal sealed class StatusReport(
     NodeCore core, ShardMaps maps, OpenReplicas open, ReplicaFaults faults, Router router, Readiness readiness, SnapshotWatch snapshots,
-    WrittenBytes written, ClusterProblems clusterProblems)
+    WrittenBytes written, ClusterProblems clusterProblems, UpgradeWatch upgrade)
 {
     private const int ProblemsDescribedMax = 4;
     private static readonly TimeSpan s_describedFor = TimeSpan.FromMilliseconds(250), s_describedPerShard = TimeSpan.FromMilliseconds(2);
@@ -120,6 +120,7 @@ internal sealed class StatusReport(
             ClusterId = state.ClusterId,
             Version = (long)state.Version,
             FeatureLevel = state.FeatureLevel,
+            Recommendations = upgrade.Recommend(state),
             Nodes = nodes,
             Shards = shards,
             Metadata = metadata,

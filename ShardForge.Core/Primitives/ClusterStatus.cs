@@ -33,14 +33,17 @@ public sealed record ClusterStatus
     /// <summary>The same problems as <see cref="Problems"/>, with their kinds, severities and remedies apart.</summary>
     public IReadOnlyList<HealthProblem> ProblemDetails { get; init; } = [];
 
+    /// <summary>What an administrator should do although nothing is wrong, such as finishing an upgrade. It never affects health.</summary>
+    public IReadOnlyList<string> Recommendations { get; init; } = [];
+
     /// <summary>
     /// The metadata version, which increases with every change of nodes, shards or replicas. The status with the higher version is newer.
     /// </summary>
     public long Version { get; init; }
 
     /// <summary>
-    /// The cluster's feature level. It increases when a feature unknown to older library versions is first used; those versions can then no
-    /// longer join.
+    /// The cluster's feature level. A new cluster has the highest. In an upgraded one it increases when the upgrade is finished, or when a
+    /// feature unknown to older library versions is first used; those versions can then no longer join.
     /// </summary>
     public int FeatureLevel { get; init; }
 

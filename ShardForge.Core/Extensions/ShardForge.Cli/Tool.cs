@@ -74,6 +74,7 @@ internal static class Tool
             ActionCommands.Leader(host),
             ActionCommands.Shard(host),
             ActionCommands.Node(host),
+            ActionCommands.Upgrade(host),
             SqlCommand.Create(host),
             SettingCommands.Create(host),
             BackupCommands.Backup(host),

@@ -222,6 +222,7 @@ internal sealed class FormationMachine
             };
         }
 
+        bool hasOlderFounder = nodes.Any(node => node.SupportedFeatureLevel < _settings.InitialFeatureLevel);
         PlacementPlan plan = Placement.Place(_members, _settings.Cluster.ShardCount, _settings.Cluster.ReplicationFactor);
         Decide(
             new()
@@ -229,7 +230,7 @@ internal sealed class FormationMachine
                 ClusterId = _settings.NewClusterId,
                 ClusterName = _settings.ClusterName,
                 Version = ClusterState.FormationVersion,
-                FeatureLevel = FeatureLevels.First,      // newer levels are enabled on first use
+                FeatureLevel = hasOlderFounder ? FeatureLevels.First : _settings.InitialFeatureLevel,
                 Settings = _settings.Cluster,
                 Nodes = nodes,
                 MetadataGroup = plan.MetadataGroup,

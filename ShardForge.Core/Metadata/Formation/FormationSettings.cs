@@ -17,6 +17,9 @@ internal sealed record FormationSettings
 
     public int SupportedFeatureLevel { get; init; } = FeatureLevels.Supported;
 
+    /// <inheritdoc cref="MetadataOptions.InitialFeatureLevel"/>
+    public int InitialFeatureLevel { get; init; } = FeatureLevels.Supported;
+
     /// <summary>The initial members, including this node, with their addresses as text.</summary>
     public required IReadOnlyDictionary<string, string> Members { get; init; }
 
@@ -44,7 +47,8 @@ internal sealed record FormationSettings
             NodeId = options.NodeId,
             InstanceId = options.InstanceId,
             OpenCounter = options.OpenCounter,
-            SupportedFeatureLevel = members.Count > 1 || options.Join.Count > 0 ? options.SupportedFeatureLevel : FeatureLevels.First,
+            SupportedFeatureLevel = options.SupportedFeatureLevel,
+            InitialFeatureLevel = options.InitialFeatureLevel,
             Members = members,
             Cluster = new()
             {

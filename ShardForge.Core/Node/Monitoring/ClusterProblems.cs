@@ -11,7 +11,7 @@ namespace ShardForge.Node.Monitoring;
 /// Builds the list of a cluster's health problems from the metadata, this node's own problems and the reports of the other nodes. Causes
 /// come before their effects: first nodes and disks, then shards.
 /// </summary>
-internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealth peers)
+internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealth peers, UpgradeWatch upgrade)
 {
     // A hold is reported only after this long: a large backup takes hours, and an archive's store may be unreachable for a while.
     private static readonly TimeSpan s_longHold = TimeSpan.FromHours(12);
@@ -24,7 +24,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         return
         [
             .. FindOfNodes(state), .. reported, .. FindLeaderless(leaderless), .. FindOfReplicas(state, reported),
-            .. FindOfPlacement(state), .. FindOfHolds(state), .. FindOfVersions(state),
+            .. FindOfPlacement(state), .. FindOfHolds(state), .. upgrade.FindProblems(state),
         ];
     }
 
@@ -202,21 +202,6 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
                     + "The disks fill up meanwhile.",
                     $"Let that work finish, or give it up with `shardforge holds drop {hold.Name}`.");
             }
-        }
-    }
-
-    private IEnumerable<HealthProblem> FindOfVersions(ClusterState state)
-    {
-        string[] others = [..
-            from node in state.NodesExcept(core.NodeId)
-            let version = peers.IsOlder(node.NodeId) ? "an older version" : peers.Of(node.NodeId)?.Version
-            where version is not null && version != NodeMonitor.Version
-            select $"{node.NodeId} runs {version}"];
-        if (others.Length > 0)
-        {
-            yield return HealthProblem.Degraded(HealthProblemKinds.Version, node: null,
-                $"The nodes run different versions: {core.NodeId} runs {NodeMonitor.Version}, but {string.Join(", ", others)}.",
-                "Finish the rolling upgrade. Until then, newer features are off, and an older node does not report its problems.");
         }
     }
 

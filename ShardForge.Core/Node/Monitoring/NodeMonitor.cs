@@ -38,7 +38,8 @@ internal sealed class NodeMonitor
         _load = new LoadSampler(replicas);
         Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
         Peers = new PeerHealth(core, replicas, router);
-        Problems = new ClusterProblems(core, Own, Peers);
+        Upgrade = new UpgradeWatch(core, Peers);
+        Problems = new ClusterProblems(core, Own, Peers, Upgrade);
         Evacuation = new LeadershipEvacuation(core, replicas, _disk, Peers);
     }
 
@@ -50,6 +51,8 @@ internal sealed class NodeMonitor
     public NodeProblems Own { get; }
 
     public PeerHealth Peers { get; }
+
+    public UpgradeWatch Upgrade { get; }
 
     public ClusterProblems Problems { get; }
 
@@ -75,6 +78,7 @@ internal sealed class NodeMonitor
                 if (round % RoundsPerCertificateLoad == 0)
                     Own.LoadCertificates();
                 await Peers.PollAsync(_core.Metadata.State).ConfigureAwait(false);
+                Upgrade.Review(_core.Metadata.State);
                 _core.Tasks.NoteSuccess(TaskName);
             }
             catch (Exception error)

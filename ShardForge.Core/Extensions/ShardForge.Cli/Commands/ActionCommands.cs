@@ -4,7 +4,8 @@ using ShardForge.Admin;
 namespace ShardForge.Cli.Commands;
 
 /// <summary>
-/// The commands that change the cluster: <c>leader move</c>, <c>shard split</c> and <c>node drain|remove</c>. All support <c>--dry-run</c>.
+/// The commands that change the cluster: <c>leader move</c>, <c>shard split</c>, <c>node drain|remove</c> and <c>upgrade finish</c>. All
+/// support <c>--dry-run</c>.
 /// </summary>
 internal static class ActionCommands
 {
@@ -59,6 +60,19 @@ internal static class ActionCommands
             return await TellAsync(session, await target.Node.RemoveNodeAsync(nodeId, isDry, token));
         });
         return new Command("node", "Drains and removes nodes.") { Drain(host), remove };
+    }
+
+    public static Command Upgrade(ToolHost host)
+    {
+        Option<bool> dryRun = DryRunOption();
+        ToolCommand finish = new("finish", "Switches an upgraded cluster to this version's formats and features, which ends any rollback.",
+            "shardforge upgrade finish --data /var/lib/orders")
+        {
+            dryRun,
+        };
+        host.RunOnNode(finish, async (session, admin, token) =>
+            await TellAsync(session, await admin.FinishUpgradeAsync(session.Get(dryRun), token)));
+        return new Command("upgrade", "Finishes a rolling upgrade.") { finish };
     }
 
     private static ToolCommand Drain(ToolHost host)

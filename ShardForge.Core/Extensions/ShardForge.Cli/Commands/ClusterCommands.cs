@@ -28,6 +28,8 @@ internal static class ClusterCommands
                 await session.Output.WriteLineAsync(status.Summary);
                 foreach (string problem in status.Problems)
                     await session.Output.WriteLineAsync($"- {problem}");
+                foreach (string recommendation in status.Recommendations)
+                    await session.Output.WriteLineAsync(recommendation);
             }
 
             return status.Health switch

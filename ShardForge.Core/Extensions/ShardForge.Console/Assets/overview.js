@@ -34,7 +34,7 @@ function sqlProblems(sessions, slow) {
   ];
 }
 
-function verdict({ health, summary, problemDetails }, others) {
+function verdict({ health, summary, problemDetails, recommendations }, others) {
   const [tone, path, meaning] = verdicts[health];
   return h('section.card', { 'aria-label': 'Health' },
     h('div.verdict', { class: tone }, icon(path), h('div', h('h2', summary), h('p.muted', meaning))),
@@ -42,6 +42,7 @@ function verdict({ health, summary, problemDetails }, others) {
       .map(each => problem(each.severity, verdicts[each.severity][0], each.text, withCode(each.remedy))),
     problemDetails.length > problemsMax
       && h('p.foot', `${plural(problemDetails.length - problemsMax, 'more problem')}. The command shardforge status lists all.`),
+    recommendations.map(text => problem('Advice', 'info', withCode(text))),
     others);
 }
 

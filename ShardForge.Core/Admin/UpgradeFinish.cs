@@ -1,0 +1,38 @@
+using ShardForge.Metadata;
+using ShardForge.Transactions;
+
+namespace ShardForge.Admin;
+
+/// <summary>Raises an upgraded cluster to this build's feature level (R42).</summary>
+internal static class UpgradeFinish
+{
+    private const int Level = FeatureLevels.Supported;
+
+    public static async Task<AdminAction> RunAsync(
+        ClusterState state, string nodeId, ClusterFeatures features, bool dryRun, CancellationToken cancellationToken)
+    {
+        if (state.FeatureLevel >= Level)
+            return new() { IsDone = !dryRun, Text = $"The cluster has feature level {Level} already." };
+        string[] older = [.. state.NodesExcept(nodeId).Where(static node => node.SupportedFeatureLevel < Level)
+            .Select(static node => $"{node.NodeId} runs {FeatureLevels.VersionOf(reported: null, node.SupportedFeatureLevel)}")];
+        if (older.Length > 0)
+        {
+            string why = $"The upgrade cannot be finished while {string.Join(" and ", older)}. Upgrade or remove each such node first.";
+            return dryRun ? new() { IsPossible = false, Text = why } : throw new InvalidOperationException($"{why} Nothing was changed.");
+        }
+
+        if (dryRun)
+            return new() { Text = $"The feature level would rise from {state.FeatureLevel} to {Level}, which ends any rollback." };
+        try
+        {
+            await features.RequireAsync(Level, cancellationToken, "The formats of this version").ConfigureAwait(false);
+        }
+        catch (FeatureNotReadyException error)
+        {
+            // A node was rolled back meanwhile.
+            throw new InvalidOperationException(error.Message, error);
+        }
+
+        return new() { IsDone = true, Text = $"The upgrade is finished, and the cluster has feature level {Level}." };
+    }
+}
