@@ -42,12 +42,12 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         _busy = new BusySlack(options.ElectionTimeoutLower);
         Elections = new ElectionQueue(() => BusySlack > TimeSpan.Zero);
         link.Register(this);
-        _beat = TimeProvider.System.CreateTimer(
+        _beat = options.Timers.CreateTimer(
             static node => ((RaftNode)node!).RunTimer(static node => node.Beat()), this, BeatInterval, BeatInterval);
         _notices = TimeProvider.System.CreateTimer(
             static node => ((RaftNode)node!).RunTimer(
                 static node => node.EndNotices()), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
-        _health = TimeProvider.System.CreateTimer(
+        _health = options.Timers.CreateTimer(
             static node => ((RaftNode)node!).RunTimer(
                 static node => node.CheckHealth()), this, options.HealthInterval, options.HealthInterval);
     }

@@ -11,6 +11,9 @@ namespace ShardForge.Consensus;
 /// </summary>
 internal sealed record RaftNodeOptions
 {
+    /// <summary>The source of the heartbeat and health timers.</summary>
+    public TimeProvider Timers { get; init; } = TimeProvider.System;
+
     /// <summary>The minimum time without contact with a leader before a replica starts an election.</summary>
     public TimeSpan ElectionTimeoutLower { get; init; } = TimeSpan.FromMilliseconds(300);
 

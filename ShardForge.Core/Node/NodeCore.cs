@@ -153,6 +153,7 @@ internal sealed class NodeCore
             ListenEndPoint = Config.ListenEndPoint,
             Security = Config.PeerTls is { } tls ? new TlsConnectionSecurity(tls, Config.TimeProvider) : null,
             Secret = Config.ClusterSecret is { } secret ? new ClusterSecret(secret, Config.AllowPeersWithoutSecret) : null,
+            TimeProvider = _environment.Timers,
             Seed = Random.NextSeed(),
             Logger = Loggers.CreateLogger("ShardForge.Network"),
             Instruments = Instruments,
@@ -175,6 +176,7 @@ internal sealed class NodeCore
         {
             ElectionTimeoutLower = _environment.ElectionTimeout,
             ElectionTimeoutUpper = _environment.ElectionTimeout * 2,
+            Timers = _environment.Timers,
             Seed = Random.NextSeed(),
             TemporaryDirectory = Directory.TemporaryDirectory,
             HasRoom = () => Directory.HasRoom,

@@ -16,6 +16,9 @@ internal sealed record NodeEnvironment
     /// <summary>The transport between nodes, or null for TCP.</summary>
     public ITransport? Transport { get; init; }
 
+    /// <summary>The source of the timers of peer links and Raft heartbeats. Its clock must be the real one.</summary>
+    public TimeProvider Timers { get; init; } = TimeProvider.System;
+
     /// <summary>The factory of the node's meter, or null for the process-wide meter.</summary>
     public IMeterFactory? Meters { get; init; }
 

@@ -37,13 +37,14 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     private readonly NetworkFaults _faults;
     private readonly ITransport _transport;
     private readonly string? _folder;
-    private readonly PrivateSocketDirectory _sockets = new();
+    private readonly PrivateSocketDirectory _sockets;
     private int _disposed;
 
     private ShardForgeTestCluster(ShardForgeTestClusterOptions options, int seed)
     {
         _options = options;
         Seed = seed;
+        _sockets = options.SocketParent is { } parent ? new(parent) { IsForHostList = true } : new() { IsForHostList = true };
         _faults = new NetworkFaults(seed);
         _transport = options.Transport == TestTransport.Tcp ? new TcpTransport() : new InMemoryTransport(new InMemoryNetwork());
         bool needsFiles = options.Durable || !options.StorageEngine.UsesFileSystem;
@@ -75,9 +76,16 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// continues after a kill. Use a node's <see cref="ShardForgeCluster.ConnectionString"/> to stay with that node, also over a restart.
     /// </summary>
     /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
-    public string ConnectionString =>
-        PrivateListener.ConnectionStringOf(
-            string.Join(',', _nodes.Select(static node => node.OpenSocket())), PrivateListener.DefaultPort, _nodes[0].DatabaseName);
+    public string ConnectionString
+    {
+        get
+        {
+            // Npgsql splits the port from a socket's directory only in a list of hosts.
+            string[] hosts = [.. _nodes.Select(static node => node.OpenSocket())];
+            return PrivateListener.ConnectionStringOf(
+                hosts.Length == 1 ? _sockets.GetOrCreate() : string.Join(',', hosts), PrivateListener.DefaultPort, _nodes[0].DatabaseName);
+        }
+    }
 
     internal NetworkFaults Faults => _faults;
 
@@ -167,6 +175,23 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <summary>Stops a node gracefully, after a leadership transfer. Does nothing if the node is down.</summary>
     public Task StopAsync(int node) => At(node).EndAsync(EndOfNode.Stop);
 
+    /// <summary>
+    /// Pauses a node, as SIGSTOP, a breakpoint or a long garbage collection would. Its connections stay open, but it sends, receives and
+    /// logs nothing, so it renews no lease. Does nothing if the node is paused already.
+    /// </summary>
+    /// <remarks>
+    /// Calls on the paused node share the test's process, so they still start and time out. Stopping or killing the node ends the pause.
+    /// </remarks>
+    /// <exception cref="InvalidOperationException">The node is down.</exception>
+    public Task PauseAsync(int node) => At(node).PauseAsync();
+
+    /// <summary>Resumes a paused node, which then receives what was sent to it meanwhile. Does nothing if it is not paused.</summary>
+    public Task ResumeAsync(int node)
+    {
+        At(node).Pause.End();
+        return Task.CompletedTask;
+    }
+
     /// <summary>Restarts a node on its existing data and waits until it is ready.</summary>
     /// <param name="node">A node that is down.</param>
     /// <param name="cancellationToken">Cancels the wait; the node is down again then.</param>
@@ -199,7 +224,48 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <summary>Blocks traffic from one node to another, but not in the opposite direction (an asymmetric partition).</summary>
     public void BlockLink(int from, int to) => _faults.BlockLink(At(from).Index, At(to).Index);
 
-    /// <summary>Undoes partitions, blocks and delays.</summary>
+    /// <summary>Blocks traffic between two nodes in both directions. Each still reaches the other nodes.</summary>
+    public void CutLink(int first, int second)
+    {
+        BlockLink(first, second);
+        BlockLink(second, first);
+    }
+
+    /// <summary>Blocks all traffic to and from a node. Its packets are dropped silently, so only timeouts show the fault.</summary>
+    public void Isolate(int node) => _faults.Isolate(At(node).Index);
+
+    /// <summary>Isolates a node and reconnects it in turns, until <see cref="Heal"/>.</summary>
+    /// <param name="node">The node, which is isolated first.</param>
+    /// <param name="down">The length of each isolation.</param>
+    /// <param name="up">The time between two isolations.</param>
+    /// <exception cref="ArgumentOutOfRangeException">A time is not positive, or is more than an hour.</exception>
+    public void FlapLinks(int node, TimeSpan down, TimeSpan up)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(down, TimeSpan.Zero);
+        ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(up, TimeSpan.Zero);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(down, TimeSpan.FromHours(1));
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(up, TimeSpan.FromHours(1));
+        _faults.Flap(At(node).Index, down, up);
+    }
+
+    /// <summary>
+    /// Loses a share of the packets to and from a node. As in TCP, a lost packet is sent again after 200 ms, twice as late after each
+    /// further loss, and holds up the later data of its connection.
+    /// </summary>
+    /// <param name="node">The node.</param>
+    /// <param name="share">The probability that a packet is lost, at least 0 and less than 1.</param>
+    /// <exception cref="ArgumentOutOfRangeException">The share is out of its range.</exception>
+    public void LosePackets(int node, double share)
+    {
+        if (share is not (>= 0 and < 1))
+            throw new ArgumentOutOfRangeException(nameof(share), share, "The share of lost packets must be at least 0 and less than 1.");
+        _faults.LosePackets(At(node).Index, share);
+    }
+
+    /// <summary>Silently drops the packets of a node's open connections, as a firewall that forgot them would. New ones work.</summary>
+    public void DropConnections(int node) => _faults.DropConnections(At(node).Index);
+
+    /// <summary>Undoes all network faults. A paused node stays paused.</summary>
     public void Heal()
     {
         _faults.Heal();
@@ -260,7 +326,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     {
         string home = _folder ?? Path.GetFullPath("/shardforge");
         IFileSystem inner = _folder is null ? new InMemoryFileSystem() : PhysicalFileSystem.Instance;
-        FaultyFileSystem files = new(inner, Path.Combine(home, $"{NameOf(index)}.lost"), _options.FlushesReachDisk);
+        FaultyFileSystem files = new(inner, Path.Combine(home, $"{NameOf(index)}.lost"), _options.FlushesReachDisk) { Pause = new() };
         return new TestNode(this, index, files, new ShardForgeConfig
         {
             ClusterName = "test",
@@ -324,7 +390,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         int up = 0;
         foreach (TestNode node in _nodes)
         {
-            if (node.Cluster is not null && shard.Nodes.Contains(NameOf(node.Index)))
+            if (node.Cluster is not null && node.Pause.Resumed is null && shard.Nodes.Contains(NameOf(node.Index)))
                 up++;
         }
 
@@ -351,6 +417,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         public int Index => index;
 
         public FaultyFileSystem Files => files;
+
+        public ProcessPause Pause => files.Pause!;
 
         public EndPoint Address => config.ListenEndPoint!;
 
@@ -393,7 +461,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(labelled, new NodeEnvironment
                 {
                     FileSystem = files,
-                    Transport = new FaultyTransport(owner._transport, owner._faults, index),
+                    Transport = new PausableTransport(new FaultyTransport(owner._transport, owner._faults, index), Pause),
+                    Timers = Pause,
                     // Each run of each node gets its own seed, so that ids never repeat.
                     Seed = unchecked((((owner.Seed * 31) + index) * 1_000_003) + ++_run),
                     ElectionTimeout = owner._options.ElectionTimeout,
@@ -434,6 +503,21 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             }
         }
 
+        public async Task PauseAsync()
+        {
+            await _turn.WaitAsync().ConfigureAwait(false);
+            try
+            {
+                if (_cluster is null)
+                    throw new InvalidOperationException($"Node {index} is down. Restart it first.");
+                Pause.Begin();
+            }
+            finally
+            {
+                _turn.Release();
+            }
+        }
+
         public async Task WipeAsync()
         {
             await _turn.WaitAsync().ConfigureAwait(false);
@@ -457,6 +541,15 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 if (_cluster is not { } cluster)
                     return;
                 _cluster = null;
+
+                // A paused node that is killed must not get to send or log what it had held back.
+                if (how != EndOfNode.Stop && Pause.Resumed is not null)
+                {
+                    files.PowerOff();
+                    cluster.Node.Network.Kill();
+                }
+
+                Pause.End();
                 await cluster.Listeners.StopAsync(isKill: how != EndOfNode.Stop).ConfigureAwait(false);
                 switch (how)
                 {

@@ -90,6 +90,23 @@ public sealed class PrivateSocketTests
     }
 
     [Test]
+    public async Task A_test_cluster_has_a_connection_string_for_any_number_of_nodes_and_a_path_with_a_colon([Values(1, 3)] int nodes)
+    {
+        // On Windows the drive letter brings the colon.
+        DirectoryInfo parent = Directory.CreateTempSubdirectory(OperatingSystem.IsWindows() ? "c" : "c:");
+        try
+        {
+            await using ShardForgeTestCluster cluster =
+                await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, SocketParent = parent.FullName });
+            Assert.That(await QueryAsync(cluster.ConnectionString, "select 7"), Is.EqualTo(7));
+        }
+        finally
+        {
+            parent.Delete(recursive: true);
+        }
+    }
+
+    [Test]
     public async Task A_host_provides_the_data_source_and_accepts_connections_before_it_has_started()
     {
         await using ServiceProvider services =

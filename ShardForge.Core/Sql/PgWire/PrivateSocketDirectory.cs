@@ -28,6 +28,9 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
     {
     }
 
+    /// <summary>Whether the directory will be named, with a port, in a connection string's list of hosts.</summary>
+    public bool IsForHostList { get; init; }
+
     public bool IsCreated => Volatile.Read(ref _path) is not null;
 
     /// <summary>Returns the path at which a PostgreSQL client looks for the socket of a port number.</summary>
@@ -96,6 +99,11 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
         {
             // The name cannot be guessed, so nobody has created the directory beforehand.
             string path = Path.GetFullPath(Path.Combine(parent, $"shardforge-{RandomNumberGenerator.GetHexString(20, lowercase: true)}"));
+
+            // Npgsql takes a host with a second colon, such as C:\temp:5432, for an IPv6 address without a port, unless a bracket closes
+            // between the colons.
+            if (IsForHostList && path.Contains(':', StringComparison.Ordinal))
+                path += "[]";
             if (!Fits(path))
                 continue;
             try

@@ -62,6 +62,9 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     /// </summary>
     public Action<FileOperation>? BeforeOperation { get; set; }
 
+    /// <summary>The pause of the test node that owns the files, during which its log is not written.</summary>
+    internal ProcessPause? Pause { get; init; }
+
     /// <summary>The number of operations so far.</summary>
     public long OperationCount => Interlocked.Read(ref _operationCount);
 
@@ -381,6 +384,7 @@ public sealed class FaultyFileSystem : IFileSystem, IVolumes
     {
         partial = null;
         FileOperation operation = new(Interlocked.Increment(ref _operationCount), kind, path, newPath, offset, bytes);
+        Pause?.BlockLogThread();
         if (_powerIsOff)
             throw PowerIsOff(path);
         BeforeOperation?.Invoke(operation);

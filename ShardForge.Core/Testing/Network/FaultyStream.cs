@@ -10,7 +10,8 @@ namespace ShardForge.Testing.Network;
 /// It parses only a frame's length (its first four bytes) and whether it belongs to the handshake. Frames keep their order: later ones
 /// queue behind delayed ones. A reading loop and a delivery loop for delayed frames take turns as the only writer.
 /// </remarks>
-internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeReader source, PipeWriter target, CancellationToken ended)
+internal sealed class FaultyStream(
+    NetworkFaults faults, FaultyConnection connection, int from, int to, PipeReader source, PipeWriter target, CancellationToken ended)
 {
     // Data that claims a greater length is not a frame, and is forwarded unchanged.
     private const int FrameBytesMax = 16 * 1024 * 1024;
@@ -32,7 +33,7 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
             await _delivering.ConfigureAwait(false);
 
             // Closing a connection also takes a packet, so a blocked direction hides it from the peer.
-            await faults.WaitUntilOpenAsync(from, to, ended).ConfigureAwait(false);
+            await faults.WaitUntilOpenAsync(from, to, ended, connection).ConfigureAwait(false);
         }
         catch (Exception error)
         {
@@ -48,7 +49,7 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
     {
         try
         {
-            await faults.WaitUntilOpenAsync(from, to, ended).ConfigureAwait(false);
+            await faults.WaitUntilOpenAsync(from, to, ended, connection).ConfigureAwait(false);
             await _delivering.ConfigureAwait(false);
         }
         catch (Exception error) when (error is IOException or OperationCanceledException or ObjectDisposedException or InvalidOperationException)
@@ -85,12 +86,15 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
 
     private async ValueTask<bool> CarryEachAsync(ReadOnlySequence<byte> frames)
     {
+        // The frames of one write share a packet. Those that are written while it is sent again wait for it, and share the next one.
+        if (faults.NextRetransmissions(from, to) is var late && late > TimeSpan.Zero)
+            await Task.Delay(late, faults.TimeProvider, ended).ConfigureAwait(false);
         while (!frames.IsEmpty)
         {
             long length = Math.Min(FrameLength(frames) ?? frames.Length, frames.Length);
             ReadOnlySequence<byte> frame = frames.Slice(0, length);
             frames = frames.Slice(length);
-            await faults.WaitUntilOpenAsync(from, to, ended).ConfigureAwait(false);
+            await faults.WaitUntilOpenAsync(from, to, ended, connection).ConfigureAwait(false);
             int copies = IsHandshake(frame) ? 1 : faults.NextCopies();
             TimeSpan delay = faults.Delay;
             for (int copy = 0; copy < copies; copy++)
@@ -148,7 +152,7 @@ internal sealed class FaultyStream(NetworkFaults faults, int from, int to, PipeR
             TimeSpan wait = time.GetElapsedTime(time.GetTimestamp(), due);
             if (wait > TimeSpan.Zero)
                 await Task.Delay(wait, time, ended).ConfigureAwait(false);
-            await faults.WaitUntilOpenAsync(from, to, ended).ConfigureAwait(false);
+            await faults.WaitUntilOpenAsync(from, to, ended, connection).ConfigureAwait(false);
             if (!await WriteAsync(new ReadOnlySequence<byte>(frame)).ConfigureAwait(false))
                 return;
         }

@@ -26,6 +26,9 @@ internal sealed class FaultyTransport(ITransport inner, NetworkFaults faults, in
         // Connecting needs a packet in each direction, so it hangs if either direction is blocked.
         await faults.WaitUntilOpenAsync(node, target, cancellationToken).ConfigureAwait(false);
         await faults.WaitUntilOpenAsync(target, node, cancellationToken).ConfigureAwait(false);
+        TimeSpan late = faults.NextRetransmissions(node, target, isConnecting: true)
+            + faults.NextRetransmissions(target, node, isConnecting: true);
+        await Task.Delay(late, faults.TimeProvider, cancellationToken).ConfigureAwait(false);
         return new FaultyConnection(await inner.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false), faults, node, target);
     }
 }
@@ -50,8 +53,8 @@ internal sealed class FaultyConnection : ITransportConnection
         Acceptor = acceptor;
         faults.Add(this);
         _streams = Task.WhenAll(
-            new FaultyStream(faults, dialler, acceptor, _outgoing.Reader, inner.Output, _ended.Token).RunAsync(),
-            new FaultyStream(faults, acceptor, dialler, inner.Input, _incoming.Writer, _ended.Token).RunAsync());
+            new FaultyStream(faults, this, dialler, acceptor, _outgoing.Reader, inner.Output, _ended.Token).RunAsync(),
+            new FaultyStream(faults, this, acceptor, dialler, inner.Input, _incoming.Writer, _ended.Token).RunAsync());
     }
 
     public int Dialler { get; }

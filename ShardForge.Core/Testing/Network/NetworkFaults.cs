@@ -11,12 +11,20 @@ namespace ShardForge.Testing.Network;
 /// </remarks>
 internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
 {
+    // Linux's minimum retransmission timeout, and its timeout for the first packet of a connection. Both double with each loss in a row.
+    private static readonly TimeSpan s_retransmission = TimeSpan.FromMilliseconds(200), s_connectRetransmission = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan s_retransmissionsMax = TimeSpan.FromMinutes(2);
+
     private readonly Lock _gate = new();
     private readonly ConcurrentDictionary<EndPoint, int> _owners = new();
     private readonly HashSet<FaultyConnection> _connections = [];
     private readonly Random _random = new(seed);
     private readonly HashSet<(int From, int To)> _blocked = [];
     private readonly Dictionary<int, int> _groups = [];
+    private readonly HashSet<int> _isolated = [];
+    private readonly Dictionary<int, (long Since, TimeSpan Down, TimeSpan Up)> _flapping = [];
+    private readonly Dictionary<int, double> _losses = [];
+    private readonly HashSet<FaultyConnection> _dropped = [];
     private TaskCompletionSource _changed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private TimeSpan _delay;
     private double _dropProbability, _duplicateProbability;
@@ -56,6 +64,32 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
     /// <summary>Blocks traffic from one node to another, but not in the opposite direction.</summary>
     public void BlockLink(int from, int to) => Change(() => _blocked.Add((from, to)));
 
+    /// <summary>Blocks all traffic to and from a node.</summary>
+    public void Isolate(int node) => Change(() => _isolated.Add(node));
+
+    /// <summary>Isolates a node and reconnects it in turns, beginning with the isolation.</summary>
+    public void Flap(int node, TimeSpan down, TimeSpan up) => Change(() => _flapping[node] = (TimeProvider.GetTimestamp(), down, up));
+
+    /// <summary>Loses a share of the packets to and from a node. TCP sends them again, so they are only late.</summary>
+    public void LosePackets(int node, double share) => Change(() => _losses[node] = share);
+
+    /// <summary>Blocks the connections that a node has now, but not later ones.</summary>
+    public void DropConnections(int node) =>
+        Change(() => _dropped.UnionWith(_connections.Where(connection => connection.Dialler == node || connection.Acceptor == node)));
+
+    /// <summary>Draws the time that the next packet between two nodes spends waiting for retransmissions.</summary>
+    public TimeSpan NextRetransmissions(int from, int to, bool isConnecting = false)
+    {
+        lock (_gate)
+        {
+            double arrives = (1 - _losses.GetValueOrDefault(from)) * (1 - _losses.GetValueOrDefault(to));
+            TimeSpan total = TimeSpan.Zero, timeout = isConnecting ? s_connectRetransmission : s_retransmission;
+            for (; arrives < 1 && total < s_retransmissionsMax && _random.NextDouble() >= arrives; timeout *= 2)
+                total += timeout;
+            return total;
+        }
+    }
+
     /// <summary>Adds latency to every frame.</summary>
     public void DelayLinks(TimeSpan delay) => Change(() => _delay = delay);
 
@@ -71,6 +105,10 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
     {
         _groups.Clear();
         _blocked.Clear();
+        _isolated.Clear();
+        _flapping.Clear();
+        _losses.Clear();
+        _dropped.Clear();
         _isPartitioned = false;
         _delay = TimeSpan.Zero;
         _dropProbability = _duplicateProbability = 0;
@@ -101,19 +139,23 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
     }
 
     /// <summary>Waits until frames may go from one node to the other.</summary>
-    public async ValueTask WaitUntilOpenAsync(int from, int to, CancellationToken cancellationToken)
+    public async ValueTask WaitUntilOpenAsync(int from, int to, CancellationToken cancellationToken, FaultyConnection? over = null)
     {
         while (true)
         {
             Task changed;
+            TimeSpan flap;
             lock (_gate)
             {
-                if (!IsBlockedLocked(from, to))
+                if (!IsBlockedLocked(from, to) && !(over is not null && _dropped.Contains(over)))
                     return;
                 changed = _changed.Task;
+                flap = DownTimeLeftLocked(from) is var left && left > TimeSpan.Zero ? left : DownTimeLeftLocked(to);
             }
 
-            await changed.WaitAsync(cancellationToken).ConfigureAwait(false);
+            await changed.WaitAsync(flap > TimeSpan.Zero ? flap : s_retransmission, TimeProvider, cancellationToken)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
         }
     }
 
@@ -162,7 +204,8 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
         {
             change();
             bool damages = _dropProbability > 0 || _duplicateProbability > 0;
-            Volatile.Write(ref _isActive, _isPartitioned || _blocked.Count > 0 || _delay > TimeSpan.Zero || damages);
+            int faults = _blocked.Count + _isolated.Count + _flapping.Count + _losses.Count + _dropped.Count;
+            Volatile.Write(ref _isActive, _isPartitioned || faults > 0 || _delay > TimeSpan.Zero || damages);
             (changed, _changed) = (_changed, new(TaskCreationOptions.RunContinuationsAsynchronously));
         }
 
@@ -170,5 +213,13 @@ internal sealed class NetworkFaults(int seed, TimeProvider? timeProvider = null)
     }
 
     private bool IsBlockedLocked(int from, int to) =>
-        _blocked.Contains((from, to)) || (_isPartitioned && _groups.GetValueOrDefault(from, -1) != _groups.GetValueOrDefault(to, -1));
+        _blocked.Contains((from, to)) || IsCutOffLocked(from) || IsCutOffLocked(to)
+        || (_isPartitioned && _groups.GetValueOrDefault(from, -1) != _groups.GetValueOrDefault(to, -1));
+
+    private bool IsCutOffLocked(int node) => _isolated.Contains(node) || DownTimeLeftLocked(node) > TimeSpan.Zero;
+
+    /// <summary>The time until a flapping node is connected again, which is not positive while it is connected.</summary>
+    private TimeSpan DownTimeLeftLocked(int node) => _flapping.TryGetValue(node, out (long Since, TimeSpan Down, TimeSpan Up) flap)
+        ? flap.Down - new TimeSpan(TimeProvider.GetElapsedTime(flap.Since).Ticks % (flap.Down + flap.Up).Ticks)
+        : TimeSpan.Zero;
 }
