@@ -23,8 +23,12 @@ public sealed class ChaosTests
 
     private static IEnumerable<int> FirstSeeds(int fewest)
     {
-        if (int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED"), CultureInfo.InvariantCulture, out int only))
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_FIRST_SEED") is null
+            && int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED"), CultureInfo.InvariantCulture, out int only))
+        {
             return [only];
+        }
+
         int count = int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS"), CultureInfo.InvariantCulture, out int many)
             ? many
             : fewest;

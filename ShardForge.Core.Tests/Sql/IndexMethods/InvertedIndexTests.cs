@@ -3,14 +3,11 @@ using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
-using ShardForge.Tests.Sql.Definitions;
-using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.IndexMethods;
 
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class InvertedIndexTests
 {
     private const string Posts = """
@@ -20,24 +17,6 @@ public sealed class InvertedIndexTests
         """;
 
     private const string PostsWithTrigrams = Posts + "; create index by_title on posts using gin (title gin_trgm_ops)";
-
-    [TestCase("Methods.txt")]
-    [TestCase("Exclusions.txt")]
-    public async Task Statements_match_PostgreSQL(string file)
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart();
-            if (postgres is null)
-                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check(file, postgres!.Answer);
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check(file, statement => SqlAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
-    }
 
     [Test]
     [Category("Slow")]

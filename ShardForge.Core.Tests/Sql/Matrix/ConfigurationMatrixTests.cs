@@ -3,7 +3,6 @@ using System.Text.RegularExpressions;
 using Npgsql;
 using ShardForge.Sql;
 using ShardForge.Sql.Types;
-using ShardForge.Tests.Sql.Definitions;
 using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.Planning;
 
@@ -18,7 +17,6 @@ public sealed partial class ConfigurationMatrixTests
 
     private static readonly int s_seed = int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED"), out int seed) ? seed : 1;
     private static readonly string s_matrix = Environment.GetEnvironmentVariable("SHARDFORGE_MATRIX") ?? "1";
-    private static readonly string s_root = Path.Combine(AppContext.BaseDirectory, "Sql");
 
     private static readonly Lazy<(string Text, object[] Values)[]> s_generated = new(() => [.. Generate()]);
     private static readonly Lazy<Task<string[]>> s_reference = new(() => AnswerGeneratedAsync(SqlConfiguration.Reference));
@@ -28,22 +26,25 @@ public sealed partial class ConfigurationMatrixTests
     [SetUp]
     public void PrintSeed() => TestContext.Out.WriteLine(Variables);
 
+    [Category("Slow")]
+    [Category("Golden")]
+    [Parallelizable(ParallelScope.Children)]
+    [TestCaseSource(typeof(GoldenFile), nameof(GoldenFile.All))]
+    public Task Golden_statements_match_PostgreSQL_on_three_nodes(GoldenFile file) =>
+        Golden_statements_match_PostgreSQL_in_this_configuration(
+            file, new(HasFastPaths: true, Sending.Repeated, HasTinyWorkMem: false, Nodes: 3));
+
+    [Category("Slow")]
+    [Parallelizable(ParallelScope.Children)]
     [TestCaseSource(nameof(GoldenSample))]
-    public async Task Golden_statements_match_PostgreSQL_in_this_configuration(string file, SqlConfiguration configuration)
+    public async Task Golden_statements_match_PostgreSQL_in_this_configuration(GoldenFile file, SqlConfiguration configuration)
     {
         await using MatrixDatabase database = await MatrixDatabase.OpenAsync(configuration.Nodes);
         await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
         Assert.That(await SqlAnswers.AnswerAsync(connection, configuration.Settings), Is.EqualTo("done"));
         connection.Session.Settings.UseAsDefaults();        // so that RESET ALL in a file keeps them
-        GoldenSession session = new(connection, configuration.Sending, text => AnswerInStyleOfAsync(file, connection, text));
-        List<string> wrong = [];
-        foreach ((string input, string expected) in GoldenCases.Read(Path.Combine(s_root, file)))
-        {
-            if ((await session.AnswerAsync(input)).TrimEnd('\n') is var actual && actual != expected)
-                wrong.Add($"{input}\nexpected\n{expected}\nactual\n{actual}\n");
-        }
-
-        Assert.That(wrong, Is.Empty, Variables);
+        GoldenSession session = new(connection, configuration.Sending, text => file.AnswerAsync(connection, text));
+        await file.CheckAsync(session.AnswerAsync, Variables);
 
         // Whether these two are taken depends on the number of rows, which the generated statements control.
         AssertUses(database, configuration, session.Planned & ~(FastPaths.Pushdown | FastPaths.ShortScan));
@@ -71,15 +72,9 @@ public sealed partial class ConfigurationMatrixTests
 
     private static IEnumerable<TestCaseData> GoldenSample()
     {
-        // The parser's files hold syntax trees, and the sqllogictest file has a format of its own.
-        string[] files = [.. Directory.GetFiles(s_root, "*.txt", SearchOption.AllDirectories)
-            .Select(static path => Path.GetRelativePath(s_root, path).Replace('\\', '/'))
-            .Where(static file => !file.StartsWith("Language/", StringComparison.Ordinal) && file != "Planning/Logic.txt"
-                && File.ReadLines(Path.Combine(s_root, file)).Contains("----"))
-            .Order(StringComparer.Ordinal)];
-
         // Each round pairs every file with another configuration, so a larger sample covers all files before it repeats one.
         Random random = new(s_seed);
+        GoldenFile[] files = [.. GoldenFile.All];
         SqlConfiguration[] configurations = [.. SqlConfiguration.All];
         random.Shuffle(files);
         random.Shuffle(configurations);
@@ -102,15 +97,6 @@ public sealed partial class ConfigurationMatrixTests
 
     private static IEnumerable<T> Sample<T>(int size, IEnumerable<T> all) =>
         int.TryParse(s_matrix, out int factor) ? all.Take(size * factor) : all;
-
-    /// <summary>Writes an answer as the fixture that owns the file does: some files have the details of errors.</summary>
-    private static async Task<string> AnswerInStyleOfAsync(string file, ShardForgeConnection connection, string text)
-    {
-        string folder = file.Split('/')[0];
-        string answer = folder is "Definitions" or "Objects" or "Security" or "Text"
-            ? await DefinitionAnswers.AnswerAsync(connection, text) : await SqlAnswers.AnswerAsync(connection, text);
-        return folder == "Security" && answer.StartsWith("ERROR", StringComparison.Ordinal) ? answer.Split('\n')[0] : answer;
-    }
 
     private static IEnumerable<(string Text, object[] Values)> Generate()
     {

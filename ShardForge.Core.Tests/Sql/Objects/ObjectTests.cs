@@ -1,16 +1,10 @@
 using Npgsql;
 using ShardForge.Sql;
-using ShardForge.Tests.Sql.Definitions;
-using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Objects;
 
-/// <summary>
-/// Compares types, routines, views and privileges with the recorded results of a real PostgreSQL. Each file is one session.
-/// </summary>
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class ObjectTests
 {
     private enum Mood
@@ -37,31 +31,6 @@ public sealed class ObjectTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await node.RunAsync("create type pair as (a int, b int); create table t (a int, b int); create index sums on t ((a + b))");
         Assert.That(await SqlCalls.StateAsync(node.RunAsync(statement)), Is.EqualTo("0A000"));
-    }
-
-    [Test]
-    public async Task Schema_objects_match_PostgreSQL(
-        [Values(
-            "Aggregates", "BatchedInserts", "Blocks", "ChangedRowTypes", "ClauseOrder", "ColumnNotation", "DerivedDomains", "Domains",
-            "DomainValues", "DumpedDefinitions", "Enums", "Evaluation", "EventTriggers", "Functions", "InlinedFunctions",
-            "InternalTriggers", "Operators", "ParameterTypes", "Plpgsql", "RepeatedCalls", "Rights", "RoutineKeys", "Rules", "SettingOrder",
-            "SubquerySettings", "Temporary", "Triggers", "Values", "Views", "VolatileBranches", "WholeRows", "AssignedParts",
-            "PolymorphicDomains", "SettingsByRow", "ColumnNumbers", "ChangingCursors", "AdministrationScripts", "MergedColumns",
-            "NestedArrays", "Subscripts", "StoredCalls")]
-        string name)
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
-            if (postgres is null)
-                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check(name + ".txt", postgres!.Answer);
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check(name + ".txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
     }
 
     [Test]

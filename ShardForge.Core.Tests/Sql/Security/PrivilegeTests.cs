@@ -1,43 +1,17 @@
 using Npgsql;
-using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 using ShardForge.Testing;
-using ShardForge.Tests.Sql.Definitions;
-using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Security;
 
 /// <summary>A session is bound to a role and not to its name, and always has the role's current privileges.</summary>
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks PostgreSQL for the answers in the files again. It must be version 16 or later.</remarks>
 public sealed class PrivilegeTests
 {
-    [Test]
-    public async Task Roles_and_owners_behave_as_in_PostgreSQL(
-        [Values("RoleGrants", "Owners", "RowSecurity", "SchemaUsage", "UnreadRelations", "Upserts")] string name)
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
-            if (postgres is null || postgres.Answer("show createrole_self_grant").StartsWith("ERROR", StringComparison.Ordinal))
-                Assert.Ignore("There is no PostgreSQL 16 on this machine.");
-            GoldenCases.Check(name + ".txt", statement => WithoutDetail(postgres!.Answer(statement)));
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check(name + ".txt",
-            statement => WithoutDetail(DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult()));
-
-        static string WithoutDetail(string answer) =>
-            answer.StartsWith("ERROR", StringComparison.Ordinal) ? answer.Split('\n')[0] : answer;
-    }
-
     [TestCase("Username=kim")]
     [TestCase("Options=-c role=kim")]
     public async Task Session_follows_its_role_through_a_rename_and_gains_nothing_from_a_new_role_of_the_old_name(string login)

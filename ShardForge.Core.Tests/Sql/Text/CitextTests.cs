@@ -1,32 +1,12 @@
 using Npgsql;
 using ShardForge.Sql;
-using ShardForge.Tests.Sql.Definitions;
-using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Text;
 
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class CitextTests
 {
-    [Test]
-    public async Task Citext_and_its_extension_match_PostgreSQL()
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
-            if (postgres is null)
-                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check("Citext.txt", postgres!.Answer);
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check("Citext.txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
-    }
-
     [Test]
     public async Task A_view_that_a_restore_creates_without_a_search_path_keeps_its_meaning_and_its_type()
     {

@@ -1,33 +1,13 @@
 using ShardForge.Sql;
 using ShardForge.Sql.Types.Collating;
-using ShardForge.Tests.Sql.Definitions;
-using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Text;
 
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again. It must be built with ICU.</remarks>
 public sealed class CollationTests
 {
     [SetUp]
     public void RequireIcu() => Assume.That(Icu.Instance, Is.Not.Null, "The host has no ICU (Debian: the package libicu72).");
-
-    [Test]
-    public async Task Collations_match_PostgreSQL()
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
-            if (postgres is null)
-                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check("Collations.txt", postgres!.Answer);
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check("Collations.txt", statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
-    }
 
     [Test]
     public async Task An_index_serves_only_its_own_collation_also_when_sorts_and_joins_spill()

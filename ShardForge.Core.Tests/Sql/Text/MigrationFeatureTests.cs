@@ -3,14 +3,12 @@ using Npgsql;
 using NpgsqlTypes;
 using ShardForge.Sql;
 using ShardForge.Tests.Sql.Definitions;
-using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Text;
 
 /// <summary>The rarer types, extensions and clauses that the schemas of real applications use.</summary>
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
 public sealed class MigrationFeatureTests
 {
     [Test]
@@ -31,25 +29,6 @@ public sealed class MigrationFeatureTests
         await node.RunAsync($"create table t (id int, v {type}); insert into t values (1, '{one}'), (1, '{other}')");
         Assert.That(await node.RunAsync("select count(*) from t a, t b where a is distinct from b"), Is.EqualTo("2"));
         Assert.That(await node.RunAsync("select count(*) from t a, t b where array[a.v] = array[b.v]"), Is.EqualTo("2"));
-    }
-
-    [Test]
-    public async Task Rare_features_match_PostgreSQL(
-        [Values("Encryption.txt", "Migrations.txt", "RareTypes.txt", "RowTypes.txt", "SchemaScripts.txt", "Geometry.txt", "Xml.txt")]
-        string file)
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart(tellsDetails: true);
-            if (postgres is null)
-                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check(file, postgres!.Answer);
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check(file, statement => DefinitionAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
     }
 
     [Test]

@@ -12,31 +12,8 @@ using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.TextSearch;
 
-/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again. They are those of version 16.</remarks>
 public sealed class TextSearchTests
 {
-    [TestCase("Values.txt")]
-    [TestCase("Documents.txt")]
-    [TestCase("Configurations.txt")]
-    [TestCase("VectorTriggers.txt")]
-    [TestCase("Hstore.txt")]
-    [TestCase("LabelsAndSounds.txt")]
-    public async Task Statements_match_PostgreSQL(string file)
-    {
-        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
-        {
-            using PostgresServer? postgres = PostgresServer.TryStart();
-            if (postgres is null)
-                Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-            GoldenCases.Check(file, postgres!.Answer);
-            return;
-        }
-
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
-        GoldenCases.Check(file, statement => SqlAnswers.AnswerAsync(connection, statement).GetAwaiter().GetResult());
-    }
-
     [Test]
     public async Task Npgsql_reads_and_writes_vectors_and_queries_in_binary_form()
     {

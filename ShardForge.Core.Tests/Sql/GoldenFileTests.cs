@@ -1,0 +1,42 @@
+using ShardForge.Sql;
+using ShardForge.Tests.Sql.Execution;
+
+namespace ShardForge.Tests.Sql;
+
+/// <summary>Runs every <see cref="GoldenFile"/> on one node. <see cref="Matrix.ConfigurationMatrixTests"/> runs them on three.</summary>
+/// <remarks><c>SHARDFORGE_REWRITE=1</c> asks the PostgreSQL of this machine for the answers again.</remarks>
+[Parallelizable(ParallelScope.All)]
+public sealed class GoldenFileTests
+{
+    [TestCaseSource(typeof(GoldenFile), nameof(GoldenFile.All))]
+    public async Task Statements_match_PostgreSQL(GoldenFile file)
+    {
+        if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") == "1")
+        {
+            Rewrite(file);
+            return;
+        }
+
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+
+        // These files take the path for large tables, and the others cover the path for small ones.
+        if (file.Folder == "Definitions")
+            node.Node.Sql.SchemaChanges.SmallTableRowsMax = 0;
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await file.CheckAsync(text => file.AnswerAsync(connection, text), $"{file}; SHARDFORGE_REWRITE=1 writes it anew");
+    }
+
+    private static void Rewrite(GoldenFile file)
+    {
+        using PostgresServer? postgres = PostgresServer.TryStart(file.HasDetails);
+        if (postgres is null)
+            Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
+        if (file.Folder is "Security" or "TextSearch"
+            && postgres.Answer("show createrole_self_grant").StartsWith("ERROR", StringComparison.Ordinal))
+        {
+            Assert.Ignore("This file has the answers of PostgreSQL 16. SHARDFORGE_POSTGRES names its folder.");
+        }
+
+        GoldenCases.Check(file.Name, statement => file.Shorten(postgres.Answer(statement)));
+    }
+}
