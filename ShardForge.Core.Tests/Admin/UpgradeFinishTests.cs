@@ -1,5 +1,8 @@
 using ShardForge.Admin;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Group;
+using ShardForge.Tests.Cluster;
+using ShardForge.Tests.Cluster.Chaos;
 
 namespace ShardForge.Tests.Admin;
 
@@ -29,5 +32,28 @@ public sealed class UpgradeFinishTests
         ClusterOverview after = await node.Admin.GetStatusAsync();
         Assert.That(after.FeatureLevel, Is.EqualTo(FeatureLevels.Supported));
         Assert.That(after.Recommendations, Is.Empty);
+    }
+
+    [Test]
+    public async Task Mixed_versions_prevent_finishing_and_are_a_problem_only_after_a_day()
+    {
+        JumpingTime time = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.Locks, TimeProvider = time, ReplicationFactor = 1 });
+        await node.Node.Metadata.ProposeAsync(
+            new RegisterNodeCommand("old", "", Guid.NewGuid(), OpenCounter: 1, FeatureLevels.Locks), CancellationToken.None);
+        await node.Node.Metadata.WaitForAsync(static state => state.FindNode("old") is not null, CancellationToken.None);
+        Assert.That(node.GetStatus().Recommendations, Has.One.Contains("old runs 0.3.0"));
+        Assert.That(HasVersionProblem(), Is.False);
+        await Assert.ThatAsync(() => node.Admin.FinishUpgradeAsync(), Throws.InvalidOperationException.With.Message.Contains("0.3.0"));
+
+        // The day begins when the monitor first sees the other version, so the clock goes on until it has.
+        await TestData.UntilAsync(() =>
+        {
+            time.JumpWall(TimeSpan.FromHours(1));
+            return HasVersionProblem();
+        }, "the problem");
+
+        bool HasVersionProblem() => node.GetStatus().ProblemDetails.Any(static problem => problem.Kind == HealthProblemKinds.Version);
     }
 }

@@ -224,7 +224,7 @@ public sealed class BrokenChainTests
         Assert.That((restored.Keys, restored.TotalKeys), Is.EqualTo((8L, 8L)));
     }
 
-    // Written by the build 608e5084: the directory of a node, and the chains that the assertions describe.
+    // Written by version 0.2.0: the directory of a node, and the chains that the assertions describe.
     [Test]
     public async Task Chains_of_the_last_release_can_be_verified_restored_and_continued()
     {

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Compatibility;
 /// Data directories of a released build must open with all their data and history. Undecided transactions must be resolved, and new writes
 /// must work.
 /// </summary>
+[Category("Compatibility")]
 [Parallelizable(ParallelScope.All)]
 public sealed class ReleasedDirectoryTests
 {

@@ -8,5 +8,6 @@ namespace ShardForge.Tests.Compatibility;
 /// <param name="Connected">The number of connected members, including the node itself.</param>
 /// <param name="Snapshots">The number of Raft snapshots that the node has installed since it started.</param>
 /// <param name="Problems">The problems in the node's status.</param>
+/// <param name="FeatureLevel">The cluster's feature level.</param>
 internal sealed record NodeReport(
-    bool IsReady, int Led, int Held, int Shards, int Connected, int Snapshots, IReadOnlyList<string> Problems);
+    bool IsReady, int Led, int Held, int Shards, int Connected, int Snapshots, IReadOnlyList<string> Problems, int FeatureLevel);

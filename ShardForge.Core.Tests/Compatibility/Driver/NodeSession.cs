@@ -17,18 +17,24 @@ namespace ShardForge.Tests.Compatibility;
 /// split {key}             splits the key's shard                                         -> the new shard
 /// status                                                                                 -> ready, shards led, replicas here, members connected
 /// postgres                                                                               -> the port of the PostgreSQL listener
+/// backup, archive, ...    see <see cref="AdminCommands"/>
 /// exit                    closes the node; the process ends
 /// </code></remarks>
 internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : IAsyncDisposable
 {
     private const int SnapshotInstalled = 3005;
+    private readonly AdminCommands _admin = new(node);
     private ClientWork? _work;
 
     /// <summary>
     /// Opens a node on the loopback interface. Each member is <c>{id}={port}</c>, or just the <c>{port}</c> of a node to join.
+    /// A node whose id begins with "disks" has a log directory, two shard directories and a cold store beside its data directory.
     /// </summary>
     public static async Task RunAsync(string directory, string nodeId, int port, string[] members)
     {
+#if HAS_DISKS
+        bool hasDisks = nodeId.StartsWith("disks", StringComparison.Ordinal);
+#endif
         IPEndPoint[] join = [.. members.Where(static member => !member.Contains('=', StringComparison.Ordinal)).Select(
             static member => OnLoopback(member))];
         using EventCount events = new();
@@ -47,6 +53,11 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
 #if HAS_SQL
             Postgres = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true },
 #endif
+#if HAS_DISKS
+            LogDirectory = hasDisks ? $"{directory}-log" : null,
+            ShardDirectories = hasDisks ? [$"{directory}-a", $"{directory}-b"] : [],
+            ColdStorage = hasDisks ? new() { Folder = $"{directory}-cold", After = TimeSpan.Zero } : null,
+#endif
         });
         await using NodeSession session = new(node, events);
         await Console.Out.WriteLineAsync("true");
@@ -58,6 +69,7 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
     {
         if (_work is not null)
             await _work.StopAsync();
+        await _admin.DisposeAsync();
     }
 
     private static async Task<object> AnswerAsync(NodeSession session, string[] words)
@@ -87,7 +99,7 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
                 return ((IPEndPoint)session.Node.PostgresEndPoint!).Port;
 #endif
             default:
-                throw new ArgumentException($"'{string.Join(' ', words)}' is no command.");
+                return await session._admin.AnswerAsync(words[0], string.Join(' ', words[1..]));
         }
     }
 
@@ -125,6 +137,7 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
             status.Shards.Count,
             status.Nodes.Count(static member => member.IsConnected || member.IsLocal),
             events.Of(SnapshotInstalled),
-            status.Problems);
+            status.Problems,
+            status.FeatureLevel);
     }
 }

@@ -6,27 +6,33 @@ namespace ShardForge.Tests.Compatibility.Upgrade;
 /// <summary>The library version that a node runs with, and the version that its program was compiled against.</summary>
 internal enum Build
 {
-    /// <summary>The program and the library of the first release, commit 5e90c7a.</summary>
+    /// <summary>The program and the library of version 0.1.0.</summary>
     Released,
 
     /// <summary>The current program and library.</summary>
     Present,
 
     /// <summary>
-    /// The program compiled against the first release, run with the current library. This is a user who updates without recompiling.
+    /// The program compiled against 0.1.0, run with the current library. This is a user who updates without recompiling.
     /// </summary>
     ReleasedProgram,
 
-    /// <summary>The program and the library of the second release, commit 608e5084, which is the first with SQL.</summary>
+    /// <summary>The program and the library of version 0.2.0, which is the first with SQL.</summary>
     SqlRelease,
 
-    /// <summary>The program compiled against the second release, run with the current library.</summary>
+    /// <summary>The program compiled against 0.2.0, run with the current library.</summary>
     SqlReleaseProgram,
+
+    /// <summary>The program and the library of version 0.3.0.</summary>
+    Release03,
+
+    /// <summary>The program compiled against 0.3.0, run with the current library.</summary>
+    Release03Program,
 }
 
 /// <summary>
-/// The builds of the driver. The released ones are made from the git history, unless <c>SHARDFORGE_RELEASED</c> names a folder where
-/// <c>.ci/released</c> has put them.
+/// The builds of the driver. <c>.ci/released</c> makes the released ones in <c>artifacts/released</c>, unless
+/// <c>SHARDFORGE_RELEASED</c> names a folder that has them.
 /// </summary>
 [SetUpFixture]
 public sealed class Builds : IDisposable
@@ -43,17 +49,19 @@ public sealed class Builds : IDisposable
         string? released = Environment.GetEnvironmentVariable("SHARDFORGE_RELEASED");
         if (string.IsNullOrEmpty(released))
         {
-            released = Path.Combine(_folder, "released");
+            released = Path.Combine(RepositoryFiles.Root, "artifacts", "released");
             using Process building = Process.Start(Path.Combine(RepositoryFiles.Root, ".ci", "released"), [released]);
             await building.WaitForExitAsync();
             Assert.That(building.ExitCode, Is.Zero, "the released build could not be made; its output says why");
         }
 
-        s_folders[Build.Released] = Path.Combine(released, "5e90c7a", "driver");
-        s_folders[Build.SqlRelease] = Path.Combine(released, "608e508", "driver");
+        s_folders[Build.Released] = Path.Combine(released, "0.1.0", "driver");
+        s_folders[Build.SqlRelease] = Path.Combine(released, "0.2.0", "driver");
+        s_folders[Build.Release03] = Path.Combine(released, "0.3.0", "driver");
         s_folders[Build.Present] = AppContext.BaseDirectory;
         AddProgram(Build.ReleasedProgram, Build.Released);
         AddProgram(Build.SqlReleaseProgram, Build.SqlRelease);
+        AddProgram(Build.Release03Program, Build.Release03);
     }
 
     [OneTimeTearDown]

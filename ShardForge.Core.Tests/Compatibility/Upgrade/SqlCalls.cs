@@ -7,10 +7,10 @@ internal static class SqlCalls
 {
     public static Task<int> FindPostgresPortAsync(this DriverProcess node) => node.AskAsync<int>("postgres");
 
-    public static async Task<NpgsqlConnection> ConnectAsync(int port, string user = "shardforge")
+    public static async Task<NpgsqlConnection> ConnectAsync(int port, string user = "shardforge", string database = "postgres")
     {
         NpgsqlConnection connection =
-            new($"Host=127.0.0.1;Port={port};Username={user};Database=postgres;Pooling=false;Timeout=60;Command Timeout=120");
+            new($"Host=127.0.0.1;Port={port};Username={user};Database={database};Pooling=false;Timeout=60;Command Timeout=120");
         await connection.OpenAsync();
         return connection;
     }

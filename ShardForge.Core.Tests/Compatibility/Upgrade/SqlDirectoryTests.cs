@@ -2,8 +2,9 @@ using Npgsql;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>A SQL database that the second release wrote opens whole in today's build, and all its objects keep working.</summary>
+/// <summary>A SQL database that version 0.2.0 wrote opens whole in today's build, and all its objects keep working.</summary>
 [Category("Upgrade")]
+[Category("Compatibility")]
 public sealed class SqlDirectoryTests
 {
     private const string Database = """

@@ -2,17 +2,19 @@ using Npgsql;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>Three processes of the second release are upgraded one after another while SQL clients write through all of them.</summary>
+/// <summary>Three processes of a release with SQL are upgraded one after another while SQL clients write through all of them.</summary>
 [Category("Upgrade")]
 public sealed class SqlUpgradeTests
 {
     private const int Payments = 20;
 
-    [Test]
-    public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade()
+    [TestCase(nameof(Build.SqlRelease))]
+    [TestCase(nameof(Build.Release03), Category = "Compatibility")]
+    public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade(string name)
     {
+        (Build release, Build program) = (Enum.Parse<Build>(name), Enum.Parse<Build>($"{name}Program"));
         string[] nodes = ["n1", "n2", "n3"];
-        await using MixedCluster cluster = await MixedCluster.StartAsync([.. nodes.Select(static node => (node, Build.SqlRelease))]);
+        await using MixedCluster cluster = await MixedCluster.StartAsync([.. nodes.Select(node => (node, release))]);
         await using SqlClients clients = new();
         await MigrateAsync("n1", SqlClients.Tables);
         foreach (string node in nodes)
@@ -22,9 +24,18 @@ public sealed class SqlUpgradeTests
         // While the cluster is mixed, a node of each build changes a table that the clients write.
         await UpgradeAsync("n1", Build.Present, isKilled: false);
         await MigrateAsync("n1", "create index if not exists by_amount on payment (amount)");
-        await UpgradeAsync("n2", Build.SqlReleaseProgram, isKilled: true);
+        Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.False);
+        await UpgradeAsync("n2", program, isKilled: true);
         await MigrateAsync("n3", "alter table payment add column if not exists note text default 'none'");
         await UpgradeAsync("n3", Build.Present, isKilled: false);
+
+        // Until the upgrade is finished, a node can go back.
+        await UpgradeAsync("n2", release, isKilled: false);
+        await UpgradeAsync("n2", program, isKilled: false);
+        await cluster.UntilAsync("n1", static report => report.FeatureLevel < 5, "keeps its feature level");
+        await MixedCluster.UntilAsync(() => cluster["n1"].AskAsync<bool>("finish"), "the upgrade is finished");
+        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 5, "has feature level 5");
+        await clients.WaitForPaymentsAsync(Payments);
         await MigrateAsync("n2", """
             begin; alter table account add column copy bigint; update account set copy = balance;
             alter table account drop column balance; alter table account rename copy to balance; commit
@@ -40,6 +51,8 @@ public sealed class SqlUpgradeTests
             await cluster.RestartAsync(node, build);
             clients.Use(node, await cluster[node].FindPostgresPortAsync());
             await clients.WaitForPaymentsAsync(Payments);
+            if (build != release)
+                await cluster.UntilAsync(node, static report => report.Problems.Count == 0, "is healthy, as a rollout expects");
         }
 
         Task MigrateAsync(string node, string sql) => MixedCluster.UntilAsync(

@@ -41,28 +41,28 @@ public sealed class WayBackTests
         }
     }
 
-    [TestCase(nameof(Build.Released))]
-    [TestCase(nameof(Build.SqlRelease))]
-    public async Task A_member_of_an_upgraded_cluster_can_be_downgraded_or_is_refused(string release)
+    [Test]
+    public async Task A_member_of_an_upgraded_cluster_can_be_downgraded_until_the_upgrade_is_finished(
+        [Values(nameof(Build.Released), nameof(Build.SqlRelease), nameof(Build.Release03))] string name)
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(
-            ("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present));
-        await cluster.WorkAsync("n1");
-        await cluster.WorkAsync("n3");
-        await cluster.WaitForWorkAsync(Operations);
-        await cluster.StopAsync("n3");
-        Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n3"));
-        cluster.Start("n3", Enum.Parse<Build>(release));
-        if (await IsReadyAsync(cluster["n3"], cluster.DirectoryOf("n3"), before))
+        Build release = Enum.Parse<Build>(name);
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", release), ("n2", release), ("n3", release));
+        foreach ((string node, Build build) in ((string, Build)[])
+            [("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present), ("n3", release), ("n3", Build.Present)])
         {
-            await cluster.WorkAsync("n3");
+            await cluster.StopAsync(node);
+            await cluster.RestartAsync(node, build);
+            await cluster.WorkAsync(node);
             await cluster.WaitForWorkAsync(Operations);
         }
-        else
-        {
-            await cluster.RestartAsync("n3", Build.Present);
-        }
 
+        await MixedCluster.UntilAsync(() => cluster["n3"].AskAsync<bool>("finish"), "the upgrade is finished");
+        await cluster.StopAsync("n3");
+        Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n3"));
+        cluster.Start("n3", release);
+        Assert.That(await IsReadyAsync(cluster["n3"], cluster.DirectoryOf("n3"), before), Is.False);
+        await cluster.StopAsync("n3", isKilled: true);
+        await cluster.RestartAsync("n3", Build.Present);
         await cluster.VerifyAsync();
     }
 
