@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Admin;
 [Parallelizable(ParallelScope.All)]
 internal sealed class ClientStoreBackupTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_backup_to_a_store_of_the_admin_client_can_be_restored()
     {
@@ -32,6 +33,7 @@ internal sealed class ClientStoreBackupTests
             () => admin.RestoreAsync(store, new RestoreOptions { Chain = "nightly" }), "it is not empty");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Store_errors_are_reported_to_the_client_and_the_node_continues()
     {

@@ -25,6 +25,7 @@ public sealed class ClusterRecoveryTests
         ElectionTimeout = TimeSpan.FromMilliseconds(500),
     };
 
+    [Category("Slow")]
     [Test]
     public async Task An_update_that_one_survivor_has_missed_is_left_out_whole()
     {
@@ -99,6 +100,7 @@ public sealed class ClusterRecoveryTests
             !cluster[node].Node.Replicas.Any(replica => replica.AppliedShape.Contains(Encoding.UTF8.GetBytes(key))));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_single_directory_that_has_part_of_a_transaction_is_cut_before_it()
     {
@@ -121,6 +123,7 @@ public sealed class ClusterRecoveryTests
         Assert.That(run.Code, Is.EqualTo(run.Error.Contains("are missing", StringComparison.Ordinal) ? 1 : 0), run.Error);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Shards_whose_histories_do_not_overlap_are_reported()
     {
@@ -163,6 +166,7 @@ public sealed class ClusterRecoveryTests
     }
 
     /// <summary><c>SHARDFORGE_SEEDS=20</c> runs that many seeds, and recovers from every pair of nodes.</summary>
+    [Category("Slow")]
     [Test]
     public async Task Transfers_come_back_whole_or_the_missing_shards_are_named()
     {

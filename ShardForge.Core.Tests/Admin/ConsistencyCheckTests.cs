@@ -86,6 +86,7 @@ public sealed class ConsistencyCheckTests
             [.. values.Select(static value => value is { } n ? SqlValue.From((long)n) : SqlValue.Null)];
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Constraints_that_rows_need_not_satisfy_are_listed_instead_of_reported()
     {

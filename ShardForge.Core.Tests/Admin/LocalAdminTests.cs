@@ -157,6 +157,7 @@ public sealed class LocalAdminTests
         Assert.That((await admin.GetStatusAsync()).Node, Is.EqualTo("n1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Stalled_or_disconnected_clients_block_neither_other_clients_nor_shutdown()
     {

@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Admin;
 /// <summary>Tests the readings of nodes and shards in the overview.</summary>
 public sealed class OverviewTests
 {
+    [Category("Slow")]
     [Test]
     public async Task Every_node_reports_its_resources_and_the_load_of_its_shards()
     {

@@ -77,6 +77,7 @@ public sealed class RemoteAdminTests
             Throws.InstanceOf<PeerRefusedException>().With.Message.Contain("AdminCertificates"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Any_node_reports_cluster_status_moves_a_leader_and_removes_a_node()
     {

@@ -64,6 +64,7 @@ public sealed class SqlLockListTests
             + (one.IsAwaited ? " awaited" : "") + (one.IsWaiting ? $" waits for {NamesOf(one.WaitsFor)}" : "");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_commands_show_a_waiter_behind_a_transaction_with_more_rows_than_are_listed()
     {
@@ -95,6 +96,7 @@ public sealed class SqlLockListTests
             .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => line.Split('\t'))];
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_is_cut_off_still_lists_the_locks_of_its_own_sessions()
     {

@@ -51,6 +51,7 @@ public sealed class StoppedNodeTests
         Assert.That(after.Where(file => !before[file.Key].AsSpan().SequenceEqual(file.Value)).Select(static file => file.Key), Is.Empty);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Corruption_is_reported_and_intact_data_is_salvaged_into_a_directory_that_opens()
     {

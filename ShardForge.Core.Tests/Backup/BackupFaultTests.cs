@@ -21,6 +21,7 @@ public sealed class BackupFaultTests
 
     private static int Rounds => ReadNumber("SHARDFORGE_BACKUP_ROUNDS") ?? 2;
 
+    [Category("Slow")]
     [Test]
     public async Task Every_backup_has_consistent_sums_while_nodes_die_and_shards_split()
     {
@@ -57,6 +58,7 @@ public sealed class BackupFaultTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_store_with_failures_and_torn_writes_yields_complete_backups_or_none()
     {
@@ -88,6 +90,7 @@ public sealed class BackupFaultTests
         await AssertRestoresAsync(store, "c", expected);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_chain_of_incremental_backups_has_the_same_content_as_a_full_backup()
     {
@@ -157,6 +160,7 @@ public sealed class BackupFaultTests
             await AssertRestoresAsync(store, "c", state, at);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_archive_stopped_while_a_dead_node_holds_the_lease_uploads_its_pending_changes()
     {

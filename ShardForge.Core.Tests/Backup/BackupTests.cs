@@ -16,6 +16,7 @@ public sealed class BackupTests
 
     private ShardForgeConfig Config => new() { StorageEngine = Engine };
 
+    [Category("Slow")]
     [Test]
     public async Task A_backup_restores_into_a_cluster_with_different_shards_nodes_and_engine()
     {
@@ -44,6 +45,7 @@ public sealed class BackupTests
         Assert.That((await Backups.VerifyAsync(store, "nightly", BackupCheck.Restore)).Problems, Is.Empty);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Incremental_backups_carry_deletes_and_expiry_and_equal_a_full_backup()
     {
@@ -88,6 +90,7 @@ public sealed class BackupTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_encrypted_backup_reveals_its_time_but_not_its_content()
     {
@@ -113,6 +116,7 @@ public sealed class BackupTests
         Assert.That(await target.GetStringAsync("secretkey"), Is.EqualTo("secretvalue"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Every_corrupt_byte_of_a_backup_is_detected()
     {
@@ -146,6 +150,7 @@ public sealed class BackupTests
         Assert.That((await Backups.VerifyAsync(store, "c")).Problems, Is.Empty);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_archive_allows_point_in_time_recovery_to_any_time_since_the_last_backup()
     {

@@ -97,6 +97,7 @@ public sealed class BrokenChainTests
         Assert.That(await RestoreAsync(store), Is.EqualTo("4"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_restore_uses_the_archive_to_bypass_a_broken_backup()
     {
@@ -118,6 +119,7 @@ public sealed class BrokenChainTests
         Assert.That(archive.Problem, Does.Contain("no backup"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_encrypted_chain_accepts_nothing_without_its_key()
     {
@@ -141,6 +143,7 @@ public sealed class BrokenChainTests
         Assert.That(await Backups.PruneAsync(store, "c", s_one with { Encryption = s_right }), Is.Zero, "the last one that it opens stays");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_running_archive_stops_when_the_chain_gets_a_key()
     {
@@ -225,6 +228,7 @@ public sealed class BrokenChainTests
     }
 
     // Written by version 0.2.0: the directory of a node, and the chains that the assertions describe.
+    [Category("Slow")]
     [Test]
     public async Task Chains_of_the_last_release_can_be_verified_restored_and_continued()
     {

@@ -12,6 +12,7 @@ public sealed class ChainTests
 {
     private static readonly string s_cluster = new('a', 32), s_other = new('b', 32);
 
+    [Category("Slow")]
     [Test]
     public async Task An_incremental_backup_needs_a_base_with_the_same_range_and_key()
     {

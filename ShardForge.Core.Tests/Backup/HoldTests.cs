@@ -29,6 +29,7 @@ public sealed class HoldTests
         Assert.That((limit, held.TombstoneLimitAt(limit)), Is.EqualTo((new Timestamp(50), new Timestamp(20))));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R54_R56_Held_history_is_readable_and_an_expired_hold_is_not_renewed()
     {
@@ -78,6 +79,7 @@ public sealed class HoldTests
         }
     }
 
+    [Category("Slow")]
     [TestCase("lsm")]
     [TestCase("memory")]
     public async Task R55_An_incremental_backup_long_after_the_last_one_still_includes_deletes(string engine)

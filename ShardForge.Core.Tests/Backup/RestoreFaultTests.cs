@@ -48,6 +48,7 @@ public sealed class RestoreFaultTests
         Assert.That(await ScanAsync(cluster[2], KeyRange.All), Is.EqualTo(saved));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_restore_that_fills_the_disk_reports_it_and_resumes_when_space_is_freed()
     {

@@ -14,6 +14,7 @@ public sealed class ResumeTests
 {
     private static readonly BackupOptions s_small = new() { Chain = "c", TableBytesMax = 4_000 };
 
+    [Category("Slow")]
     [TestCase(false)]
     [TestCase(true)]
     public async Task An_interrupted_backup_resumes_where_it_stopped(bool isEncrypted)

@@ -57,6 +57,7 @@ public sealed class ScheduledBackupTests
         Assert.That(status.Error, Does.Contain("Any time from"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Another_node_takes_over_when_the_one_that_is_making_a_backup_dies()
     {
@@ -91,6 +92,7 @@ public sealed class ScheduledBackupTests
             cluster[(dead + 1) % 3], static overview => overview is { Backups.Count: > 0, RunningOn: null, Problems: [] }, "the takeover");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_failing_store_is_reported_until_it_works_again_and_old_backups_are_pruned()
     {

@@ -58,6 +58,7 @@ public sealed class BackupToolTests
         Assert.That(Text(await restored.GetAsync("order/1")), Is.EqualTo("a"), "what came after the backup is in the archive");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_archive_that_ended_with_its_node_is_reported_until_it_is_started_or_stopped()
     {
@@ -88,6 +89,7 @@ public sealed class BackupToolTests
             db.GetStatus().ProblemDetails.Count(static problem => problem.Kind == HealthProblemKinds.ArchiveStopped);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_foreground_archive_continues_after_a_restart_of_its_node()
     {

@@ -144,6 +144,7 @@ public sealed class ToolTests
             Assert.That(await ToolRun.ReadAsync("completion", shell), Does.Contain("[suggest:"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_command_run_as_a_process_returns_its_exit_code()
     {

@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class ChangeFeedFaultTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_feed_continues_across_leader_failures_without_gaps_or_duplicates()
     {
@@ -117,6 +118,7 @@ public sealed class ChangeFeedFaultTests
             Is.EqualTo(Enumerable.Range(0, 20).Select(static i => $"{i}")));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Without_a_majority_MoveNext_fails_with_a_typed_error_within_its_timeout()
     {
@@ -134,6 +136,7 @@ public sealed class ChangeFeedFaultTests
         Assert.That(error!.IsTransient);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Locks_left_by_a_dead_process_delay_the_feed_until_they_are_resolved()
     {
@@ -171,6 +174,7 @@ public sealed class ChangeFeedFaultTests
 
     // A consumer stores its count in the cluster together with its position. It is repeatedly abandoned with commits in doubt, and each
     // change must still count once.
+    [Category("Slow")]
     [Test]
     public async Task An_effect_committed_together_with_the_position_happens_exactly_once()
     {

@@ -59,6 +59,7 @@ public sealed class ChangeFeedTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_feed_replayed_into_a_map_equals_a_scan_at_its_position()
     {

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class ClockJumpTests
 {
+    [Category("Slow")]
     [Test]
     public async Task R01_Timestamps_increase_on_every_node_across_clock_jumps_and_leadership_transfers()
     {

@@ -36,6 +36,7 @@ public sealed class ClusterSecretTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Running_cluster_adopts_a_secret_in_a_rolling_restart()
     {

@@ -53,6 +53,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_snapshot_sees_all_of_a_transaction_or_nothing()
     {
@@ -90,6 +91,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
         await reader;
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Transfers_preserve_the_total_balance([Values] IsolationLevel isolation)
     {

@@ -13,6 +13,7 @@ public sealed class FormationTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(60);
 
+    [Category("Slow")]
     [Test]
     public async Task Three_nodes_form_one_cluster_and_reconnect_after_a_restart()
     {
@@ -64,6 +65,7 @@ public sealed class FormationTests
         Assert.That(alone.GetStatus().IsReady, Is.False);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_cancelled_wait_for_readiness_leaves_port_and_directory_free()
     {
@@ -77,6 +79,7 @@ public sealed class FormationTests
         await nodes.WaitUntilReadyAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R37_A_node_that_lost_its_directory_forms_no_new_cluster_and_rejoins_the_old_one()
     {
@@ -97,6 +100,7 @@ public sealed class FormationTests
         Assert.That(log.Errors, Is.Empty);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R38_A_second_node_with_the_id_of_a_running_one_is_refused()
     {
@@ -119,6 +123,7 @@ public sealed class FormationTests
         await nodes[2].PutAsync(Bytes("k"), Bytes("v"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_moved_to_another_address_is_found_there()
     {
@@ -141,6 +146,7 @@ public sealed class FormationTests
         Assert.That(Text(await nodes[0].GetAsync(Bytes("k"))), Is.EqualTo("v"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_changed_address_while_lagging_is_found_without_the_third_node()
     {
@@ -167,6 +173,7 @@ public sealed class FormationTests
         Assert.That(Text(await again.GetAsync(Bytes("7"))), Is.EqualTo("v"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Nodes_that_all_changed_address_find_each_other_through_their_settings([Values] bool hasJoined)
     {
@@ -197,6 +204,7 @@ public sealed class FormationTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Nodes_that_do_not_trust_each_other_report_it_in_the_wait_for_readiness([Values] bool hasTls)
     {
@@ -237,6 +245,7 @@ public sealed class FormationTests
         Assert.That(error!.Setting, Is.EqualTo("ClusterName"), error.Message);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_joins_reads_and_writes_through_the_others()
     {
@@ -261,6 +270,7 @@ public sealed class FormationTests
         Assert.That(await ScanAsync(nodes[2], KeyRange.All), Is.EqualTo(new[] { "j=w", "k=v" }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_stale_copy_of_a_data_directory_is_detected_and_does_not_participate()
     {
@@ -286,6 +296,7 @@ public sealed class FormationTests
         Assert.That(Text(await nodes[0].GetAsync(Bytes("k"))), Is.EqualTo("1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R38_A_copy_that_lacks_one_write_is_detected_and_does_not_participate([Values] bool whileRunning)
     {
@@ -319,6 +330,7 @@ public sealed class FormationTests
         Assert.That(Text(await nodes[0].GetAsync(Bytes("k"))), Is.EqualTo("v"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R38_A_copy_with_the_same_run_count_is_detected_by_its_log_end_even_after_a_full_restart()
     {
@@ -346,6 +358,7 @@ public sealed class FormationTests
         Assert.That((await again[0].GetAsync(Bytes("39")))!, Has.Length.EqualTo(64 * 1024));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R38_A_node_killed_after_reporting_its_log_end_participates_again()
     {

@@ -114,6 +114,7 @@ public sealed class GetManyTests
         Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetManyAsync([Bytes("a")]));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Without_a_majority_GetMany_fails_with_a_typed_error_within_its_timeout()
     {

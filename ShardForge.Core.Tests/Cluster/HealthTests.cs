@@ -21,6 +21,7 @@ public sealed class HealthTests
 {
     private const long MiB = 1024 * 1024;
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_with_a_full_disk_hands_over_its_leaders_while_clients_go_on_and_takes_them_back()
     {
@@ -185,6 +186,7 @@ public sealed class HealthTests
                 && (await CheckAsync(cluster[2])).Status == HealthStatus.Healthy, "it is ready again");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_replica_on_a_hanging_disk_lags_until_the_disk_answers()
     {

@@ -68,6 +68,7 @@ public sealed class MembershipTests
         await writer.CheckAsync(2);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_permanently_down_node_can_be_removed()
     {
@@ -87,6 +88,7 @@ public sealed class MembershipTests
         await writer.CheckAsync(1);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_can_remove_itself()
     {
@@ -105,6 +107,7 @@ public sealed class MembershipTests
         await cluster[0].PutAsync(Bytes("k"), Bytes("v"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R38_A_wiped_node_rejoins_under_its_own_id([Values(0, 2)] int victim)
     {
@@ -128,6 +131,7 @@ public sealed class MembershipTests
         await writer.CheckAsync(victim);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_rolling_restart_under_load_fails_no_call()
     {

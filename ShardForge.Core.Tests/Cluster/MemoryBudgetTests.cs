@@ -139,6 +139,7 @@ public sealed class MemoryBudgetTests
         Assert.That(error.Limit, Is.EqualTo(nameof(Limits.TransactionBytesMax)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Statements_beyond_their_share_spill_or_fail_with_53200_and_the_node_goes_on()
     {

@@ -115,6 +115,7 @@ public sealed class NamespaceTests
         Assert.That(outside, Is.EqualTo(new[] { neighbour }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Rows_move_with_a_split_and_their_leftovers_are_dropped([Values("lsm", "memory")] string engine)
     {
@@ -217,6 +218,7 @@ public sealed class NamespaceTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Rows_survive_kills_and_reach_a_new_replica()
     {

@@ -11,6 +11,7 @@ public sealed class NearestReadTests
 {
     private static readonly TimeSpan s_long = TimeSpan.FromMinutes(2);
 
+    [Category("Slow")]
     [Test]
     public async Task Within_the_staleness_bound_a_partitioned_node_serves_nearest_reads_and_no_others()
     {

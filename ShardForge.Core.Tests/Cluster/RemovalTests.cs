@@ -75,6 +75,7 @@ public sealed class RemovalTests
         await writer.CheckAsync(0);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_joining_node_replaces_the_one_that_is_down()
     {

@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class SettingsTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_setting_change_applies_on_all_nodes_and_survives_a_restart()
     {
@@ -93,6 +94,7 @@ public sealed class SettingsTests
         await UntilAsync(() => node.GetStatus().Shards.Count > 1, "the shard is split");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_drained_node_leads_no_shard_until_the_drain_is_lifted()
     {

@@ -95,6 +95,7 @@ public sealed class SingleNodeTests
         static long MemtableBytes(ShardForgeCluster node) => node.Node.Replicas.Single().EngineStatistics!.MemtableBytes;
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R28_Old_versions_of_an_idle_shard_are_removed_from_disk()
     {
@@ -364,6 +365,7 @@ public sealed class SingleNodeTests
         Assert.That((error!.Limit, error.Maximum, error.Actual), Is.EqualTo(("ValueBytesMax", 10L, 13L)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_largest_key_and_value_can_be_stored()
     {

@@ -47,6 +47,7 @@ public sealed class SplitTests
         }
     }
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Engines))]
     public async Task Both_halves_of_a_split_recover_after_all_nodes_were_killed(string engine)
     {
@@ -67,6 +68,7 @@ public sealed class SplitTests
         Assert.That(cluster[1].GetStatus().Shards.Select(static shard => shard.ShardId), Is.EqualTo(new[] { 1, child, grandchild }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_open_scan_continues_over_both_halves_at_its_snapshot([Values] bool reverse)
     {
@@ -124,6 +126,7 @@ public sealed class SplitTests
         Assert.That(await ScanAsync(cluster[1], KeyRange.All), Is.EqualTo(Enumerable.Range(0, 20).Select(static i => $"k{i:D2}=1")));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_serializable_scan_from_before_the_split_detects_writes_to_the_new_shard()
     {
@@ -140,6 +143,7 @@ public sealed class SplitTests
         Assert.That(async () => await transaction.CommitAsync(), Throws.InstanceOf<TransactionConflictException>());
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_open_watch_sees_every_change_once_and_in_order()
     {
@@ -182,6 +186,7 @@ public sealed class SplitTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_was_down_during_the_split_receives_the_new_shard_on_restart([Values] bool replays)
     {
@@ -217,6 +222,7 @@ public sealed class SplitTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Leftovers_of_an_unfinished_split_are_not_mistaken_for_the_new_shard()
     {
@@ -254,6 +260,7 @@ public sealed class SplitTests
             .Single(replica => replica.NodeId == config.NodeId).Replica.ToString();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_joins_after_a_split_gets_replicas_of_both_halves()
     {
@@ -293,6 +300,7 @@ public sealed class SplitTests
     private static IEnumerable<int> Seeds() =>
         Enumerable.Range(1, int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS"), out int many) ? many : 3);
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Seeds))]
     public async Task A_split_survives_a_power_cut_at_any_point(int seed)
     {
@@ -371,6 +379,7 @@ public sealed class SplitTests
             Assert.That(Text(await node.GetAsync(Bytes($"k{i:D2}"))), Is.EqualTo($"{i}"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_impossible_split_is_refused()
     {

@@ -69,6 +69,7 @@ public sealed class TestClusterTests
             Assert.That(await ScanAsync(cluster[node], KeyRange.All), Has.Count.EqualTo(6));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Killing_all_nodes_at_once_loses_no_acknowledged_write(
         [Values("lsm", "sqlite", "memory")] string engine, [Values] bool powerCut)
@@ -104,6 +105,7 @@ public sealed class TestClusterTests
             Assert.That(Text(await cluster[i % 3].GetAsync(Bytes($"k{i:D5}"))), Is.EqualTo($"v{i}"), $"write {i} of {acknowledged}");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_partitioned_node_refuses_calls_and_the_others_continue()
     {
@@ -176,6 +178,7 @@ public sealed class TestClusterTests
         Assert.That(await ScanAsync(cluster[0], KeyRange.All), Has.Count.EqualTo(5));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Links_slower_than_the_usual_election_timeout_still_carry_elections_and_writes()
     {

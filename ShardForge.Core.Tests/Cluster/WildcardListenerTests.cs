@@ -14,6 +14,7 @@ public sealed class WildcardListenerTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(60);
 
+    [Category("Slow")]
     [Test]
     public async Task Joining_nodes_are_dialled_at_the_address_they_connect_from([Values] bool isFounderToo)
     {

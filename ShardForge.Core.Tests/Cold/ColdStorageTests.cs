@@ -137,6 +137,7 @@ public sealed class ColdStorageTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_rows_and_indexes_of_tables_become_cold()
     {
@@ -298,6 +299,7 @@ public sealed class ColdStorageTests
         Assert.That((await db.Admin.VerifyAsync()).Damage, Has.One.Items);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_snapshot_carries_the_real_bytes()
     {

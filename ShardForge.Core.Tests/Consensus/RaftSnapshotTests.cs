@@ -247,6 +247,7 @@ internal sealed class RaftSnapshotTests
         Assert.That(group.Machine(away).Commands, Has.Count.EqualTo(51));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R30_a_snapshot_in_transfer_retains_a_bounded_part_of_the_log()
     {

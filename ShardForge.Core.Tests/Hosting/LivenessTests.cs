@@ -37,6 +37,7 @@ public sealed class LivenessTests
         await host.StopAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_whose_log_has_failed_or_that_was_stopped_is_not_alive()
     {

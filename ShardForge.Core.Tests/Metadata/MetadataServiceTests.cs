@@ -89,6 +89,7 @@ internal sealed class MetadataServiceTests
     }
 
     // The leader hears from the node only through another node, and for longer than the timeout for silent nodes.
+    [Category("Slow")]
     [Test]
     public async Task R28_a_snapshot_retains_history_although_the_link_to_the_oracle_is_broken_one_way()
     {

@@ -107,6 +107,7 @@ internal sealed class VacantRangeTests
         Assert.That(Scan(engine, vacant.Ranges, 20, reverse: false, out _), Is.EqualTo(new[] { 500 }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_scan_racing_the_end_of_a_survey_sees_the_values_written_during_it()
     {

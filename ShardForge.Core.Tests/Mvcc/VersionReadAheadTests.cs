@@ -18,6 +18,7 @@ internal sealed class VersionReadAheadTests
     [TearDown]
     public void DeleteFolder() => _folder.Delete(recursive: true);
 
+    [Category("Slow")]
     [Test]
     public async Task A_scan_returns_the_same_rows_however_versions_are_laid_out_in_blocks_and_SSTables([Range(1, 24)] int seed)
     {

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Processes;
 [Category("Processes")]
 internal sealed class DescriptorTests
 {
+    [Category("Slow")]
     [Test]
     [Platform("Linux")]
     public async Task Threads_start_and_the_node_continues_though_the_process_has_used_up_its_descriptors()

@@ -12,6 +12,7 @@ internal sealed class ShardReplicaConcurrencyTests
 {
     private const int WorkerCount = 8, OperationCount = 300;
 
+    [Category("Slow")]
     [Test]
     public async Task Compare_and_set_increments_are_neither_lost_nor_applied_twice()
     {
@@ -33,6 +34,7 @@ internal sealed class ShardReplicaConcurrencyTests
         Assert.That(Text((await shard.Leader.ExecuteAsync(Get("counter"), CancellationToken.None)).Value), Is.EqualTo($"{done.Sum()}"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_snapshot_sees_batches_atomically_and_each_reader_sees_them_in_order()
     {

@@ -55,6 +55,7 @@ internal sealed class StorageWriterTests
         await writer.RunAsync(static () => { }, CancellationToken.None);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_full_queue_rejects_writes()
     {

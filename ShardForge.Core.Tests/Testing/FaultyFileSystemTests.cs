@@ -31,6 +31,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
         });
     }
 
+    [Category("Slow")]
     [Test]
     public void Fsynced_data_in_the_successor_of_a_file_with_unsynced_bytes_survives()
     {

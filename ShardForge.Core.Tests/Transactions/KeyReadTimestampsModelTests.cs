@@ -5,6 +5,7 @@ namespace ShardForge.Tests.Transactions;
 
 internal sealed class KeyReadTimestampsModelTests
 {
+    [Category("Slow")]
     [Test]
     public void Keys_keep_their_first_read_timestamp_in_any_order([Values(10, 5_000)] int count, [Values(0, 5, 100)] int strayPercent)
     {

@@ -104,6 +104,7 @@ internal sealed class TransactionUpkeepTests
 
     // There are more records than one scan returns. The clock advances by only one round, because records left for the next round would
     // pile up.
+    [Category("Slow")]
     [Test]
     public async Task R18_One_round_removes_all_records_whose_horizon_has_passed()
     {

@@ -195,6 +195,7 @@ public sealed class DirectoryTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_only_copy_on_a_vanished_disk_waits_for_it_while_the_other_shards_serve()
     {

@@ -42,6 +42,7 @@ public sealed class SelfRepairTests
         await cluster[0].CheckFilledAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_disk_that_returns_loses_its_outdated_copies_and_gets_replicas_again()
     {
@@ -61,6 +62,7 @@ public sealed class SelfRepairTests
         await cluster[0].CheckFilledAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R65_Replicas_without_their_state_form_no_majority_and_one_intact_replica_restores_them()
     {
@@ -109,6 +111,7 @@ public sealed class SelfRepairTests
         await CheckEqualAsync(cluster, 0);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R26_A_rebuilt_replica_reads_the_newest_version_of_a_key_whose_versions_fill_several_memtables()
     {
@@ -172,6 +175,7 @@ public sealed class SelfRepairTests
         await CheckEqualAsync(cluster, 0);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R66_Replicas_are_equal_across_engines_and_collections_and_the_one_that_differs_is_named()
     {
@@ -245,6 +249,7 @@ public sealed class SelfRepairTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R66_Two_replicas_that_differ_are_both_kept_until_a_third_decides()
     {

@@ -17,6 +17,7 @@ public sealed class LogCrashTests
         RetainedBytesMax = 128 * 1024,
     };
 
+    [Category("Slow")]
     [Test]
     public async Task A_power_cut_at_any_operation_loses_nothing_acknowledged_and_changes_no_vote([Values(1, 2, 3)] int seed)
     {
@@ -27,6 +28,7 @@ public sealed class LogCrashTests
             await RunAsync(seed, steps, n + 1, FileFault.PowerOff);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_failure_of_any_operation_stops_the_log_or_is_harmless([Values] bool cutsPower)
     {
@@ -36,6 +38,7 @@ public sealed class LogCrashTests
             await RunAsync(4, steps, n, n % 4 == 0 ? FileFault.Denied : FileFault.Error, cutsPower);
     }
 
+    [Category("Slow")]
     [Test]
     public void Random_calls_reopens_and_crashes_agree_with_the_model()
     {

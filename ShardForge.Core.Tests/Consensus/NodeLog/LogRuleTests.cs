@@ -580,6 +580,7 @@ public sealed class LogRuleTests
         await fixture.DisposeAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Every_flipped_byte_is_detected_or_harmless()
     {

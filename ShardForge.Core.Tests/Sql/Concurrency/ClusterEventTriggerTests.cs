@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>Event triggers beside other sessions.</summary>
 public sealed class ClusterEventTriggerTests
 {
+    [Category("Slow")]
     [Test]
     public async Task DDL_that_waits_for_a_lock_on_another_node_is_logged_once_and_without_the_changes_of_others()
     {

@@ -410,6 +410,7 @@ public sealed class ClusterLockTests
         Assert.That(await RaceAsync(path, "create table t (a int default nextval('s'))", "drop sequence s"), Is.EqualTo("2BP01"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_deadlock_is_found_between_two_nodes_whose_link_is_down()
     {

@@ -8,6 +8,7 @@ public sealed class LockManagerTests
 {
     private static readonly OperationId s_local = new(1, 1), s_remote = new(2, 1), s_other = new(1, 2);
 
+    [Category("Slow")]
     [Test]
     public async Task A_table_lock_that_is_not_renewed_expires_only_if_its_session_is_on_another_node()
     {

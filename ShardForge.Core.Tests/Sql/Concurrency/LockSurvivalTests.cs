@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 [Parallelizable(ParallelScope.All)]
 public sealed class LockSurvivalTests
 {
+    [Category("Slow")]
     [Test]
     public async Task Row_locks_and_their_queue_survive_a_leadership_transfer_and_a_split()
     {

@@ -14,6 +14,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
 {
     private const string Table = "create table t (id int primary key, code int unique check (code >= 0))";
 
+    [Category("Slow")]
     [TestCase("select", 1, 9, "23505")]
     [TestCase("select", 9, 1, "23505")]
     [TestCase("select", 9, -1, "23514")]

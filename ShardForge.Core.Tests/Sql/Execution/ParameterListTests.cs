@@ -29,6 +29,7 @@ public sealed class ParameterListTests
     [OneTimeTearDown]
     public async Task StopAsync() => await _node.DisposeAsync();
 
+    [Category("Slow")]
     [TestCase("id", "int")]
     [TestCase("id", "bigint")]
     [TestCase("id", "smallint")]

@@ -65,6 +65,7 @@ public sealed class RepeatedChangeTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task No_increment_is_lost_between_autocommit_statements_and_explicit_transactions()
     {

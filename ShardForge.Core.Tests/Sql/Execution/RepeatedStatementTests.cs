@@ -61,6 +61,7 @@ public sealed class RepeatedStatementTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_primary_key_lookup_sees_a_schema_change_while_other_sessions_on_its_node_load_the_catalog()
     {
@@ -145,6 +146,7 @@ public sealed class RepeatedStatementTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_frequently_searched_index_finds_both_old_and_new_rows()
     {
@@ -233,6 +235,7 @@ public sealed class RepeatedStatementTests
         Assert.That(await SqlAnswers.AnswerAsync(connection, "select id from t where code >= 288 order by 1"), Is.EqualTo("id integer\n288\n289"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_load_that_lost_its_locks_fails_if_another_transaction_inserted_one_of_its_keys()
     {

@@ -36,6 +36,7 @@ public sealed class RowChangeTests
         await CompareWithNewTextsAsync(one, seed, count: 700);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_repeated_statement_matches_a_newly_planned_one_when_catalog_and_timestamps_are_remote()
     {
@@ -48,6 +49,7 @@ public sealed class RowChangeTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task On_every_node_DML_in_a_transaction_sees_commits_made_since_the_transaction_began()
     {
@@ -282,6 +284,7 @@ public sealed class RowChangeTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task No_update_is_lost_in_a_long_lock_queue_for_one_row([Values(1, 3)] int nodes)
     {

@@ -21,6 +21,7 @@ public sealed class RowSorterTests
         (SqlTypes.Char, []),
     ];
 
+    [Category("Slow")]
     [Test]
     public void The_sorter_matches_a_stable_comparison_sort([Range(1, 3)] int seed)
     {

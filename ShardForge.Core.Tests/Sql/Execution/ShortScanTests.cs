@@ -35,6 +35,7 @@ public sealed class ShortScanTests
     private static IEnumerable<int> Seeds() => Enumerable.Range(1,
         int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS") ?? "1", CultureInfo.InvariantCulture));
 
+    [Category("Slow")]
     [Test]
     public async Task Repeated_query_sees_every_kind_of_write([Range(0, 8)] int number, [ValueSource(nameof(Seeds))] int seed)
     {
@@ -69,6 +70,7 @@ public sealed class ShortScanTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Readers_see_each_commit_whole_and_as_soon_as_it_is_acknowledged([Values] bool reverse)
     {
@@ -167,6 +169,7 @@ public sealed class ShortScanTests
         await AssertEachUpdateIsSeenAsync(node, reader);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Writes_to_a_shard_whose_leadership_moved_to_another_node_are_seen()
     {

@@ -5,6 +5,7 @@ namespace ShardForge.Tests.Sql.Execution;
 /// <summary>Tests deep plans in a function that is computed in place, which must not block a thread for each call.</summary>
 public sealed class SynchronousPlanTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_recursion_through_a_deep_plan_returns_its_result_or_ends_at_the_stack_limit()
     {

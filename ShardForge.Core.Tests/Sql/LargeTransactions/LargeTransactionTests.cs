@@ -17,6 +17,7 @@ public sealed class LargeTransactionTests
 {
     private const string Sum = "select count(*), sum(v) from t";
 
+    [Category("Slow")]
     [Test]
     public async Task A_transaction_writes_more_than_the_limit_of_keys_and_values()
     {
@@ -30,6 +31,7 @@ public sealed class LargeTransactionTests
         Assert.That(await cluster[0].RunAsync("select sum(length(note)) from t"), Is.EqualTo("8000000"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Statements_whose_rows_exceed_work_mem_change_each_row_once()
     {

@@ -76,6 +76,7 @@ public sealed partial class BadInputTests
     }
 
     /// <summary>The text between two <c>‖</c> signs is repeated. Shallower nesting passes the parser and tests the later stages.</summary>
+    [Category("Slow")]
     [TestCase("select ‖(‖1‖)‖")]
     [TestCase("select random()‖ + 1‖")]
     [TestCase("select ‖not ‖random() > 1")]

@@ -139,6 +139,7 @@ public sealed class PlpgsqlTests
         Assert.That(await connection.RunAsync("select spin()").StateAsync(), Is.EqualTo("57014"));
     }
 
+    [Category("Slow")]
     [TestCase("volatile", "loop end loop")]
     [TestCase("volatile", "perform pg_sleep(1000)")]
     [TestCase("volatile", "insert into t values (2); perform spin()")]

@@ -58,6 +58,7 @@ public sealed class ReleasedSqlTests
         Assert.That(await node.RunAsync("insert into app.tree values (1, 2)").StateAsync(), Is.EqualTo("23503"));
     }
 
+    [Category("Slow")]
     [TestCase("create table u (id text default pg_current_xact_id()::text)", "0A000")]
     [TestCase("create table u (mac text check (mac::macaddr is not null))", "0A000")]
     [TestCase("create table u (body text check (length(to_tsvector('simple', body)) > 0))", "0A000")]

@@ -39,6 +39,7 @@ public sealed class ViewTextTests
     public async Task A_view_that_would_lose_something_is_shown_as_written(string query) =>
         Assert.That(await PrintAsync($"create view v as {query}", isPretty: false), Is.EqualTo($" {query};"));
 
+    [Category("Slow")]
     [TestCase("select t.*, count(*) from t left join c using (a) group by t.a")]
     [TestCase("select *, (a + b) * 2 as q from t where exists (select * from c) order by b")]
     [TestCase("select public.t.* from public.t where exists (select)")]

@@ -24,6 +24,7 @@ public sealed class GrowthTests
     [OneTimeTearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();
 
+    [Category("Slow")]
     [TestCase("do $$ declare a int[]; begin for i in 1..# loop a := a || i; end loop; end $$", 1_000)]
     [TestCase("do $$ declare a int[] := '{0}'; begin for i in 1..# loop a := array_append(a, a[cardinality(a)]); end loop; end $$", 1_000)]
     [TestCase("do $$ declare a int[]; begin for i in 1..# loop a := a || array[i, i]; end loop; end $$", 1_000)]

@@ -137,6 +137,7 @@ public sealed partial class PlanTests
         Assert.That(plan, Does.Match(@"Key Range Scan on skewed.*loops=\d\)"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Aggregate_that_exceeds_the_session_memory_limit_spills_or_is_refused()
     {
@@ -158,6 +159,7 @@ public sealed partial class PlanTests
     [GeneratedRegex(@"Seq Scan.*loops=(\d+)")]
     private static partial Regex FullScans();
 
+    [Category("Slow")]
     [TestCase("select *, to_jsonb(n), array[k, id], int4range(id, null), id * interval '1 day', row(n, k) from b offset 0")]
     [TestCase("select distinct on (k) k, id from a order by k, id desc")]
     [TestCase("select k from a except all select k from b")]
@@ -229,6 +231,7 @@ public sealed partial class PlanTests
     public async Task Statement_is_cancelled_inside_a_slow_function_call(string query) =>
         Assert.That(await AskAsync("set statement_timeout = 100", $"select {query}"), Is.EqualTo("ERROR 57014"));
 
+    [Category("Slow")]
     [Test]
     public async Task Call_that_is_too_slow_for_constant_folding_is_evaluated_at_execution() =>
         Assert.That(await AskAsync("select regexp_count(repeat('ab', 500000), 'b')"), Does.EndWith("500000"));
@@ -259,6 +262,7 @@ public sealed partial class PlanTests
         Assert.That(await AskAsync(["begin", .. rounds, "select 1"]), Does.EndWith("\n1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Cursor_with_hold_keeps_its_rows_in_a_file()
     {

@@ -17,6 +17,7 @@ public sealed class CancellationTests
         "create function f0(x int) returns int immutable strict language sql as 'select x';"
         + "‖create function f#(x int) returns int immutable strict language sql as 'select f§(x) - f§(x)';‖", 40);
 
+    [Category("Slow")]
     [TestCase("select f40(a) from t", 0)]
     [TestCase("select f40(1)", 0)]
     [TestCase("create index on t (f40(a))", 0)]
@@ -77,6 +78,7 @@ public sealed class CancellationTests
         Assert.That(await StateAsync(() => command.PrepareAsync()), Is.EqualTo("57014"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Planning_is_stopped_by_a_cancel_request()
     {
@@ -95,6 +97,7 @@ public sealed class CancellationTests
     }
 
     /// <summary>In a naive planner, the time for each of these would double with each level.</summary>
+    [Category("Slow")]
     [TestCase("‖select a + a - a as a from (‖select a from t‖) s where a > 1‖", 40, 2)]
     [TestCase("with c0 as (table t)‖, c# as (table c§ union table c§)‖ select a from c# where a = 2", 40, 2)]
     [TestCase("with c0 as (table t)‖, c# as (select a from c§ x join c§ y using (a))‖ select max(a) from c#", 40, 2)]

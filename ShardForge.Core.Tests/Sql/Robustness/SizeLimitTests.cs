@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.Robustness;
 public sealed class SizeLimitTests
 {
     /// <summary>Each pattern has one item and then the repeated ones. The limits and SQLSTATEs are those of PostgreSQL.</summary>
+    [Category("Slow")]
     [TestCase("create table w (c0 int‖, c# int‖)", 1_600, "54011")]
     [TestCase("create table w (‖c# int, ‖check (true)); alter table w add c0 int", 1_600, "54011")]
     [TestCase("create table w as select 0 as c0‖, 0 as c#‖", 1_600, "54011")]

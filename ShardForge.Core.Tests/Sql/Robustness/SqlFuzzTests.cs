@@ -55,6 +55,7 @@ public sealed partial class SqlFuzzTests
         Assert.That(run.SucceededCount, Is.GreaterThan(run.Count / 5));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Functions_operators_and_casts_of_boundary_values_end_with_an_SQLSTATE()
     {

@@ -9,6 +9,7 @@ public sealed class StackDepthTests
 {
     private const int SmallStackBytes = 256 * 1024;
 
+    [Category("Slow")]
     [TestCase("create domain d as int; alter domain d add check (value::d > 0)", "select 5::d")]
     [TestCase("create domain d as int; create domain e as d; alter domain d add check (value::e > 0)", "select 5::d")]
     [TestCase("create domain d as int; alter domain d add check (array[value]::d[] is not null)", "select 5::d")]
@@ -54,6 +55,7 @@ public sealed class StackDepthTests
     }
 
     /// <summary>The last run finds a cached plan, so it reaches the executor without the checks of the planner.</summary>
+    [Category("Slow")]
     [TestCase("select a‖ + a‖ from t", 900)]
     [TestCase("select ‖coalesce(‖a‖, 1)‖ from t where ‖not ‖a > 0", 400)]
     [TestCase("select a from t‖ union all table t‖", 400)]

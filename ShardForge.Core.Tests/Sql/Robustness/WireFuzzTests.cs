@@ -40,6 +40,7 @@ public sealed partial class WireFuzzTests
         ],
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task Mutated_protocol_messages_cause_no_internal_error()
     {

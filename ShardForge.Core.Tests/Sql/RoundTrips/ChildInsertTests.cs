@@ -63,6 +63,7 @@ public sealed class ChildInsertTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R98_The_parents_are_free_for_every_node_when_the_insert_returns([Values("nowait", "skip locked")] string wait)
     {
@@ -86,6 +87,7 @@ public sealed class ChildInsertTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Deletes_of_parents_beside_inserts_of_children_neither_fail_nor_leave_orphans()
     {

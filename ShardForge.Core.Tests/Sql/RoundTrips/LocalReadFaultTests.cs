@@ -24,6 +24,7 @@ public sealed class LocalReadFaultTests
         ShardSplit,
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R81_No_node_uses_its_lease_after_the_catalog_version_was_written([Values] Fault fault)
     {

@@ -24,6 +24,7 @@ public sealed class CatalogVersionTests
 
     private const string Session = "set search_path = a, b; set role ann";
 
+    [Category("Slow")]
     [TestCase("select * from t", "create table a.t (other int); grant select on a.t to ann")]
     [TestCase("select * from t", "create view a.t as select 2 as two; grant select on a.t to ann")]
     [TestCase("select * from t", "alter table b.t add column more int")]
@@ -121,6 +122,7 @@ public sealed class CatalogVersionTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Every_node_has_the_catalog_that_a_new_node_would_load()
     {

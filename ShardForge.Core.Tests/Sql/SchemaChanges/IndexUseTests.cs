@@ -45,6 +45,7 @@ public sealed class IndexUseTests
         Assert.That(await node.RunAsync("create index on notes (n) with (placed_by = other)").StateAsync(), Is.EqualTo("22023"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_multi_page_index_on_an_idle_table_is_built_in_one_scan()
     {
@@ -69,6 +70,7 @@ public sealed class IndexUseTests
         await node.UntilSweptAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_index_scan_returns_rows_in_index_order_whatever_their_size(
         [Values(10, 30_000)] int bytes, [Values("index on t (a)", "unique index on t (a)")] string index)

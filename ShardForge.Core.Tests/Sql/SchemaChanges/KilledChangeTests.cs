@@ -48,6 +48,7 @@ public sealed class KilledChangeTests
         Assert.That(await cluster[2].RunAsync(s_changes[change].Proof), Is.EqualTo("t"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_was_presumed_dead_does_not_apply_its_statement()
     {
@@ -64,6 +65,7 @@ public sealed class KilledChangeTests
         Assert.That(await cluster[1].RunAsync(s_changes[1].Proof), Is.EqualTo("f"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_uncommitted_truncate_and_load_leaves_the_table_unchanged()
     {

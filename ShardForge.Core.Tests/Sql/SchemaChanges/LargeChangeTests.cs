@@ -86,6 +86,7 @@ public sealed class LargeChangeTests
         Assert.That(await node.RunAsync("alter table t add primary key (b)").StateAsync(), Is.EqualTo("23505"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_index_waits_for_a_slow_shard_as_long_as_other_statements_do()
     {

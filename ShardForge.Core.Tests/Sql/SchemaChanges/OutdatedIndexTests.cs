@@ -13,6 +13,7 @@ public sealed class OutdatedIndexTests
 {
     private const string Invalid = "select indexrelid::regclass::text from pg_index where not indisvalid order by 1";
 
+    [Category("Slow")]
     [Test]
     public async Task An_index_of_an_older_build_gives_no_wrong_answer_and_is_rebuilt()
     {
@@ -59,6 +60,7 @@ public sealed class OutdatedIndexTests
             Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned", "ascii" }));
     }
 
+    [Category("Slow")]
     [TestCase("id int primary key, name text collate \"de-x-icu\" constraint names unique")]
     [TestCase("id int unique, name text collate \"de-x-icu\" constraint names primary key")]
     public async Task An_index_of_another_collation_version_is_refused_by_name_until_it_is_rebuilt(string columns)

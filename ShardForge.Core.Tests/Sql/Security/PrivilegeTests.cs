@@ -51,6 +51,7 @@ public sealed class PrivilegeTests
         Assert.That(await first.AskAsync("set role kim").StateAsync(), Is.EqualTo("42501"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Privilege_changes_reach_open_transactions_on_other_nodes()
     {

@@ -45,6 +45,7 @@ public sealed class LeaseTests
         Assert.That(await cluster[1].RunAsync("select pg_try_advisory_lock(1)"), Is.EqualTo("t"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R72_a_partitioned_session_is_terminated_and_leaves_the_permanent_table_untouched()
     {
@@ -65,6 +66,7 @@ public sealed class LeaseTests
         Assert.That(await session.RunAsync("select count(*) from t"), Is.EqualTo("1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R72_a_node_without_a_majority_terminates_its_own_lock_holding_sessions()
     {

@@ -195,6 +195,7 @@ public sealed class SequenceTests
         Assert.That(await node.RunAsync(Next), Is.EqualTo("65"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R75_values_are_unique_and_ordered_through_partitions_leadership_transfers_splits_and_kills()
     {

@@ -18,6 +18,7 @@ public sealed class PrintedExpressionTests
         "(array[a, b])[2] + 1",
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task A_deparsed_condition_evaluates_like_the_original([Values] bool isPretty)
     {

@@ -122,6 +122,7 @@ public sealed class TextSearchTests
     public void A_binary_query_with_an_empty_lexeme_or_too_many_nodes_is_refused(string bytes, string state) => Assert.That(
         Assert.Throws<SqlException>(() => SqlTypes.TsQuery.Format.Read(Convert.FromHexString(bytes)))!.SqlState, Is.EqualTo(state));
 
+    [Category("Slow")]
     [Test]
     public void A_rewrite_that_is_too_large_is_refused_before_it_is_built()
     {

@@ -49,6 +49,7 @@ public sealed class AnswerTests
     }
 
     /// <summary>Arbitrary bytes from a client must decode to a value or raise a typed error.</summary>
+    [Category("Slow")]
     [Test]
     public void Corrupt_binary_values_raise_only_typed_errors()
     {

@@ -24,6 +24,7 @@ public sealed class BrokenClientTests
         Assert.That(await node.ExecuteAsync("delete from t"), Is.EqualTo(2));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task No_corrupt_byte_in_a_batch_causes_an_internal_error()
     {

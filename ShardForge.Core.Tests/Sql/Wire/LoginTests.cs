@@ -24,6 +24,7 @@ public sealed class LoginTests
     private static string StateOf(NpgsqlConnectionStringBuilder builder) =>
         Assert.ThrowsAsync<PostgresException>(() => AskAsync(builder))!.SqlState;
 
+    [Category("Slow")]
     [Test]
     public async Task A_password_is_required_and_a_wrong_one_reveals_nothing_about_the_user()
     {
@@ -105,6 +106,7 @@ public sealed class LoginTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Protocol_violations_do_not_affect_other_clients()
     {

@@ -32,6 +32,7 @@ public sealed class NotificationTests
         Assert.That(await waiting.StateAsync(), Is.EqualTo("57P03"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_listener_that_does_not_read_gets_an_error_for_the_lost_notifications()
     {
@@ -87,6 +88,7 @@ public sealed class NotificationTests
         Assert.That(heard, Is.EqualTo(["WARNING 25P01"]));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_long_block_reports_its_progress_before_it_ends([Values("commit", "rollback", "perform pg_sleep(0)")] string pause)
     {
@@ -137,6 +139,7 @@ public sealed class NotificationTests
         Assert.That(notices, Has.Count.EqualTo(1).And.All.StartWith(notice));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_client_that_reads_no_notices_loses_its_locks_at_the_statement_timeout()
     {

@@ -35,6 +35,7 @@ internal sealed unsafe class BlockTests
         }, iter: 2000);
     }
 
+    [Category("Slow")]
     [Test]
     public void Tag_lookups_match_a_sorted_list([Values(0, 1, 2)] int suffixBytes, [Values(1, 8)] int interval)
     {

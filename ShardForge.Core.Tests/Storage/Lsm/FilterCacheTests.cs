@@ -65,6 +65,7 @@ internal sealed class FilterCacheTests
         Assert.That(CountReadsOfAbsentKeys(table: 1, count: 100), Is.InRange(1, 5), "a dropped filter comes back");
     }
 
+    [Category("Slow")]
     [Test]
     public Task Lookups_are_right_while_other_threads_load_and_drop_filters() => Task.WhenAll(Enumerable.Range(0, 4).Select(thread =>
         Task.Run(() =>

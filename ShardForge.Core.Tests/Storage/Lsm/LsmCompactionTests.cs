@@ -92,6 +92,7 @@ internal sealed class LsmCompactionTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_range_compaction_reports_progress_and_rewrites_every_SSTable()
     {

@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 /// <summary>Compares iterators in both directions with a sorted map.</summary>
 internal sealed class LsmIteratorTests
 {
+    [Category("Slow")]
     [Test]
     public void Random_iterator_moves_match_a_sorted_map()
     {

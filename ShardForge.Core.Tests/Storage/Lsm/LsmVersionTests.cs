@@ -14,6 +14,7 @@ internal sealed class LsmVersionTests
 {
     private const int SuffixBytes = 8;
 
+    [Category("Slow")]
     [Test]
     public async Task R26_the_newest_version_at_or_below_is_found_at_every_level([Values(1, 2, 3)] int seed)
     {

@@ -43,6 +43,7 @@ public sealed class LsmVolumeTests
         await engine.DisposeAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Without_memory_mapping_flushed_writes_survive_power_cuts([Values("MacOS", "Windows")] string platform)
     {

@@ -13,6 +13,7 @@ internal sealed class RangeTombstoneSetTests
     private static readonly Gen<(int Start, int End)> s_range = Gen.Select(
         Gen.Int[0, KeyCount - 2], Gen.Int[1, KeyCount], (start, length) => (start, Math.Min(KeyCount, start + length)));
 
+    [Category("Slow")]
     [Test]
     public void Every_reader_finds_the_newest_tombstone_covering_a_key([Values] bool growing) => s_range.Array[0, 150].Sample(ranges =>
     {

@@ -40,6 +40,7 @@ internal sealed class WriteAheadLogTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public void The_log_survives_a_power_cut_at_every_operation()
     {

@@ -68,6 +68,7 @@ internal sealed class SqliteEngineTests
         Assert.That(reported, Is.GreaterThan(10));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_corrupt_row_is_detected_on_read_if_the_open_did_not_check([Values(1, 2)] int seed)
     {
@@ -183,6 +184,7 @@ internal sealed class SqliteEngineTests
         Assert.ThrowsAsync<CorruptionException>(() => OpenAndCloseAsync(whole));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task After_a_kill_at_any_point_the_durability_promise_matches_the_WAL_file()
     {
