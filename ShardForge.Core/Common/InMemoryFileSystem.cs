@@ -12,7 +12,7 @@ namespace ShardForge.Common;
 internal sealed class InMemoryFileSystem : IFileSystem
 {
     private readonly Lock _gate = new();
-    private readonly InMemoryDirectory _root = new();
+    private readonly Dictionary<string, InMemoryDirectory> _roots = new(StringComparer.OrdinalIgnoreCase);
     private readonly HashSet<string> _locks = new(StringComparer.Ordinal);
     private readonly InMemorySpace _space = new();
 
@@ -70,7 +70,7 @@ internal sealed class InMemoryFileSystem : IFileSystem
     {
         lock (_gate)
         {
-            InMemoryDirectory at = _root;
+            InMemoryDirectory at = RootLocked(FullPath(path));
             foreach (string name in NamesOf(FullPath(path)))
             {
                 if (at.Files.ContainsKey(name))
@@ -207,11 +207,17 @@ internal sealed class InMemoryFileSystem : IFileSystem
     private static string NameOf(string path) => System.IO.Path.GetFileName(FullPath(path));
 
     private static string[] NamesOf(string fullPath) =>
-        fullPath.Split(System.IO.Path.DirectorySeparatorChar, StringSplitOptions.RemoveEmptyEntries);
+        fullPath[RootOf(fullPath).Length..].Split(System.IO.Path.DirectorySeparatorChar, StringSplitOptions.RemoveEmptyEntries);
+
+    private static string RootOf(string fullPath) => System.IO.Path.GetPathRoot(fullPath) ?? "";
+
+    // Windows has a root for each drive and share. Like the one root of Unix, they exist without being created.
+    private InMemoryDirectory RootLocked(string fullPath) =>
+        System.Runtime.InteropServices.CollectionsMarshal.GetValueRefOrAddDefault(_roots, RootOf(fullPath), out _) ??= new();
 
     private bool TryFindLocked(string fullPath, [System.Diagnostics.CodeAnalysis.NotNullWhen(true)] out InMemoryDirectory? directory)
     {
-        directory = _root;
+        directory = RootLocked(fullPath);
         foreach (string name in NamesOf(fullPath))
         {
             if (!directory.Directories.TryGetValue(name, out directory))

@@ -98,7 +98,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
     public void Rename(string path, string newPath)
     {
         if (OperatingSystem.IsWindows())
-            Native.Move(path, newPath, replaces: true);
+            WindowsFiles.Move(path, newPath, replaces: true);
         else
             File.Move(path, newPath, overwrite: true);
     }
@@ -106,7 +106,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
     public void RenameDirectory(string path, string newPath)
     {
         if (OperatingSystem.IsWindows())
-            Native.Move(path, newPath, replaces: false);
+            WindowsFiles.Move(path, newPath, replaces: false);
         else
             Directory.Move(path, newPath);
     }
@@ -115,8 +115,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
     {
         if (OperatingSystem.IsWindows())
         {
-            if (!Native.CreateHardLink(newPath, path, 0))
-                throw new IOException($"Cannot link {path} to {newPath}: error {Marshal.GetLastPInvokeError()}.");
+            WindowsFiles.HardLink(path, newPath);
         }
         else if (Native.Link(path, newPath) != 0)
         {
@@ -141,7 +140,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
     {
         if (OperatingSystem.IsWindows())
         {
-            Native.TryFlushDirectory(path);
+            WindowsFiles.TryFlushDirectory(path);
             return;
         }
 
@@ -161,9 +160,11 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
         }
     }
 
-    public long GetFreeBytes(string path) => new DriveInfo(System.IO.Path.GetFullPath(path)).AvailableFreeSpace;
+    public long GetFreeBytes(string path) => OperatingSystem.IsWindows()
+        ? WindowsFiles.GetSpace(path).FreeBytes : new DriveInfo(System.IO.Path.GetFullPath(path)).AvailableFreeSpace;
 
-    public long? GetTotalBytes(string directory) => new DriveInfo(System.IO.Path.GetFullPath(directory)).TotalSize;
+    public long? GetTotalBytes(string directory) => OperatingSystem.IsWindows()
+        ? WindowsFiles.GetSpace(directory).TotalBytes : new DriveInfo(System.IO.Path.GetFullPath(directory)).TotalSize;
 
     public VolumeTraits GetTraits(string directory)
     {
@@ -173,9 +174,22 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
             return new VolumeTraits(KeepsRoom: Native.WritesInPlace(directory), MapsAgree: true);
 
         // Compressed NTFS files can need new space too. A write that hits a full disk there is retried as on any other volume.
-        return new VolumeTraits(
-            KeepsRoom: OperatingSystem.IsWindows() && new DriveInfo(System.IO.Path.GetFullPath(directory)).DriveFormat == "NTFS",
-            MapsAgree: false);
+        return new VolumeTraits(KeepsRoom: OperatingSystem.IsWindows() && WindowsFiles.IsOnNtfs(directory), MapsAgree: false);
+    }
+
+    /// <summary>Flushes a file on macOS. Each function makes one system call, and returns its <c>errno</c> or 0.</summary>
+    /// <remarks>
+    /// Only a volume that lacks F_FULLFSYNC, such as an SMB or WebDAV share, gets an <c>fsync</c> instead. After an I/O error that would
+    /// succeed, although the data is lost (R35).
+    /// </remarks>
+    internal static int FlushOnMac(Func<int> fullSync, Func<int> sync)
+    {
+        const int Interrupted = 4, Invalid = 22, NoTerminal = 25, NotSupported = 45;        // EINTR, EINVAL, ENOTTY, ENOTSUP
+        int error;
+        do
+            error = fullSync();
+        while (error == Interrupted);
+        return error is Invalid or NoTerminal or NotSupported ? sync() : error;
     }
 
     private void Start(QueuedReads reads, ReadOnlySpan<(int Index, NativeFileReader File)> parts)
@@ -325,28 +339,11 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
         // O_RDONLY | O_CLOEXEC: a child process that is started at this moment must not inherit the handle.
         private static readonly int s_openToRead = OperatingSystem.IsLinux() ? 0x80000 : OperatingSystem.IsFreeBSD() ? 0x100000 : 0x1000000;
         private const int FullSync = 51;    // F_FULLFSYNC of macOS
-        private const uint MoveReplaces = 1, MoveWritesThrough = 8;    // MOVEFILE_REPLACE_EXISTING, MOVEFILE_WRITE_THROUGH
         private const int ReadAndWrite = 3, Shared = 1;    // PROT_READ | PROT_WRITE, MAP_SHARED: the same on every Unix
         private const int LinuxSync = 4, OtherSync = 0x10;    // MS_SYNC
 
         [LibraryImport("libc", EntryPoint = "link", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
         public static partial int Link(string path, string newPath);
-
-        [LibraryImport("kernel32", EntryPoint = "CreateHardLinkW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
-        [return: MarshalAs(UnmanagedType.Bool)]
-        public static partial bool CreateHardLink(string newPath, string path, nint securityAttributes);
-
-        [LibraryImport("kernel32", EntryPoint = "MoveFileExW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
-        [return: MarshalAs(UnmanagedType.Bool)]
-        private static partial bool MoveFile(string path, string newPath, uint flags);
-
-        [LibraryImport("kernel32", EntryPoint = "CreateFileW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
-        private static partial SafeFileHandle CreateFile(
-            string path, uint access, uint share, nint security, uint disposition, uint flags, nint template);
-
-        [LibraryImport("kernel32", EntryPoint = "FlushFileBuffers", SetLastError = true)]
-        [return: MarshalAs(UnmanagedType.Bool)]
-        private static partial bool FlushFile(SafeFileHandle file);
 
         [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
         private static partial int Control(SafeFileHandle file, int command);
@@ -371,32 +368,6 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
 
         [LibraryImport("libc", EntryPoint = "msync", SetLastError = true)]
         private static partial int SyncMap(nint address, nuint bytes, int flags);
-
-        /// <summary>Durably renames a file or directory on Windows.</summary>
-        public static void Move(string path, string newPath, bool replaces)
-        {
-            if (MoveFile(
-                System.IO.Path.GetFullPath(path), System.IO.Path.GetFullPath(newPath), MoveWritesThrough | (replaces ? MoveReplaces : 0)))
-                return;
-            int error = Marshal.GetLastPInvokeError();
-            string message = $"Cannot rename {path} to {newPath}: {Marshal.GetPInvokeErrorMessage(error)}";
-            const int FileNotFound = 2, AccessDenied = 5;
-            throw error switch
-            {
-                FileNotFound => new FileNotFoundException(message, path),
-                AccessDenied => new UnauthorizedAccessException(message),
-                _ => new IOException(message, unchecked((int)0x80070000) | error),
-            };
-        }
-
-        public static void TryFlushDirectory(string path)
-        {
-            const uint Write = 0x4000_0000, ShareAll = 7, OpenExisting = 3, BackupSemantics = 0x0200_0000;
-            using SafeFileHandle directory = CreateFile(
-                System.IO.Path.GetFullPath(path), Write, ShareAll, 0, OpenExisting, BackupSemantics, 0);
-            if (!directory.IsInvalid)
-                FlushFile(directory);
-        }
 
         /// <summary>Whether <c>statfs</c> reports a file system that overwrites in place: ext2 to ext4, XFS, JFS, tmpfs or ramfs.</summary>
         public static bool WritesInPlace(string directory)
@@ -447,10 +418,14 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
             // errors.
             if (OperatingSystem.IsWindows())
                 FlushOnWindows(file, path);
-            else if (OperatingSystem.IsLinux() ? DataSync(file) != 0 : (!OperatingSystem.IsMacOS() || Control(file, FullSync) != 0)
-                && Sync(file) != 0)
-                throw new FlushFailedException($"Flush of {path} failed: {Marshal.GetLastPInvokeErrorMessage()}.");
+            else if ((OperatingSystem.IsMacOS() ? FullFlush(file) : ErrorOf(OperatingSystem.IsLinux() ? DataSync(file) : Sync(file)))
+                is var error and not 0)
+                throw new FlushFailedException($"Flush of {path} failed: {Marshal.GetPInvokeErrorMessage(error)}.");
         }
+
+        private static int FullFlush(SafeFileHandle file) => FlushOnMac(() => ErrorOf(Control(file, FullSync)), () => ErrorOf(Sync(file)));
+
+        private static int ErrorOf(int result) => result == -1 ? Marshal.GetLastPInvokeError() : 0;
 
         private static void FlushOnWindows(SafeFileHandle file, string path)
         {

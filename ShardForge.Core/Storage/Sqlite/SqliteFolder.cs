@@ -89,7 +89,7 @@ internal sealed class SqliteFolder : IDisposable
         string path = Path.Combine(directory, SqliteDatabase.FileName);
         string copy = _isTemporary ? Path.Combine(WorkDirectory, $"copy-{Guid.NewGuid():N}.db") : path + StorageFiles.TemporarySuffix;
         using (SqliteStatement vacuum = new(session, "VACUUM INTO ?1"))
-            vacuum.Bind(1, copy).Run();
+            vacuum.Bind(1, SqliteSession.ToNative(copy)).Run();
         if (_isTemporary)
         {
             CopyIn(_files, copy, path);

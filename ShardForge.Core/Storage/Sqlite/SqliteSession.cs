@@ -64,11 +64,14 @@ internal sealed class SqliteSession : IDisposable
 
     public sqlite3 Handle => _connection.Handle!;
 
+    /// <summary>SQLite hands a path to Windows as it is, so a long one needs the extended form.</summary>
+    public static string ToNative(string path) => OperatingSystem.IsWindows() ? Common.WindowsFiles.ToNative(path) : path;
+
     public static SqliteSession Open(string path, SqliteOptions options, SqliteAccess access)
     {
         SqliteConnectionStringBuilder settings = new()
         {
-            DataSource = path,
+            DataSource = ToNative(path),
             Mode = access == SqliteAccess.Create ? SqliteOpenMode.ReadWriteCreate : SqliteOpenMode.ReadWrite,
             Pooling = false,
         };

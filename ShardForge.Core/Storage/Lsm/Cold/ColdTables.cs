@@ -114,8 +114,10 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
     private bool MoveOut(TableFile table, string name, IReadOnlyList<KeyRange> movable, CancellationToken stop)
     {
         string path = environment.Files.TablePath(table.Number);
-        using IFile source = _files.Open(path, FileOpenMode.Read);
-        if (Describe(table, source, name, movable, stop) is not { } stub)
+        ColdStub? stub;
+        using (IFile source = _files.Open(path, FileOpenMode.Read))
+            stub = Describe(table, source, name, movable, stop);
+        if (stub is null)
             return false;
         TimeSpan timeout = TimeSpan.FromSeconds(60 + (table.Bytes / UploadBytesPerSecondMin));
         ColdObjects.CallAsync(token => Objects.Store.PutAsync(name, _files.Open(path, FileOpenMode.Read), token), timeout, stop)
@@ -136,7 +138,11 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
         if (wrongAt is { } offset)
             throw new IOException($"The store did not return {name} as it was uploaded, at offset {offset:N0}.");
 
-        Replace(table, stub, target => stub.Write(source, target));
+        Replace(table, stub, target =>
+        {
+            using IFile source = _files.Open(path, FileOpenMode.Read);
+            stub.Write(source, target);
+        });
         return true;
     }
 
@@ -186,7 +192,7 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
                 target.Flush();
             }
 
-            _files.Rename(temporary, environment.Files.TablePath(table.Number));
+            Rename(table, stub, temporary);
         }
         catch
         {
@@ -205,6 +211,35 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
             // The reader or the durable directory may still name the object, which the node would delete in a day.
             health.Fail(error);
             throw;
+        }
+    }
+
+    // Not every volume on Windows replaces a file that is open, but each renames one. So the reader moves to the new file first.
+    private void Rename(TableFile table, ColdStub? stub, string temporary)
+    {
+        if (OperatingSystem.IsWindows())
+            table.Reader.ReplaceFile(ColdFile.Open(_files, temporary, environment.Shared.Cold));
+        try
+        {
+            _files.Rename(temporary, environment.Files.TablePath(table.Number));
+        }
+        catch when (OperatingSystem.IsWindows())
+        {
+            ReturnToOldFile(table, stub);
+            throw;
+        }
+    }
+
+    private void ReturnToOldFile(TableFile table, ColdStub? stub)
+    {
+        try
+        {
+            table.Reader.ReplaceFile(environment.Files.OpenFile(table));
+        }
+        catch (Exception error) when (stub is not null)
+        {
+            // The reader needs an object that no stub names, which the node would delete in a day.
+            health.Fail(error);
         }
     }
 }
