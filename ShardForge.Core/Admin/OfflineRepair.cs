@@ -111,9 +111,7 @@ internal static class OfflineRepair
         }
         catch
         {
-            Directory.Delete(target, recursive: true);
-            if (existed)
-                FilePermissions.Private.CreateDirectory(target);
+            DurableDirectory.Undo(PhysicalFileSystem.Instance, target, existed);
             throw;
         }
 
@@ -149,7 +147,7 @@ internal static class OfflineRepair
     /// <summary>Lists the directories of all generations, each with its name relative to its disk.</summary>
     private static IEnumerable<(string Path, string Name)> GenerationsOf(OverlayFileSystem files, StoppedDisks disks) =>
         from disk in disks.Present
-        from replica in files.ListDirectories(Path.Combine(disk, "shards")).Order(StringComparer.Ordinal)
+        from replica in NodeFiles.ListReplicas(files, disk).Order(StringComparer.Ordinal)
         from generation in files.ListDirectories(replica).Order(StringComparer.Ordinal)
         select (generation, Path.GetRelativePath(disk, generation));
 

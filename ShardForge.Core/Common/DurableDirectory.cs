@@ -1,6 +1,6 @@
 namespace ShardForge.Common;
 
-/// <summary>Creates directories that survive a power failure.</summary>
+/// <summary>Creates directories that survive a power failure, and removes them without touching what others have put there.</summary>
 internal static class DurableDirectory
 {
     /// <summary>
@@ -28,8 +28,38 @@ internal static class DurableDirectory
         catch
         {
             // Remove the directories, or the next call would assume that they are durable.
-            files.DeleteDirectory(created[^1]);
+            created.ForEach(path => DeleteIfEmpty(files, path));
             throw;
         }
+    }
+
+    /// <summary>Deletes a directory unless it has entries, or is a link or a mount point.</summary>
+    public static void DeleteIfEmpty(IFileSystem files, string directory)
+    {
+        if (files.ListFiles(directory).Count + files.ListDirectories(directory).Count > 0)
+            return;
+        try
+        {
+            // Somebody may have added an entry meanwhile, so a real directory is not deleted recursively.
+            if (files is not PhysicalFileSystem)
+                files.DeleteDirectory(directory);
+            else if (new DirectoryInfo(directory) is { Exists: true, LinkTarget: null } real)
+                real.Delete();
+        }
+        catch (IOException) when (files is PhysicalFileSystem)
+        {
+            // It is a mount point, or no longer empty.
+        }
+    }
+
+    /// <summary>Takes back the filling of a directory that was empty or missing. One that existed is the user's, and stays.</summary>
+    public static void Undo(IFileSystem files, string directory, bool existed)
+    {
+        if (!existed)
+            files.DeleteDirectory(directory);
+        foreach (string path in files.ListDirectories(directory))
+            files.DeleteDirectory(path);
+        foreach (string path in files.ListFiles(directory))
+            files.Delete(path);
     }
 }

@@ -46,10 +46,12 @@ internal sealed class DataLocation
 
         bool isFormed;
         NodeIdentity? identity;
+        string? inTheWay;
         try
         {
             isFormed = files.FileExists(System.IO.Path.Combine(path, MetadataFile.FormationName));
             identity = NodeIdentity.Read(files, path);
+            inTheWay = identity is null ? NodeFiles.FindInTheWay(files, path) : null;
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
@@ -59,6 +61,8 @@ internal sealed class DataLocation
         if (isFormed && identity is null)
             throw new CorruptionException(
                 System.IO.Path.Combine(path, "node"), 0, "it is missing, but the directory belongs to a node of a formed cluster.");
+        if (inTheWay is not null)
+            throw Refused($"{path} is new to this node and has {inTheWay}, which the node would replace or delete. Move it away", null);
         identity?.Check(path, config.NodeId, config.ClusterName, config.StorageEngine.Name);
         (config.StorageEngine as IAddOnEngineFactory)?.Load();
         DiskPlan plan = new(config, files, path, identity, random);

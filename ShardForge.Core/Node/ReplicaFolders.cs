@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Common;
+using ShardForge.Consensus.NodeLog;
 using ShardForge.Node.Disks;
 
 namespace ShardForge.Node;
@@ -29,7 +30,7 @@ internal sealed class ReplicaFolders(NodeCore core)
     public void RemoveOrphans()
     {
         HashSet<string> known = [.. core.Directory.Log.Replicas.Select(static log => log.Replica.ToString())];
-        foreach (string folder in core.Disks.Present.SelectMany(disk => Files.ListDirectories(disk.ShardsDirectory)))
+        foreach (string folder in core.Disks.Present.SelectMany(disk => NodeFiles.ListReplicas(Files, disk.Path)))
         {
             if (!known.Contains(Path.GetFileName(folder)))
                 Delete(folder);
@@ -45,10 +46,9 @@ internal sealed class ReplicaFolders(NodeCore core)
         bool isDone = true;
         foreach (Disk disk in core.Disks.Present.Where(static disk => disk.Failure is null))
         {
-            foreach (string folder in Files.ListDirectories(disk.ShardsDirectory))
+            foreach (string folder in NodeFiles.ListReplicas(Files, disk.Path))
             {
-                if (Path.GetFileName(folder) is not ['r', .. string digits]
-                    || !ulong.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out ulong number))
+                if (!ulong.TryParse(Path.GetFileName(folder).AsSpan(1), NumberStyles.None, CultureInfo.InvariantCulture, out ulong number))
                     continue;
                 ReplicaId replica = new(number);
                 Disk? current = core.Disks.Find(replica);

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Storage;
@@ -18,7 +19,7 @@ internal static class StoredFormats
     {
         Look(() => CheckState(files, Path.Combine(path, MetadataFile.FormationName), MetadataFile.FormationMagic));
         Look(() => CheckState(files, Path.Combine(path, MetadataFile.TopologyName), MetadataFile.TopologyMagic));
-        foreach (string replica in files.ListDirectories(Path.Combine(path, "shards")))
+        foreach (string replica in NodeFiles.ListReplicas(files, path))
         {
             foreach (string generation in files.ListDirectories(replica))
             {

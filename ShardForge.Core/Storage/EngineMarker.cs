@@ -64,6 +64,9 @@ internal static class EngineMarker
         {
             if (!IsMarked(files, directory, engineName, formatVersion, firstFiles))
             {
+                // The lock file is what shows, after a power failure, that the initial files are the engine's.
+                if (firstFiles.Count > 0)
+                    files.FlushDirectory(directory);
                 foreach (string name in firstFiles)
                     files.Delete(Path.Combine(directory, name));
                 create();
@@ -98,7 +101,7 @@ internal static class EngineMarker
         foreach (string path in files.ListFiles(directory))
         {
             string name = Path.GetFileName(path);
-            if (name is not (LockFileName or TemporaryName) && !firstFiles.Contains(name))
+            if (name is not (LockFileName or TemporaryName) && !(firstFiles.Contains(name) && IsLeftOver(files, directory, path)))
             {
                 throw new ConfigurationException("DataDirectory",
                     $"{directory} has files and no {FileName} file, so no engine wrote it (found {name}). Give an empty directory; nothing was changed.");
@@ -106,6 +109,15 @@ internal static class EngineMarker
         }
 
         return false;
+    }
+
+    // Without a lock file no creation has begun here, so a file such as "data.db" is the user's, unless it is too short to hold data.
+    private static bool IsLeftOver(IFileSystem files, string directory, string path)
+    {
+        if (files.FileExists(Path.Combine(directory, LockFileName)))
+            return true;
+        using IFile file = files.Open(path, FileOpenMode.Read);
+        return file.Length < CrcBytes;
     }
 
     /// <summary>Validates an existing marker: checksum, engine name and format version.</summary>

@@ -60,9 +60,7 @@ internal static class StorageFiles
         }
         catch
         {
-            files.DeleteDirectory(directory);
-            if (existed)
-                files.CreateDirectory(directory);
+            DurableDirectory.Undo(files, directory, existed);
             throw;
         }
     }

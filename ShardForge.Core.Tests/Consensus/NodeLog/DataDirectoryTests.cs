@@ -163,12 +163,13 @@ public sealed class DataDirectoryTests
     }
 
     [Test]
-    public async Task The_temporary_directory_is_emptied()
+    public async Task The_temporary_directory_is_emptied_of_what_the_node_made()
     {
         await (await OpenAsync()).DisposeAsync();
+        _files.CreateDirectory("/data/tmp/snapshot-2-1");
         _files.CreateDirectory("/data/tmp/x");
         await using DataDirectory directory = await OpenAsync();
-        Assert.That(_files.DirectoryExists("/data/tmp/x"), Is.False);
+        Assert.That(_files.ListDirectories("/data/tmp").Select(Path.GetFileName), Is.EqualTo(["x"]));
     }
 
     private Task<DataDirectory> OpenAsync(string node = "n1", string cluster = "c", string engine = "Lsm") =>

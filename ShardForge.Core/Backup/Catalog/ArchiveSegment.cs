@@ -53,7 +53,8 @@ internal sealed record ArchiveSpan(string Name, ulong After, ulong UpTo, string 
 
     /// <summary>Parses a segment's name, or returns null if the name has another form.</summary>
     public static ArchiveSpan? Parse(string name) =>
-        name.Length == NameCharacters && name[16] == '-' && name[33] == '-' && name[34 + ClusterDigits] == '-' && ulong.TryParse(
+        name.Length == NameCharacters && name.EndsWith(".json", StringComparison.Ordinal)
+            && name[16] == '-' && name[33] == '-' && name[34 + ClusterDigits] == '-' && ulong.TryParse(
             name.AsSpan(0, 16), System.Globalization.NumberStyles.HexNumber, null, out ulong after)
             && ulong.TryParse(name.AsSpan(17, 16), System.Globalization.NumberStyles.HexNumber, null, out ulong upTo)
             ? new(name, after, upTo, name.Substring(34, ClusterDigits)) : null;

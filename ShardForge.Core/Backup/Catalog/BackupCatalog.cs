@@ -1,3 +1,5 @@
+using System.Text.RegularExpressions;
+
 namespace ShardForge.Backup.Catalog;
 
 /// <summary>Reads and writes the manifests and markers of the backups in an object store.</summary>
@@ -12,11 +14,11 @@ namespace ShardForge.Backup.Catalog;
 /// </code>
 /// A backup is deleted in the order known, manifest, tables, pruned. After a crash it is therefore either complete or not listed.
 /// </remarks>
-internal sealed class BackupCatalog(IObjectStore store)
+internal sealed partial class BackupCatalog(IObjectStore store)
 {
     private const string ManifestName = "manifest.json", ProgressName = "progress.json", PrunedFolder = "pruned";
     public const string ArchiveFolder = "archive", KnownFolder = "known", KnownSegmentsFolder = "known-segments";
-    private const int ManifestBytesMax = 256 * 1024 * 1024;
+    private const int ManifestBytesMax = 256 * 1024 * 1024, MatchMillisecondsMax = 60_000;
 
     private static ReadOnlySpan<byte> KnownContent => "backup"u8;
 
@@ -98,27 +100,41 @@ internal sealed class BackupCatalog(IObjectStore store)
     }
 
     /// <summary>Lists a chain's objects and classifies them by name, without reading them.</summary>
+    /// <remarks>Pruning deletes by this list, so it leaves out what the user has put there, such as notes or a renamed copy.</remarks>
     public async Task<ChainContent> ListContentAsync(string chain, CancellationToken cancellationToken)
     {
         CheckChain(chain);
         ChainContent content = new();
         await foreach (StoredObject found in store.ListAsync(chain + "/", cancellationToken).ConfigureAwait(false))
         {
-            string[] parts = found.Name.Split('/', 3);
-            if (parts.Length == 3 && parts[1] == KnownFolder)
+            if (found.Name.Split('/', 3) is not [_, _, _] parts || !IsOwn(parts[1], parts[2]))
+                continue;
+            if (parts[1] == KnownFolder)
                 content.Known.Add(parts[2]);
-            else if (parts.Length == 3 && parts[1] == PrunedFolder)
+            else if (parts[1] == PrunedFolder)
                 content.Pruned.Add(parts[2]);
-            else if (parts.Length == 3 && parts[2] == ManifestName)
+            else if (parts[2] == ManifestName)
                 content.WithManifest.Add(parts[1]);
-            else if (parts.Length == 3 && parts[2] == ProgressName)
+            else if (parts[2] == ProgressName)
                 content.WithProgress.Add(parts[1]);
-            if (parts.Length == 3)
-                content.Add(parts[1], found);
+            content.Add(parts[1], found);
         }
 
         return content;
     }
+
+    private static bool IsOwn(string folder, string rest) => folder switch
+    {
+        KnownFolder or PrunedFolder => BackupName.IsMatch(rest),
+        ArchiveFolder or KnownSegmentsFolder => true,       // Segments are deleted by their names and manifests.
+        _ => BackupName.IsMatch(folder) && (rest is ManifestName or ProgressName || TableName.IsMatch(rest)),
+    };
+
+    [GeneratedRegex(@"\A[0-9]{8}T[0-9]{6}\.[0-9]{3}Z-[0-9a-f]+-(?:full|incr)-[0-9a-f]{8}\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex BackupName { get; }
+
+    [GeneratedRegex(@"\Atables/[0-9a-f]{32}\.sst\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex TableName { get; }
 
     /// <exception cref="CorruptionException">The manifest is corrupt or missing.</exception>
     public Task<BackupManifest> ReadManifestAsync(string chain, string name, CancellationToken cancellationToken) =>

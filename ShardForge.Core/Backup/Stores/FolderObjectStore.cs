@@ -16,7 +16,7 @@ namespace ShardForge.Backup;
 public sealed class FolderObjectStore(string directory) : IObjectStore
 {
     private const int BufferBytes = 256 * 1024, FlushBytes = 8 * 1024 * 1024, NameCharactersMax = 512;
-    private const string Incoming = ".incoming";
+    private const string Incoming = ".incoming", ClaimPrefix = "claim-";
     private static readonly TimeSpan s_leftOverAge = TimeSpan.FromDays(1);
 
     private readonly IFileSystem _files = PhysicalFileSystem.Instance;
@@ -169,7 +169,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
     private void RenameAlone(string written, string path)
     {
         byte[] name = System.Text.Encoding.UTF8.GetBytes(Path.GetRelativePath(_root, path));
-        string claim = Path.Combine(_root, Incoming, $"claim-{Convert.ToHexStringLower(System.IO.Hashing.XxHash128.Hash(name))}");
+        string claim = Path.Combine(_root, Incoming, ClaimPrefix + Convert.ToHexStringLower(System.IO.Hashing.XxHash128.Hash(name)));
         _files.Open(claim, FileOpenMode.CreateNew).Dispose();
         try
         {
@@ -204,7 +204,9 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         DateTime now = File.GetLastWriteTimeUtc(written);
         foreach (string path in _files.ListFiles(incoming))
         {
-            if (now - File.GetLastWriteTimeUtc(path) > s_leftOverAge)
+            string name = Path.GetFileName(path);
+            string id = name.StartsWith(ClaimPrefix, StringComparison.Ordinal) ? name[ClaimPrefix.Length..] : name;
+            if (Guid.TryParseExact(id, "N", out _) && now - File.GetLastWriteTimeUtc(path) > s_leftOverAge)
                 _files.Delete(path);
         }
     }
@@ -236,6 +238,9 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         if (!IsName(name))
             throw new ArgumentException(
                 $"'{name}' is not a valid object name: use letters, digits, '-', '_' and '.', in parts separated by '/'.", nameof(name));
+        if (OperatingSystem.IsWindows() && Array.Find(name.Split('/'), WindowsFiles.IsReserved) is { } reserved)
+            throw new ArgumentException(
+                $"'{name}' is not a valid object name on Windows, where no file can be named '{reserved}'.", nameof(name));
         return Path.Combine([_root, .. name.Split('/')]);
     }
 

@@ -9,7 +9,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// log/      <see cref="NodeLog"/>, unless it has a disk of its own
 /// shards/   <see cref="ShardsDirectory"/>: one directory per replica and generation, owned by the layer above
 /// reserve   space set aside for a full disk: <see cref="DiskReserve"/>
-/// tmp/      emptied at open
+/// tmp/      temporary files, which are deleted at open: <see cref="NodeFiles"/>
 /// </code>
 /// Opening takes the lock, checks the identity, recovers the log, repairs it, and increments the open count. Every check that can refuse
 /// the open comes before the first change, other than creating the directory and its lock file. The log is created before the identity
@@ -153,7 +153,7 @@ internal sealed class DataDirectory : IAsyncDisposable
     {
         try
         {
-            Files.DeleteDirectory(TemporaryDirectory);
+            NodeFiles.DeleteTemporary(Files, Path);
             DurableDirectory.Create(Files, ShardsDirectory);    // before the replicas, which create theirs at the same time
             try
             {

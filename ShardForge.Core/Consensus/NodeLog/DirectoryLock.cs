@@ -53,7 +53,7 @@ internal sealed class DirectoryLock : IDisposable
             TryRemove(() => _files.Delete(FilePath));
         Dispose();
         foreach (string directory in _missing)
-            TryRemove(() => DeleteIfEmpty(directory));
+            TryRemove(() => DurableDirectory.DeleteIfEmpty(_files, directory));
     }
 
     public void Dispose() => Interlocked.Exchange(ref _held, null)?.Dispose();
@@ -79,15 +79,6 @@ internal sealed class DirectoryLock : IDisposable
         _held = _files.TryLock(FilePath);
         _isFileNew = _held is not null && !existed;
         return _held is not null;
-    }
-
-    // Another node may be creating its own directory below the same parent, so a real directory is never deleted recursively.
-    private void DeleteIfEmpty(string directory)
-    {
-        if (_files is PhysicalFileSystem)
-            Directory.Delete(directory);
-        else if (CountEntries(directory) == 0)
-            _files.DeleteDirectory(directory);
     }
 
     private int CountEntries(string directory) => _files.ListFiles(directory).Count + _files.ListDirectories(directory).Count;

@@ -19,7 +19,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
 {
     private const long FillBytes = 1024 * 1024;
     private const string SegmentSuffix = ".seg", FreeSuffix = ".free", NewSuffix = ".new";
-    private const int FreeCountMax = 4;
+    private const int FreeCountMax = 4, NumberDigits = 16;
     private readonly List<(string Path, long Bytes)> _free = [];
     private bool? _keepsRoom;
 
@@ -27,7 +27,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
 
     public IFileSystem Files => files;
 
-    public static bool IsSegment(string path) => path.EndsWith(SegmentSuffix, StringComparison.Ordinal);
+    public static bool IsSegment(string path) => NumberOf(path, SegmentSuffix) is not null;
 
     /// <summary>Creates a segment, recycling a freed file of the same size if there is one.</summary>
     public LogSegment Create(in LogSegmentHeader header)
@@ -169,13 +169,14 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     {
         foreach (string path in files.ListFiles(directory))
         {
-            string name = Path.GetFileName(path);
-            if (name.EndsWith(suffix, StringComparison.Ordinal) &&
-                long.TryParse(
-                    name.AsSpan(0, name.Length - suffix.Length), NumberStyles.None, CultureInfo.InvariantCulture, out long number))
+            if (NumberOf(path, suffix) is { } number)
                 yield return (number, path);
         }
     }
+
+    private static long? NumberOf(string path, string suffix) => Path.GetFileName(path) is var name
+        && name.Length == NumberDigits + suffix.Length && name.EndsWith(suffix, StringComparison.Ordinal)
+        && long.TryParse(name.AsSpan(0, NumberDigits), NumberStyles.None, CultureInfo.InvariantCulture, out long number) ? number : null;
 
     private string PathOf(long number, string suffix) =>
         Path.Combine(directory, number.ToString("D16", CultureInfo.InvariantCulture) + suffix);

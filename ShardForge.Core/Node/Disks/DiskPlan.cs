@@ -122,8 +122,9 @@ internal sealed class DiskPlan
 
         // An identity that the node does not remember is left by a crash while the disk was added, or by a disk that was given up.
         Disk added = new(_files, found?.DiskId ?? _random.NextGuid($"run {_identity?.OpenCount} {path}"), path, isListed);
-        if (_files.FileExists(Path.Combine(path, "node")) || s_ownNames.Select(name => Path.Combine(path, name))
-            .Any(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0))
+        if (_files.FileExists(Path.Combine(path, "node")) || (found is null && NodeFiles.FindInTheWay(_files, path) is not null)
+            || s_ownNames.Select(name => Path.Combine(path, name))
+                .Any(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0))
             throw Refused(setting, $"names {path}, which is new to this node and already has files under a node's names. Empty it first");
         if (found is null)
             Blank.Add(added);

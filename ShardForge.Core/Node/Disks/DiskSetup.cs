@@ -110,12 +110,19 @@ internal static class DiskSetup
 
     private static void CopyLog(IFileSystem files, string from, string to)
     {
-        files.DeleteDirectory(to);
-        StorageFiles.FillCheckpoint(files, to, () =>
+        NodeFiles.DeleteLog(files, to);
+        try
         {
+            DurableDirectory.Create(files, to);
             foreach (string path in files.ListFiles(from).Where(static path => LogSegmentStore.IsSegment(path) || LogEndFile.Is(path)))
                 StorageFiles.Copy(files, path, Path.Combine(to, Path.GetFileName(path)), CancellationToken.None);
-        });
+            files.FlushDirectory(to);
+        }
+        catch
+        {
+            NodeFiles.DeleteLog(files, to);
+            throw;
+        }
     }
 
     private static void Tidy(IFileSystem files, Disk disk, bool hasLog, Disk home)
@@ -126,11 +133,11 @@ internal static class DiskSetup
             {
                 // An earlier run may have ended before the map that names the new log was durable.
                 files.FlushDirectory(home.Path);
-                files.DeleteDirectory(disk.LogDirectory);
+                NodeFiles.DeleteLog(files, disk.LogDirectory);
                 files.FlushDirectory(disk.Path);
             }
 
-            files.DeleteDirectory(disk.TemporaryDirectory);
+            NodeFiles.DeleteTemporary(files, disk.Path);
             DurableDirectory.Create(files, disk.ShardsDirectory);
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException && !hasLog && !disk.IsHome)

@@ -162,8 +162,11 @@ internal sealed class DiskWatch(NodeCore core, OpenReplicas replicas, ReplicaFau
         bool isWritable = disk is { Missing: null, Failure: null };
         if (isWritable)
         {
-            _files.DeleteDirectory(disk.ShardsDirectory);
-            _files.DeleteDirectory(disk.TemporaryDirectory);
+            foreach (string replica in NodeFiles.ListReplicas(_files, disk.Path))
+                _files.DeleteDirectory(replica);
+            NodeFiles.DeleteTemporary(_files, disk.Path);
+            DurableDirectory.DeleteIfEmpty(_files, disk.ShardsDirectory);
+            DurableDirectory.DeleteIfEmpty(_files, disk.TemporaryDirectory);
             _files.FlushDirectory(disk.Path);
         }
 

@@ -153,7 +153,7 @@ internal sealed class ReplicaMover(
         _isSweepDue = false;
         foreach (Disk disk in core.Disks.Present.Where(static disk => disk.Failure is null))
         {
-            foreach (string folder in core.Location.Files.ListDirectories(disk.TemporaryDirectory))
+            foreach (string folder in NodeFiles.ListTemporaryDirectories(core.Location.Files, disk.Path))
             {
                 if (Path.GetFileName(folder).StartsWith(ReplicaCopier.StagePrefix, StringComparison.Ordinal))
                     folders.Delete(folder);

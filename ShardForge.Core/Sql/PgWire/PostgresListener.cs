@@ -71,9 +71,28 @@ internal sealed class PostgresListener : IAsyncDisposable
         if (path is null)
             return;
 
-        // We own the TCP port, so an existing socket file was left by a node that was killed.
-        File.Delete(path);
+        if (IsAbandoned(path))
+            File.Delete(path);
         BindUnix(path);
+    }
+
+    /// <summary>Whether a socket file was left by a server that was killed. One on another IP address may have the same port.</summary>
+    private static bool IsAbandoned(string path)
+    {
+        if (new FileInfo(path) is not { Exists: true, Length: 0 })
+            return false;
+        using Socket client = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified) { Blocking = false };
+        try
+        {
+            client.Connect(new UnixDomainSocketEndPoint(path));
+            return false;
+        }
+        catch (SocketException error)
+        {
+            // Windows reports the outcome later, and a refusal then shows as an error of the socket.
+            return error.SocketErrorCode == SocketError.ConnectionRefused || (OperatingSystem.IsWindows()
+                && (error.SocketErrorCode != SocketError.WouldBlock || client.Poll(TimeSpan.FromSeconds(3), SelectMode.SelectError)));
+        }
     }
 
     private void BindUnix(string path)

@@ -174,8 +174,10 @@ internal sealed class LsmFiles(
         }
     }
 
+    // The engine writes at least six digits, so "1.log" is somebody else's file.
     private static bool TryNumber(ReadOnlySpan<char> digits, out ulong number) =>
-        ulong.TryParse(digits, System.Globalization.NumberStyles.None, System.Globalization.CultureInfo.InvariantCulture, out number);
+        ulong.TryParse(digits, System.Globalization.NumberStyles.None, System.Globalization.CultureInfo.InvariantCulture, out number)
+        && digits.Length >= 6;
 }
 
 internal enum LsmFileKind

@@ -1,0 +1,68 @@
+using System.Text.RegularExpressions;
+using ShardForge.Common;
+
+namespace ShardForge.Consensus.NodeLog;
+
+/// <summary>Tells a node's own files from the user's, by the names that this version and all releases give them.</summary>
+/// <remarks>
+/// A directory may be shared with the application, as with <c>--data .</c>, so <c>log</c>, <c>shards</c> and <c>tmp</c> are never deleted
+/// as a whole. Code that puts something new into <c>tmp</c> must add its name here.
+/// </remarks>
+internal static partial class NodeFiles
+{
+    private const int MatchMillisecondsMax = 60_000;
+
+    /// <summary>Lists the directories of replicas in a node's directory.</summary>
+    public static IEnumerable<string> ListReplicas(IFileSystem files, string directory) =>
+        Matching(files.ListDirectories(Path.Combine(directory, "shards")), Replica);
+
+    /// <summary>Lists the outgoing snapshots, incoming copies and checkpoints for verification in a node's directory.</summary>
+    public static IEnumerable<string> ListTemporaryDirectories(IFileSystem files, string directory) =>
+        Matching(files.ListDirectories(Path.Combine(directory, "tmp")), TemporaryDirectory);
+
+    public static void DeleteTemporary(IFileSystem files, string directory)
+    {
+        foreach (string path in ListTemporaryDirectories(files, directory))
+            files.DeleteDirectory(path);
+        foreach (string path in ListTemporaryFiles(files, directory))
+            files.Delete(path);
+    }
+
+    /// <summary>Deletes the files of a node log, and its directory if nothing else is there.</summary>
+    public static void DeleteLog(IFileSystem files, string logDirectory)
+    {
+        foreach (string path in Matching(files.ListFiles(logDirectory), LogFile))
+            files.Delete(path);
+        DurableDirectory.DeleteIfEmpty(files, logDirectory);
+    }
+
+    /// <summary>Finds something in a directory without an identity file that a node would replace or delete, or returns null.</summary>
+    /// <remarks>An interrupted first open leaves none of these, because the identity is written before them.</remarks>
+    public static string? FindInTheWay(IFileSystem files, string directory) => Matching(files.ListFiles(directory), StateFile)
+        .Concat(ListReplicas(files, directory)).Concat(ListTemporaryDirectories(files, directory))
+        .Concat(ListTemporaryFiles(files, directory)).FirstOrDefault();
+
+    private static IEnumerable<string> ListTemporaryFiles(IFileSystem files, string directory) =>
+        Matching(files.ListFiles(Path.Combine(directory, "tmp")), TemporaryFile);
+
+    private static IEnumerable<string> Matching(IReadOnlyList<string> paths, Regex name) =>
+        paths.Where(path => name.IsMatch(Path.GetFileName(path)));
+
+    [GeneratedRegex(@"\Ar[1-9][0-9]*\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex Replica { get; }
+
+    [GeneratedRegex(@"\A(?:snapshot(?:-[1-9][0-9]*){2}|copy-r[0-9]+|verify-r[0-9]+-[0-9a-f]{32})\z",
+        RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex TemporaryDirectory { get; }
+
+    [GeneratedRegex(@"\A(?:sql-[1-9][0-9]*\.rows|cold-cache)\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex TemporaryFile { get; }
+
+    [GeneratedRegex(@"\A(?:[0-9]{16}\.(?:seg|free|new)|end|end\.new)\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex LogFile { get; }
+
+    // Windows and macOS ignore case, so the node would replace the user's "Events" too.
+    [GeneratedRegex(@"\A(?:reserve|probe|(?:topology|events|archives|cold|disks)(?:\.new)?)\z",
+        RegexOptions.IgnoreCase | RegexOptions.CultureInvariant, MatchMillisecondsMax)]
+    private static partial Regex StateFile { get; }
+}
