@@ -20,7 +20,13 @@ internal sealed class ColdStore(IObjectStore store) : IColdStore
     public Task<Stream> OpenReadAsync(string name, long offset, long length, CancellationToken cancellationToken) =>
         store.OpenReadAsync(name, offset, length, cancellationToken);
 
-    public async Task<string?> FindTableAsync(string prefix, CancellationToken cancellationToken)
+    // A store may fetch a whole list before it returns the first name. Names are random hexadecimal digits, so the first list has one
+    // in 256 of them, and the second is needed only if there are few.
+    public async Task<string?> FindTableAsync(string prefix, CancellationToken cancellationToken) =>
+        await FindFirstAsync($"{prefix}00", cancellationToken).ConfigureAwait(false)
+            ?? await FindFirstAsync(prefix, cancellationToken).ConfigureAwait(false);
+
+    private async Task<string?> FindFirstAsync(string prefix, CancellationToken cancellationToken)
     {
         await foreach (StoredObject found in store.ListAsync(prefix, cancellationToken).ConfigureAwait(false))
         {

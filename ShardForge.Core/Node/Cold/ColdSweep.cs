@@ -8,8 +8,9 @@ namespace ShardForge.Node.Cold;
 /// <summary>Compares a node's objects with its stubs, and deletes those that no stub has named for a day. One caller at a time.</summary>
 /// <remarks>
 /// <para>A copy of a data directory has the same ids and stubs as the original, so each would delete objects that the other needs. To
-/// notice that, every run of a node replaces its <i>owner marker</i>, an object with a random name. A node that sees a marker which its own
-/// directory has not written deletes nothing.</para>
+/// notice that, a node keeps an <i>owner marker</i>, an object with a random name, and deletes nothing while it sees a marker that its own
+/// directory has not written. A snapshot of a running node's volume knows the marker of its moment. So the marker is replaced whenever the
+/// directory moves on: at the start, before and after uploads, every hour, and at a graceful stop.</para>
 /// <para>Uploads run in the same loop, so an object without a stub is never about to get one. A stub that moves between directories can
 /// escape one scan, but a deletion needs every scan of a day to miss it.</para>
 /// </remarks>
@@ -17,9 +18,14 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
 {
     private static readonly TimeSpan s_grace = TimeSpan.FromDays(1), s_listTimeout = TimeSpan.FromMinutes(10);
 
+    /// <summary>A sweep replaces an older marker. This is less than the time between two sweeps.</summary>
+    private static readonly TimeSpan s_markerAge = TimeSpan.FromMinutes(30);
+
     private readonly string _markerPrefix = $"{prefix}owner-";
     private ColdLedger? _ledger;
+    private bool _isPostponed;
     private string? _marker;
+    private DateTimeOffset _markedAt;
 
     /// <summary>A marker of another copy of this directory, or null. Any thread may read it.</summary>
     public string? ForeignMarker { get; private set; }
@@ -30,29 +36,36 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     /// <summary>When the next object may be deleted, or null if none is waiting.</summary>
     public DateTimeOffset? NextDeletion { get; private set; }
 
-    /// <summary>Whether the last sweep found a replica that is not open, and so left the unnamed objects alone.</summary>
-    public bool IsPostponed { get; private set; }
+    /// <summary>Whether the last sweep left the unnamed objects alone because a replica was not open, and all are open now.</summary>
+    public bool CanCatchUp => _isPostponed && AreAllOpen();
 
     /// <summary>Returns a random name for an object, which no earlier run of the node has used.</summary>
     public string NewName() => $"{core.Random.NextGuid($"run {core.Directory.Identity.OpenCount}"):N}";
 
-    /// <summary>Writes the ledger and this run's marker, unless that is done. Call this before an upload.</summary>
-    public async Task ClaimAsync()
+    /// <summary>Whether a stub has been written since the marker.</summary>
+    public bool IsMarkerOutdated { get; set; }
+
+    public bool HasMarker => _marker is not null;
+
+    /// <summary>Writes the ledger and a new marker, and deletes the earlier ones.</summary>
+    public async Task RenewMarkerAsync(CancellationToken cancellationToken)
     {
-        if (_marker is not null)
-            return;
         ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
         string marker = _markerPrefix + NewName();
         ledger.Markers.Add(marker);
         await BlockAsync(ledger.Save).ConfigureAwait(false);
-        await CallAsync(async token =>
+        await ColdObjects.CallAsync(async token =>
         {
             using MemoryStream content = new([1]);
             await store.PutAsync(marker, content, onlyIfAbsent: false, token).ConfigureAwait(false);
-        }).ConfigureAwait(false);
-        await RemoveMarkersAsync(ledger, kept: 1).ConfigureAwait(false);
-        _marker = marker;
+        }, ColdObjects.Timeout, cancellationToken).ConfigureAwait(false);
+        await RemoveMarkersAsync(ledger, kept: 1, cancellationToken).ConfigureAwait(false);
+        (_marker, _markedAt, IsMarkerOutdated) = (marker, core.Config.TimeProvider.GetUtcNow(), false);
     }
+
+    /// <summary>Finds out, without listing the store, whether a problem that the last sweep found may be over.</summary>
+    public async Task<bool> MayHaveRecoveredAsync() => (ForeignMarker is { } marker && !await ExistsAsync(marker).ConfigureAwait(false))
+        || (Lost is [var stub, ..] && (!core.Location.Files.FileExists(stub.Path) || await ExistsAsync(stub.Name).ConfigureAwait(false)));
 
     public async Task RunAsync()
     {
@@ -60,9 +73,11 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         bool isWhole = AreAllOpen();
         StubScan scan = null!;
         await BlockAsync(() => scan = StubScan.Of(core.Location.Files, Roots(), core.Stopping)).ConfigureAwait(false);
-        IsPostponed = !isWhole || !AreAllOpen();
+        _isPostponed = !isWhole || !AreAllOpen();
+        if (scan.Named.Keys.FirstOrDefault(IsOwn) is { } named)
+            objects.NoteObject(named);
         HashSet<string> listed = await ColdObjects.CallAsync(ListAsync, s_listTimeout, core.Stopping).ConfigureAwait(false);
-        HashSet<string> tables = new(listed.Where(ColdStore.IsTable), StringComparer.Ordinal);
+        HashSet<string> tables = new(listed.Where(IsUpload), StringComparer.Ordinal);
         ColdStub[] lost = [.. scan.Named.Values.Where(stub => IsOwn(stub.Name) && !tables.Contains(stub.Name))];
         if (lost.Length > 0 && tables.Count == 0)
         {
@@ -74,11 +89,11 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         ForeignMarker = listed.FirstOrDefault(name => IsMarker(name) && !ledger.Markers.Contains(name));
         if (_marker is not null && !listed.Contains(_marker))
             _marker = null;
-        if (tables.Count > 0)
-            await ClaimAsync().ConfigureAwait(false);
-
         DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
-        bool mayDelete = ForeignMarker is null && !IsPostponed && scan.Error is null;
+        if (tables.Count > 0 && (_marker is null || (now - _markedAt).Duration() >= s_markerAge))
+            await RenewMarkerAsync(core.Stopping).ConfigureAwait(false);
+
+        bool mayDelete = ForeignMarker is null && !_isPostponed && scan.Error is null;
         foreach (string name in ledger.Unnamed.Keys.Where(name => ForeignMarker is not null || !IsUnnamed(name)).ToArray())
             ledger.Unnamed.Remove(name);
         foreach (string name in tables.Where(name => mayDelete && IsUnnamed(name)))
@@ -89,7 +104,7 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
 
         bool isEmpty = tables.Count == 0 && scan.Named.Count == 0 && mayDelete;
         if (isEmpty)
-            await RemoveMarkersAsync(ledger, kept: 0).ConfigureAwait(false);
+            await RemoveMarkersAsync(ledger, kept: 0, core.Stopping).ConfigureAwait(false);
         await BlockAsync(isEmpty && core.Config.ColdStorage!.BringBack ? ledger.Delete : ledger.Save).ConfigureAwait(false);
         if (scan.Error is { } error)
             throw new IOException($"No objects are deleted while a stub may be unreadable: {error.Message}", error);
@@ -105,6 +120,10 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     }
 
     private bool IsOwn(string name) => name.StartsWith(prefix, StringComparison.Ordinal);
+
+    // A copy that the user has put under the prefix, such as "saved/x.sst", has another kind of name.
+    private bool IsUpload(string name) =>
+        ColdStore.IsTable(name) && name[prefix.Length..^ColdStore.TableSuffix.Length].All(char.IsAsciiHexDigit);
 
     private bool IsMarker(string name) => name.StartsWith(_markerPrefix, StringComparison.Ordinal);
 
@@ -131,6 +150,21 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
 
     private Task CallAsync(Func<CancellationToken, Task> call) => ColdObjects.CallAsync(call, ColdObjects.Timeout, core.Stopping);
 
+    private async Task<bool> ExistsAsync(string name)
+    {
+        try
+        {
+            await CallAsync(async token =>
+                await (await store.OpenReadAsync(name, 0, 1, token).ConfigureAwait(false)).DisposeAsync().ConfigureAwait(false))
+                .ConfigureAwait(false);
+            return true;
+        }
+        catch (FileNotFoundException)
+        {
+            return false;
+        }
+    }
+
     private async Task<HashSet<string>> ListAsync(CancellationToken cancellationToken)
     {
         HashSet<string> names = new(StringComparer.Ordinal);
@@ -139,13 +173,14 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         return names;
     }
 
-    private async Task RemoveMarkersAsync(ColdLedger ledger, int kept)
+    private async Task RemoveMarkersAsync(ColdLedger ledger, int kept, CancellationToken cancellationToken)
     {
         _marker = null;
         while (ledger.Markers.Count > kept)
         {
             string old = ledger.Markers[0];
-            await CallAsync(token => store.DeleteAsync(old, token)).ConfigureAwait(false);
+            await ColdObjects.CallAsync(token => store.DeleteAsync(old, token), ColdObjects.Timeout, cancellationToken)
+                .ConfigureAwait(false);
             ledger.Markers.RemoveAt(0);
         }
     }

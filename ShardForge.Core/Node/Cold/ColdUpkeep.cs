@@ -29,7 +29,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
     /// <summary>Sweeps that changes cause take at most one part in this many of the time.</summary>
     private const int SweepShare = 10;
 
-    private static readonly TimeSpan s_sweepInterval = TimeSpan.FromHours(1);
+    private static readonly TimeSpan s_sweepInterval = TimeSpan.FromHours(1), s_stopLimit = TimeSpan.FromSeconds(2);
 
     /// <summary>
     /// The versions of user keys and of the rows of user tables. Locks, transaction records and the catalog stay local, so that a replica
@@ -46,7 +46,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
     private volatile ColdSweep? _sweep;
     private volatile string? _failure;
     private DateTimeOffset? _sweptAt;
-    private long _uploadedBytes, _roundCount, _goneBytes, _sweepEnd;
+    private long _uploadedBytes, _roundCount, _goneBytes, _sweepEnd, _lookedAt;
     private TimeSpan _sweepTime;
     private int _sweepsWanted;
 
@@ -59,7 +59,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
     {
         string prefix = ColdStart.PrefixOf(clusterId, core.Directory.Identity.InstanceId);
         ColdSweep sweep = _sweep = new ColdSweep(core, replicas, store, objects, prefix);
-        return core.Tasks.Watch(TaskName, Task.WhenAll(MoveAsync(sweep, prefix), WatchAsync(prefix)));
+        return core.Tasks.Watch(TaskName, Task.WhenAll(MoveUntilStoppedAsync(sweep, prefix), WatchAsync(prefix)));
     }
 
     public IEnumerable<HealthProblem> FindProblems()
@@ -110,6 +110,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         bool wasDown = false;
         for (long round = 0; await PauseAsync(core.ColdRound).ConfigureAwait(false); round++)
         {
+            core.Resources.Cold!.ForgetUnused();
             if (objects.Outage is not null || round % RoundsPerProbe == 0)
                 await objects.ProbeAsync(prefix).ConfigureAwait(false);
             string? outage = objects.Outage;
@@ -121,6 +122,16 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
                 core.Logger.LogColdStoreBack(core.NodeId);
             wasDown = outage is not null;
         }
+    }
+
+    private async Task MoveUntilStoppedAsync(ColdSweep sweep, string prefix)
+    {
+        await MoveAsync(sweep, prefix).ConfigureAwait(false);
+
+        // The last marker tells earlier snapshots that the directory has moved on. A store that is down must not delay the stop.
+        using CancellationTokenSource limit = new(s_stopLimit);
+        if (sweep.HasMarker && objects.Outage is null)
+            await sweep.RenewMarkerAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task MoveAsync(ColdSweep sweep, string prefix)
@@ -172,6 +183,8 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
             hasFound |= move.IsCompletedSuccessfully && await move.ConfigureAwait(false);
         }
 
+        if (sweep.IsMarkerOutdated && !hasFound)
+            steps.Add(sweep.RenewMarkerAsync(core.Stopping));
         await Task.WhenAll(steps).ConfigureAwait(false);
         return hasFound;
     }
@@ -182,8 +195,17 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         long goneBytes = UploadedBytes - replicas.Shards.Sum(static replica => replica.EngineStatistics?.ColdBytes ?? 0);
         if (goneBytes != _goneBytes)
             (_goneBytes, _sweepsWanted) = (goneBytes, SweepsPerChange);
+        if (Stopwatch.GetElapsedTime(_lookedAt) >= RoundsPerProbe * core.ColdRound)
+        {
+            _lookedAt = Stopwatch.GetTimestamp();
+            if (await sweep.MayHaveRecoveredAsync().ConfigureAwait(false))
+                _sweepsWanted = Math.Max(1, _sweepsWanted);
+            else if (sweep.Lost.Count > 0)
+                await ReportLostAsync(sweep.Lost).ConfigureAwait(false);
+        }
+
         DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
-        bool isWanted = _sweepsWanted > 0 || sweep.IsPostponed || sweep.ForeignMarker is not null || sweep.Lost.Count > 0;
+        bool isWanted = _sweepsWanted > 0 || sweep.CanCatchUp;
         if (_sweptAt is { } last && (now - last).Duration() < s_sweepInterval && !(sweep.NextDeletion <= now)
             && !(isWanted && Stopwatch.GetElapsedTime(_sweepEnd) >= SweepShare * _sweepTime))
             return;
@@ -232,14 +254,18 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
             if (_options.BringBack && !core.Disks.HasRoomFor(core.Disks.Find(replica.Replica) ?? core.Disks.Home, table.Bytes))
                 throw new IOException($"The disk has no room for the cold data of shard {replica.Shard.Value}.");
             if (!_options.BringBack)
-                await sweep.ClaimAsync().ConfigureAwait(false);
+                await sweep.RenewMarkerAsync(core.Stopping).ConfigureAwait(false);
             string name = $"{prefix}{sweep.NewName()}{ColdStore.TableSuffix}";
             bool isMoved = await core.Tasks.RunAsync(
                 _options.BringBack ? "cold download" : "cold upload", ProblemText.Size(table.Bytes), replica.Shard.Value,
                 _ => _options.BringBack ? tables.BringBackAsync(table, core.Stopping)
                     : tables.MoveOutAsync(table, name, s_movable, core.Stopping)).ConfigureAwait(false);
             if (isMoved && !_options.BringBack)
+            {
                 Interlocked.Add(ref _uploadedBytes, table.Bytes);
+                sweep.IsMarkerOutdated = true;
+            }
+
             return true;
         }
         catch (ObjectDisposedException)

@@ -3,23 +3,28 @@ using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Replication.Reads;
 
 /// <summary>Builds one page of a scan, up to the request's entry and byte limits.</summary>
 /// <remarks>
 /// A pushdown program may take long per entry. With <paramref name="takesTurns"/>, the page pauses after a time slice and resumes at
-/// <see cref="Rest"/>, so that where it ends depends only on the data.
+/// <see cref="Rest"/>, so that where it ends depends only on the data. Only a page that has waited a second for cold storage ends early,
+/// because each page must arrive within the operation timeout.
 /// </remarks>
 internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
 {
     // A pushdown page may read this many times the usual bytes, because a program keeps little of what it reads.
     private const int ProgramPageTimes = 8;
 
+    private static readonly TimeSpan s_coldWaitMax = TimeSpan.FromSeconds(1);
+
     private readonly ArrayBufferWriter<byte>? _expiries = request.Content == ScanContent.ValuesAndExpiries ? new() : null;
     private readonly IScanResult? _computed = request.Program?.Begin();
     private readonly long _bytesMax = request.Program is null ? request.BytesMax : (long)ProgramPageTimes * request.BytesMax;
     private TimeSlice _turn;
+    private TimeSpan _waited, _threadWaited = ColdWaits.Waited;
     private long _bytes;
     private int _count;
     private byte[]? _next;
@@ -31,10 +36,13 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
     /// <summary>The part of the range that remains to be read after a pause.</summary>
     public KeyRange Rest { get; private set; } = request.Range;
 
-    /// <summary>Whether the page has used up its time slice without being full. The caller resets this before resuming.</summary>
-    public bool IsPaused { get; set; }
+    /// <summary>Whether the page has used up its time slice without being full.</summary>
+    public bool IsPaused { get; private set; }
 
     private bool HasMore { get; set; }
+
+    /// <summary>Ends a pause, on the thread that continues the page.</summary>
+    public void Resume() => (IsPaused, _threadWaited) = (false, ColdWaits.Waited);
 
     /// <summary>Ends the page before a key, at which the next page starts.</summary>
     public void EndBefore(ReadOnlySpan<byte> key)
@@ -65,7 +73,7 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
                 return;
             }
 
-            if (_turn.IsOver() && TryPauseBefore(cursor.Key))
+            if (_turn.IsOver() && TryStopBefore(cursor.Key))
                 return;
             _bytes += value.Length;
             computed.Add(cursor, value);
@@ -89,7 +97,7 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
             return false;
         }
 
-        if (_computed is not null && _turn.IsOver() && TryPauseBefore(key))
+        if ((_computed is null || _turn.IsOver()) && TryStopBefore(key))
             return false;
         _count++;
         _bytes += entryBytes;
@@ -119,10 +127,19 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
         Value = _next ?? _expiries?.WrittenSpan.ToArray(),
     };
 
-    private bool TryPauseBefore(ReadOnlySpan<byte> key)
+    private bool TryStopBefore(ReadOnlySpan<byte> key)
     {
-        if (takesTurns)
-            (Rest, IsPaused) = (Rest.BeginningAt(key.ToArray()), true);
+        if (!takesTurns)
+            return false;
+        TimeSpan waited = _waited + ColdWaits.Waited - _threadWaited;
+        if (_count > 0 && waited >= s_coldWaitMax)
+        {
+            EndBefore(key);
+            return true;
+        }
+
+        if (_computed is not null)
+            (Rest, IsPaused, _waited) = (Rest.BeginningAt(key.ToArray()), true, waited);
         return IsPaused;
     }
 }

@@ -65,7 +65,7 @@ internal sealed class ScanReads(
             if (!page.IsPaused || response.Status != ShardStatus.Ok)
                 return response;
             await ThreadPoolYield.Wait();
-            page.IsPaused = false;
+            page.Resume();
         }
     }
 

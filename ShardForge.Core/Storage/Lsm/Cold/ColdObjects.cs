@@ -36,10 +36,11 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
 
     private readonly Lock _gate = new();
     private volatile Failure? _outage;
+    private volatile string? _knownName;
     private Task _probe = Task.CompletedTask;
     private long _probedAt, _fetchedBytes, _errorCount;
 
-    /// <summary>The time limit of a request, other than an upload.</summary>
+    /// <summary>The time limit of a request other than an upload. A read gets it anew for each chunk that has arrived.</summary>
     public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(10);
 
     public TimeSpan ReadTimeout { get; init; } = Timeout;
@@ -56,12 +57,17 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
 
     /// <summary>Calls a store on the thread pool with a time limit, which holds even if the store blocks or ignores its token.</summary>
     /// <exception cref="TimeoutException">The time has passed.</exception>
-    public static async Task<T> CallAsync<T>(Func<CancellationToken, Task<T>> call, TimeSpan timeout, CancellationToken cancellationToken)
+    public static Task<T> CallAsync<T>(Func<CancellationToken, Task<T>> call, TimeSpan timeout, CancellationToken cancellationToken) =>
+        CallAsync((_, token) => call(token), timeout, cancellationToken);
+
+    /// <summary>Does the same for a call that reports progress, which restarts its time.</summary>
+    private static async Task<T> CallAsync<T>(
+        Func<Action, CancellationToken, Task<T>> call, TimeSpan timeout, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(timeout);
         CancellationToken token = limit.Token;
-        Task<T> running = Task.Run(() => Start(call, token), token);
+        Task<T> running = Task.Run(() => Start(() => call(() => limit.CancelAfter(timeout), token)), token);
         try
         {
             return await running.WaitAsync(token).ConfigureAwait(false);
@@ -75,7 +81,7 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
         }
     }
 
-    /// <inheritdoc cref="CallAsync{T}"/>
+    /// <summary>Does the same for a call without a result.</summary>
     public static Task CallAsync(Func<CancellationToken, Task> call, TimeSpan timeout, CancellationToken cancellationToken) =>
         CallAsync(async token =>
         {
@@ -84,6 +90,9 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
         }, timeout, cancellationToken);
 
     public void CountError() => Interlocked.Increment(ref _errorCount);
+
+    /// <summary>Names an object that probes can read, so that they need not list the store.</summary>
+    public void NoteObject(string name) => _knownName = name;
 
     /// <summary>Records that a store has none of a node's objects, which is taken for a wrong or unmounted store, not for a loss.</summary>
     public void NoteEmpty(string prefix) => _outage = new(prefix, DescribeEmpty(prefix), IsEmpty: true);
@@ -122,12 +131,12 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
     }
 
     // A store may block before it returns its task, as a folder on a network share that hangs does.
-    private static Task<T> Start<T>(Func<CancellationToken, Task<T>> call, CancellationToken cancellationToken)
+    private static Task<T> Start<T>(Func<Task<T>> call)
     {
         bool isReplaced = PoolMinimum.TryAddThread();
         try
         {
-            return call(cancellationToken);
+            return call();
         }
         finally
         {
@@ -153,8 +162,10 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
             (byte[]? Bytes, bool IsEmpty) answer;
             try
             {
-                answer = await CallAsync(token => AskAsync(stub.Name, prefix, offset, bytes, token), ReadTimeout, either.Token)
-                    .ConfigureAwait(false);
+                answer = await CallAsync(async (progress, token) =>
+                    await AskAsync(stub.Name, offset, bytes, progress, token).ConfigureAwait(false) is { } whole ? (whole, false)
+                        : ((byte[]?)null, await store.FindTableAsync(prefix, token).ConfigureAwait(false) is null),
+                    ReadTimeout, either.Token).ConfigureAwait(false);
             }
             catch (Exception error) when (!cancellationToken.IsCancellationRequested)
             {
@@ -166,7 +177,7 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
                 continue;
             }
 
-            if (answer.Bytes is { } fetched && fetched.Length == bytes)
+            if (answer.Bytes is { } fetched)
                 return fetched;
             CountError();
             if (answer.IsEmpty)
@@ -176,7 +187,8 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
         }
     }
 
-    private async Task<(byte[]? Bytes, bool IsEmpty)> AskAsync(string name, string prefix, long offset, int bytes, CancellationToken token)
+    /// <returns>Null if the object is missing or too short.</returns>
+    private async Task<byte[]?> AskAsync(string name, long offset, int bytes, Action? progress, CancellationToken token)
     {
         try
         {
@@ -184,14 +196,23 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
             await using (content.ConfigureAwait(false))
             {
                 byte[] buffer = GC.AllocateUninitializedArray<byte>(bytes);
-                int read = await content.ReadAtLeastAsync(buffer, bytes, throwOnEndOfStream: false, token).ConfigureAwait(false);
-                Interlocked.Add(ref _fetchedBytes, read);
-                return (read == bytes ? buffer : null, false);
+                for (int at = 0; at < bytes; at += ColdStub.ChunkBytes)
+                {
+                    progress?.Invoke();
+                    Memory<byte> chunk = buffer.AsMemory(at, Math.Min(ColdStub.ChunkBytes, bytes - at));
+                    int read = await content.ReadAtLeastAsync(chunk, chunk.Length, throwOnEndOfStream: false, token).ConfigureAwait(false);
+                    Interlocked.Add(ref _fetchedBytes, read);
+                    if (read < chunk.Length)
+                        return null;
+                }
+
+                _knownName = name;
+                return buffer;
             }
         }
         catch (FileNotFoundException)
         {
-            return (null, await store.FindTableAsync(prefix, token).ConfigureAwait(false) is null);
+            return null;
         }
     }
 
@@ -202,9 +223,12 @@ internal sealed class ColdObjects(IColdStore store, CancellationToken stopping)
         {
             bool hasObject = await CallAsync(async token =>
             {
-                if (await store.FindTableAsync(prefix, token).ConfigureAwait(false) is not { } name)
+                if (_knownName is { } known && known.StartsWith(prefix, StringComparison.Ordinal)
+                    && await AskAsync(known, offset: 0, bytes: 1, progress: null, token).ConfigureAwait(false) is not null)
+                    return true;
+                if ((_knownName = await store.FindTableAsync(prefix, token).ConfigureAwait(false)) is not { } name)
                     return false;
-                await AskAsync(name, prefix, offset: 0, bytes: 1, token).ConfigureAwait(false);
+                await AskAsync(name, offset: 0, bytes: 1, progress: null, token).ConfigureAwait(false);
                 return true;
             }, Timeout, stopping).ConfigureAwait(false);
             if (hasObject || !needsObject)

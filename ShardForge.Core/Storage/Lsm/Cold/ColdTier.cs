@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm.Cold;
@@ -5,7 +6,7 @@ namespace ShardForge.Storage.Lsm.Cold;
 /// <summary>A node's cold storage, as all its engines read it: the object store behind a cache on the local disk. Thread-safe.</summary>
 /// <remarks><code>
 /// TableReader ─► ColdFile ─┬─► the stub
-///                          └─► ColdTier ─► ColdCache, or ColdObjects ─► the store
+///                          └─► ColdTier ─► ColdCache, or ColdFetches ─► ColdObjects ─► the store
 /// ColdTables moves an engine's SSTables. ColdFileSystem shows cold SSTables with their real bytes, for snapshots and checks.
 /// </code></remarks>
 /// <param name="objects">The store, or null for a tool that was given none and can read only the stubs.</param>
@@ -20,7 +21,7 @@ internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvid
     private const long OfflineCacheBytes = 64 * 1024 * 1024;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<(string Name, int First, int Count), Task<byte[]>> _fetches = [];
+    private readonly ColdFetches _fetches = new();
     private readonly Queue<TaskCompletionSource> _waiting = new();
     private int _requestCount;
 
@@ -58,7 +59,7 @@ internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvid
             (int chunk, int at, bytes) = Split(offset, target.Length);
             if (cache.TryRead((stub.Name, chunk), at, target[..bytes], mayBlock: true))
                 continue;
-            Task<byte[]> fetch = FetchAsync(stub, chunk, at + (long)target.Length);
+            Task<ReadOnlyMemory<byte>> fetch = FetchAsync(stub, chunk, at + (long)target.Length);
             ColdWaits.Wait(fetch);
             bytes = Copy(fetch.GetAwaiter().GetResult(), at, target);
         }
@@ -75,6 +76,13 @@ internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvid
         }
     }
 
+    /// <summary>Frees the memory of the chunks that no reader has used lately.</summary>
+    public void ForgetUnused()
+    {
+        lock (_gate)
+            _fetches.ForgetUnused();
+    }
+
     public void Dispose() => cache.Dispose();
 
     /// <summary>Returns the chunk of an offset, the offset within it, and how many of the wanted bytes it has.</summary>
@@ -84,49 +92,70 @@ internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvid
         return ((int)chunk, (int)at, Math.Min(wanted, ChunkBytes - (int)at));
     }
 
-    private static int Copy(byte[] fetched, int at, Span<byte> target)
+    private static int Copy(ReadOnlyMemory<byte> fetched, int at, Span<byte> target)
     {
         int bytes = Math.Min(target.Length, fetched.Length - at);
-        fetched.AsSpan(at, bytes).CopyTo(target);
+        fetched.Span.Slice(at, bytes).CopyTo(target);
         return bytes;
     }
 
-    /// <summary>Fetches a chunk, with the following ones that are wanted and not cached. Equal fetches share one request.</summary>
-    private Task<byte[]> FetchAsync(ColdStub stub, int first, long wantedBytes)
+    /// <summary>Fetches a chunk, with others that are wanted or likely to be. Returns the bytes from that chunk on.</summary>
+    private async Task<ReadOnlyMemory<byte>> FetchAsync(ColdStub stub, int chunk, long wantedBytes)
     {
         ColdObjects store = objects ?? throw stub.StoreIsNotSet();
-        int count = 1, countMax = Math.Min(ColdObjects.ChunksMax, ColdStub.CountChunks(wantedBytes));
-        while (count < countMax && !cache.Contains((stub.Name, first + count)))
-            count++;
-        TaskCompletionSource turn = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        ColdFetch fetch;
+        Task<byte[]> bytes;
         lock (_gate)
         {
-            if (_fetches.TryGetValue((stub.Name, first, count), out Task<byte[]>? fetch))
-                return fetch;
-            fetch = _fetches[(stub.Name, first, count)] = FetchInTurnAsync(turn.Task, store, stub, first, count);
-            if (_requestCount++ < RequestsMax)
-                turn.SetResult();
-            else
-                _waiting.Enqueue(turn);
-            return fetch;
+            fetch = _fetches.Find(stub.Name, chunk) ?? StartLocked(
+                store, stub, _fetches.Plan(stub, chunk, ColdStub.CountChunks(wantedBytes), other => cache.Contains((stub.Name, other))));
+            bytes = fetch.Bytes!;
+        }
+
+        try
+        {
+            return (await bytes.ConfigureAwait(false)).AsMemory((chunk - fetch.First) * ChunkBytes);
+        }
+        catch (CorruptionException) when (fetch.Count > 1)
+        {
+            // The corrupt chunk may be one that was only read ahead.
+            lock (_gate)
+                bytes = StartLocked(store, stub, new ColdFetch(stub.Name, chunk, count: 1) { Latency = TimeSpan.MaxValue }).Bytes!;
+            return await bytes.ConfigureAwait(false);
         }
     }
 
-    private async Task<byte[]> FetchInTurnAsync(Task turn, ColdObjects store, ColdStub stub, int first, int count)
+    private ColdFetch StartLocked(ColdObjects store, ColdStub stub, ColdFetch fetch)
+    {
+        TaskCompletionSource turn = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        fetch.Bytes = FetchInTurnAsync(turn.Task, store, stub, fetch);
+        _fetches.Add(fetch);
+        if (_requestCount++ < RequestsMax)
+            turn.SetResult();
+        else
+            _waiting.Enqueue(turn);
+        return fetch;
+    }
+
+    private async Task<byte[]> FetchInTurnAsync(Task turn, ColdObjects store, ColdStub stub, ColdFetch fetch)
     {
         await turn.ConfigureAwait(false);
+        TimeSpan? took = null;
         try
         {
-            byte[] fetched = await store.FetchAsync(stub, first, count).ConfigureAwait(false);
+            long begun = Stopwatch.GetTimestamp();
+            byte[] fetched = await store.FetchAsync(stub, fetch.First, fetch.Count).ConfigureAwait(false);
+            took = Stopwatch.GetElapsedTime(begun);
             for (int at = 0; at < fetched.Length; at += ChunkBytes)
-                cache.Add((stub.Name, first + (at / ChunkBytes)), fetched.AsSpan(at, Math.Min(ChunkBytes, fetched.Length - at)));
+                cache.Add((stub.Name, fetch.First + (at / ChunkBytes)), fetched.AsSpan(at, Math.Min(ChunkBytes, fetched.Length - at)));
             return fetched;
         }
         finally
         {
+            bool isCached = Enumerable.Range(fetch.First, fetch.Count).All(chunk => cache.Contains((stub.Name, chunk)));
             lock (_gate)
             {
-                _fetches.Remove((stub.Name, first, count));
+                _fetches.End(fetch, took, isCached);
                 _requestCount--;
                 if (_waiting.TryDequeue(out TaskCompletionSource? next))
                     next.SetResult();

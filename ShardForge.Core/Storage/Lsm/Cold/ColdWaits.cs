@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Storage.Lsm.Reads;
 
@@ -23,6 +24,10 @@ internal static class ColdWaits
     private static Rule s_rule;
 
     private static int s_poolThreads;
+
+    /// <summary>How long this thread has waited for the store since it started.</summary>
+    [field: ThreadStatic]
+    public static TimeSpan Waited { get; private set; }
 
     /// <summary>Begins a scope in which this thread does not wait.</summary>
     public static Scope Refuse() => new(refuses: true, CancellationToken.None);
@@ -105,7 +110,9 @@ internal static class ColdWaits
 
     private static string? Block(Task fetch)
     {
+        long begun = Stopwatch.GetTimestamp();
         fetch.WaitAsync(s_rule.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing).GetAwaiter().GetResult();
+        Waited += Stopwatch.GetElapsedTime(begun);
         return fetch.IsCompleted ? null : "It did not answer before the read was cancelled.";
     }
 
