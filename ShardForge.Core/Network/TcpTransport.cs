@@ -43,28 +43,16 @@ internal sealed class TcpTransport : ITransport
 
     public async ValueTask<ITransportConnection> ConnectAsync(EndPoint endPoint, CancellationToken cancellationToken)
     {
-        Socket socket = endPoint is IPEndPoint address
-            ? new(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp)
-            : new(SocketType.Stream, ProtocolType.Tcp);
+        Socket? socket = null;
         try
         {
-            await socket.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false);
-
-            // A connection to a free local port can connect to itself (TCP self-connect) if the OS picks that port as the source. Keeping
-            // it would block the peer's port.
-            if (Equals(socket.LocalEndPoint, socket.RemoteEndPoint))
-                throw new IOException($"Nobody listens on {endPoint}: the socket connected to itself.");
+            socket = await TcpDialer.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false);
             return new TcpConnection(socket, isAccepted: false);
         }
         catch (SocketException error)
         {
-            socket.Dispose();
+            socket?.Dispose();
             throw new IOException($"Connecting to {endPoint} failed ({error.SocketErrorCode}: {error.Message}).", error);
-        }
-        catch (Exception)
-        {
-            socket.Close(0);
-            throw;
         }
     }
 

@@ -1,16 +1,18 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using System.Text;
 
 namespace ShardForge;
 
 /// <summary>Loads a certificate from PEM files, and reloads it when a renewal changes either file.</summary>
 /// <remarks>
-/// The files belong to the operator and are outside the data directory, so they are read without the file system seam. Thread-safe.
+/// The files belong to the operator and are outside the data directory, so they are read without the file system seam. Their
+/// contents are compared, because a renewal need not change their times: in a Kubernetes Secret volume, it replaces a link. Thread-safe.
 /// </remarks>
 internal sealed class PemFiles(string certificatePath, string? keyPath)
 {
     private readonly Lock _gate = new();
-    private (DateTime Certificate, DateTime Key) _readAt;
+    private byte[] _hash = [];
     private X509Certificate2? _certificate;
     private X509Certificate2Collection _chain = [];
 
@@ -24,17 +26,16 @@ internal sealed class PemFiles(string certificatePath, string? keyPath)
     {
         lock (_gate)
         {
-            (DateTime, DateTime) changedAt =
-                (File.GetLastWriteTimeUtc(certificatePath), File.GetLastWriteTimeUtc(keyPath ?? certificatePath));
-            if (_certificate is not null && changedAt == _readAt)
-                return (_certificate, _chain);
             try
             {
-                X509Certificate2Collection all = [];
-                all.ImportFromPemFile(certificatePath);
-                _certificate = Load();
-                _chain = [.. all.Skip(1)];
-                _readAt = changedAt;
+                string certificates = File.ReadAllText(certificatePath), key = keyPath is null ? certificates : File.ReadAllText(keyPath);
+                byte[] hash = SHA256.HashData(Encoding.UTF8.GetBytes(certificates + key));
+                if (!hash.AsSpan().SequenceEqual(_hash))
+                {
+                    X509Certificate2Collection all = [];
+                    all.ImportFromPem(certificates);
+                    (_certificate, _chain, _hash) = (Load(certificates, key), [.. all.Skip(1)], hash);
+                }
             }
             catch (Exception error)
                 when (_certificate is not null
@@ -47,9 +48,9 @@ internal sealed class PemFiles(string certificatePath, string? keyPath)
         }
     }
 
-    private X509Certificate2 Load()
+    private static X509Certificate2 Load(string certificates, string key)
     {
-        X509Certificate2 read = X509Certificate2.CreateFromPemFile(certificatePath, keyPath);
+        X509Certificate2 read = X509Certificate2.CreateFromPem(certificates, key);
         if (!OperatingSystem.IsWindows())
             return read;
         // TLS on Windows does not accept an ephemeral (in-memory) private key.

@@ -1,12 +1,13 @@
 using System.Globalization;
 using System.Net;
+using System.Net.Security;
 using System.Net.Sockets;
-using System.Security.Cryptography.X509Certificates;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Diagnostics.HealthChecks;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.AspNetCore.Server.Kestrel.Https;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -96,13 +97,11 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
     {
         if (postgres.CertificateFile is not { } file || IPAddress.IsLoopback(listener.IPEndPoint!.Address))
             return;
-        X509Certificate2Collection chain = [];
-        chain.ImportFromPemFile(file);
-        using X509Certificate2 read = X509Certificate2.CreateFromPemFile(file, postgres.KeyFile);
-
-        // Windows cannot use a key for TLS that was read from PEM, unless it is imported again.
-        X509Certificate2 certificate = X509CertificateLoader.LoadPkcs12(read.Export(X509ContentType.Pkcs12), password: null);
-        listener.UseHttps(certificate, https => https.ServerCertificateChain = chain);
+        CertificateFiles files = new(file, postgres.KeyFile);
+        listener.UseHttps(new TlsHandshakeCallbackOptions
+        {
+            OnConnection = _ => new(new SslServerAuthenticationOptions { ServerCertificateContext = files.Read() }),
+        });
     }
 
     /// <summary>Keeps the host from handling signals itself, because the command does that.</summary>
