@@ -64,6 +64,11 @@ public sealed class ImportTests
     }
 
     [TestCase("key,value\na,1\nb,2,3\n", "Line 3: there are 3 cells, and 2 columns")]
+    [TestCase("key,value,city,age\n1,Ada,London,3\n2,Gra", "Line 3: there are 2 cells, and 4 columns")]
+    [TestCase("key,value,note\n1,Miller, Ada,\n2,Grace,\n", "Line 2: there are 4 cells, and 3 columns")]
+    [TestCase("key,value\na,1\nb,\"Gra", "Line 3: a quote is opened here and never closed")]
+    [TestCase("key,value\na,1\n\"", "Line 3: a quote is opened here and never closed")]
+    [TestCase("{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"Gra", "Line 2: no JSON object in one line")]
     [TestCase("key,value\na,1\n,2\n", "Line 3: the key is missing")]
     [TestCase("key,value\na\n", "Line 2: there are 1 cells; the value is missing")]
     [TestCase("key,value\na,1\nb,\"2\nc,3\n", "Line 3: a quote is opened here and never closed")]
@@ -89,6 +94,8 @@ public sealed class ImportTests
     [TestCase("key,value\na,\\x41\n", 0, "a=A", "Line 2: \\x and hexadecimal digits")]
     [TestCase("{\"key\":\"a\",\"value\":1,\"expiresAt\":\"2001-01-01T00:00:00Z\"}", 0, "", "Line 1: the entry has expired")]
     [TestCase("{\"id\":1,\"Name\":\"Ada\",\"age\":3}", 0, "1=Ada", "the fields 'age'", "--key", "id", "--value", "name")]
+    [TestCase("key,value\n1,Ada\n2,Gra", 0, "1=Ada;2=Gra", "Line 3: the file ends without a line break")]
+    [TestCase("key,value\na,1,\nb,2,\n", 0, "a=1;b=2", "The separator at the end of each row")]
     [TestCase("sep=;\na;1\n", 0, "a=1", "1 entries", "--no-header")]
     public async Task Changed_or_skipped_input_is_reported(string text, int code, string entries, string message, params string[] options)
     {

@@ -21,6 +21,9 @@ internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Va
 
     private string[] Names { get; init; } = [];
 
+    /// <summary>The number of columns up to the last that has a name. A row may leave out those that follow.</summary>
+    public int NamedColumns => Array.FindLastIndex(Names, static name => name.Length > 0) + 1;
+
     /// <summary>Whether a row repeats the header, as happens when two files were concatenated.</summary>
     public bool IsHeader(List<string> cells) => cells.Count == Names.Length && Normalize(cells[Key]) == Names[Key]
         && cells.Select(Normalize).SequenceEqual(Names, StringComparer.Ordinal);
@@ -36,7 +39,7 @@ internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Va
         foreach (char separator in separators)
         {
             if (FindByNames(text, separator, choices) is { } found)
-                return found;
+                return found.WithTrailingSeparator(text);
         }
 
         using TextReader reader = text.Read();
@@ -45,6 +48,25 @@ internal sealed record CsvLayout(char Separator, int HeaderLine, int Key, int Va
             $"The file does not begin with JSON, and its first lines name no columns '{choices.Key}' and '{choices.Value}'; line 1 is "
                 + $"'{(first.Length > 80 ? first[..80] + "…" : first)}'. "
             + "Give their names by --key and --value, or --no-header where the first line is data already.");
+    }
+
+    /// <summary>Some programs end each row, but not the header, with a separator. If only some rows do, they are wrong.</summary>
+    private CsvLayout WithTrailingSeparator(InputText text)
+    {
+        using TextReader reader = text.Read();
+        CsvReader rows = Open(reader);
+        int count = 0;
+        while (rows.Read() is { } cells)
+        {
+            if (rows.Line <= HeaderLine || cells.TrueForAll(string.IsNullOrWhiteSpace))
+                continue;
+            if (cells.Count != Columns + 1 || !string.IsNullOrWhiteSpace(cells[^1]))
+                return this;
+            count++;
+        }
+
+        return count < 2 ? this
+            : this with { Columns = Columns + 1, Note = $"{Note} The separator at the end of each row is left out.".TrimStart() };
     }
 
     private static CsvLayout? FindByNames(InputText text, char separator, CsvChoices choices)

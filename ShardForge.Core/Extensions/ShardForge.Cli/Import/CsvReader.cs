@@ -20,6 +20,9 @@ internal sealed class CsvReader(TextReader text, char separator, bool skipsBlank
     /// <summary>The syntax error in the last row, or null.</summary>
     public string? Fault { get; private set; }
 
+    /// <summary>Whether the file ends in the last cell, with neither a line break nor a quote to show that the cell is whole.</summary>
+    public bool IsOpenEnded { get; private set; }
+
     /// <summary>Returns the next row, or null at the end of the file.</summary>
     public List<string>? Read()
     {
@@ -55,6 +58,7 @@ internal sealed class CsvReader(TextReader text, char separator, bool skipsBlank
             _cell.Append((char)end);
         }
 
+        IsOpenEnded = end < 0;
         return _cell.ToString();
     }
 

@@ -47,10 +47,12 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
         CsvReader rows = columns.Open(reader);
         while (rows.Read() is { } cells)
         {
-            if (rows.Line <= columns.HeaderLine || cells.TrueForAll(string.IsNullOrWhiteSpace))
+            if (rows.Line <= columns.HeaderLine || (rows.Fault is null && cells.TrueForAll(string.IsNullOrWhiteSpace)))
                 continue;
             string? fault = rows.Fault ?? FaultOf(cells, columns);
-            yield return fault is null ? Read(cells, columns, rows.Line) : new ImportRow(rows.Line) { Fault = fault };
+            bool mayBeCut = rows.IsOpenEnded && cells.Count == Math.Max(columns.Key, columns.Value) + 1;
+            yield return fault is not null ? new ImportRow(rows.Line) { Fault = fault } : Read(cells, columns, rows.Line)
+                .With(mayBeCut ? "the file ends without a line break, so check that it was not cut off" : null);
         }
     }
 
@@ -67,9 +69,14 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
     {
         if (cells.Count <= Math.Max(columns.Key, columns.Value))
             return $"there are {cells.Count} cells; the value is missing";
-        int extra = cells.FindIndex(Math.Min(columns.Columns, cells.Count), static cell => !string.IsNullOrWhiteSpace(cell));
-        if (extra >= 0)
-            return $"there are {extra + 1} cells, and {columns.Columns} columns; a cell with '{columns.Separator}' in it has to be quoted";
+        if (cells.Count < columns.NamedColumns)
+            return $"there are {cells.Count} cells, and {columns.NamedColumns} columns; the row is incomplete";
+        if (cells.Count > columns.Columns)
+        {
+            return $"there are {cells.Count} cells, and {columns.Columns} columns; "
+                + $"a cell with '{columns.Separator}' in it has to be quoted";
+        }
+
         return string.IsNullOrWhiteSpace(cells[columns.Key]) ? "the key is missing" : null;
     }
 
