@@ -169,7 +169,7 @@ public sealed class FileSystemTests(string kind)
         Assert.That(read[101], Is.EqualTo(2));
     }
 
-    private string At(string name) => Path.Combine(_root, name);
+    private string At(string name) => Path.GetFullPath(name, _root);
 
     private void Write(string name, params byte[] bytes)
     {

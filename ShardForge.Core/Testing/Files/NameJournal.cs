@@ -241,8 +241,22 @@ internal sealed class NameJournal(
 
     private void MoveDirectory(string path, string newPath)
     {
-        inner.RenameDirectory(path, newPath);
+        if (OperatingSystem.IsWindows() && inner is PhysicalFileSystem && inner.DirectoryExists(path) && !Path.Exists(newPath))
+            MoveFileByFile(path, newPath);
+        else
+            inner.RenameDirectory(path, newPath);
         movedDirectory(path, newPath);
+    }
+
+    // Files that are not fsynced stay open, and Windows renames an open file but not its directory.
+    private void MoveFileByFile(string path, string newPath)
+    {
+        inner.CreateDirectory(newPath);
+        foreach (string file in inner.ListFiles(path))
+            inner.Rename(file, Path.Combine(newPath, Path.GetFileName(file)));
+        foreach (string directory in inner.ListDirectories(path))
+            MoveFileByFile(directory, Path.Combine(newPath, Path.GetFileName(directory)));
+        inner.DeleteDirectory(path);
     }
 
     private string LinkLost(string path)
