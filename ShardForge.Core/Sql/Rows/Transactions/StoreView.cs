@@ -108,6 +108,14 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         if (!IsValidated(range.Keys.Start.Span))
             return this;
         Owner.Transaction.KeepUnchanged(range);
+        return WithoutValidation();
+    }
+
+    /// <summary>Returns the same view for reads that the caller has validated in another way.</summary>
+    public StoreView WithoutValidation()
+    {
+        if (!ValidatesReads)
+            return this;
         StoreView unvalidated = Copy(Frozen);
         unvalidated.ValidatesReads = false;
         return unvalidated;

@@ -161,8 +161,12 @@ internal static class ParentRows
     {
         // An index built after the snapshot has entries for later rows too. Those rows fail the check below.
         bool isYounger = link.IsIndexUnreadable && !run.Transaction.Snapshot.IsZero;
-        IRowStore source = isYounger ? await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false) : run.Store;
-        byte[]?[] entries = await source.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
+        StoreView source = isYounger ? await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false) : run.View;
+
+        // SERIALIZABLE depends only on the existence of a parent, which its guard key stands for. A missing parent is an ordinary read.
+        byte[]?[] entries = await source.WithoutValidation().GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
+        if (source.ValidatesReads && Array.IndexOf(entries, null) >= 0)
+            await source.GetManyAsync(KeysOf(parents.Where((_, i) => entries[i] is null)), run.Cancellation).ConfigureAwait(false);
         (Parent Parent, byte[]? Entry)[] found = [.. parents.Zip(entries).Where(static each => each.Second is not null)];
         byte[][] keys = Array.ConvertAll(found, each => link.RowKeyOf(each.Parent.Key, each.Entry!));
 
