@@ -32,6 +32,9 @@ internal static class FeatureLevels
     /// </summary>
     public const int Release04 = 5;
 
+    /// <summary>Locks are held under leases that the metadata group stores, and a commit fails if its lease has ended (R100).</summary>
+    public const int LockLeases = Release04;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release04;
 

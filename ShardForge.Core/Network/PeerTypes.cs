@@ -61,6 +61,9 @@ internal enum PeerService : ushort
 
     /// <summary>A copy or a hash of a replica's state, for rebuilding and comparing replicas.</summary>
     ReplicaReads = 26,
+
+    /// <summary>A question about locks that every node has to answer, sent directly or through a third node.</summary>
+    RollCall = 41,
 }
 
 /// <summary>

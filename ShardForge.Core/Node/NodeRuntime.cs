@@ -22,6 +22,7 @@ using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Transactions;
 using ShardForge.Transactions.History;
+using ShardForge.Transactions.Locks;
 using ShardForge.Transactions.Reads;
 using ShardForge.Transactions.Retries;
 
@@ -305,6 +306,9 @@ internal sealed class NodeRuntime
             StartLongCall = (limit, token) => StartCall(limit, LongCallTimes * _core.Live.OperationTimeout, token),
         };
         Router.Locks = Transactions.Resolver;
+        Transactions.LockLease = new NodeLockLease(Transactions, Config.NodeId, metadata.ProposeAsync);
+        Transactions.RollCall = new RollCall(Transactions.LockLease, _core.Network, () => metadata.State, _core.Stopping);
+        _core.Network.Register(PeerService.RollCall, Transactions.RollCall);
         Settings = new SettingRequests(_core, Transactions);
         BoundedStalenessReads nearest = new(Router, new NearestReadSettings
         {
@@ -388,6 +392,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
             _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
             transactions.RunAsync(_core.Stopping),
+            Transactions.LockLease!.BeginAsync(),
             NativeHeap.TrimAsync(_core.Stopping),
             Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),

@@ -59,14 +59,18 @@ internal sealed record ShardReplicaOptions
     /// <summary>How long a transaction's owner may miss heartbeats before others may recover or roll back the transaction (R19).</summary>
     public TimeSpan LockLife { get; init; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>How long a SQL transaction's row locks survive without a heartbeat from its node.</summary>
-    public TimeSpan RowLockLife { get; init; } = TimeSpan.FromSeconds(5);
+    /// <summary>How long a SQL transaction's node may send no heartbeat before its row locks are in doubt.</summary>
+    public TimeSpan RowLockLife { get; init; } = TimeSpan.FromSeconds(4);
 
     /// <summary>Tells whether a SQL transaction is open on this node. Its row locks then need no heartbeat.</summary>
     public Func<OperationId, bool>? IsOpenHere { get; init; }
 
+    /// <summary>Asks the nodes about their locks. If null, pessimistic locks are not recovered, and silent holders are not asked.</summary>
+    public Locks.ILockHolders? LockHolders { get; init; }
+
     /// <summary>Collects from all nodes the row locks that they hold in some slots (R60). If null, no locks are recovered.</summary>
-    public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>>>? FindRowLocks { get; init; }
+    /// <remarks>It returns null if this node stops first.</remarks>
+    public Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>?>>? FindRowLocks { get; init; }
 
     /// <summary>Like <see cref="FindRowLocks"/>, for a leader that keeps its lock table and wants to know who has written (R94).</summary>
     /// <remarks>It waits for no further node once the given transactions have been reported.</remarks>

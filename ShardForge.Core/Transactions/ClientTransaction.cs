@@ -42,6 +42,8 @@ internal sealed class ClientTransaction
     private TransactionRowLocks? _rows;
     private WriteStaging? _staging;
     private TransactionMemory _memory;
+    private int _isCommitting;
+    private Task? _settling;
 
     /// <param name="context">The node's transaction context.</param>
     /// <param name="options">The options, already validated.</param>
@@ -63,7 +65,8 @@ internal sealed class ClientTransaction
         First = _start = _known = start;
         _age = age;
         _begun = begun;
-        _locks = new TransactionLocks(context, _id, age, context.TimeLeft(options, begun));
+        _locks = new TransactionLocks(context, _id, age, context.TimeLeft(options, begun)) { Owner = this };
+        Lease = new TransactionLease(context, this);
     }
 
     private enum State
@@ -73,6 +76,18 @@ internal sealed class ClientTransaction
     }
 
     public OperationId Id => _id;
+
+    /// <summary>The lease under which the transaction holds its row, key and table locks.</summary>
+    public TransactionLease Lease { get; }
+
+    /// <summary>Whether the transaction's session holds advisory locks, which have a lease of their own (R73).</summary>
+    public bool HasAdvisoryLocks { get; set; }
+
+    /// <summary>Completes when the locks may be released. It is pending only after a commit with an unknown outcome (R104).</summary>
+    public Task Settled => _settling ?? Task.CompletedTask;
+
+    /// <summary>Whether the transaction can no longer commit, so that its locks may be ignored. Any thread may read this.</summary>
+    public bool IsAbandoned => Lease.HasEnded || (IsOverdue && Volatile.Read(ref _isCommitting) == 0);
 
     /// <summary>The transaction's SQL row locks, and the timestamps from which those rows are validated.</summary>
     public TransactionRowLocks Rows => _rows ??= new TransactionRowLocks(_context, this, _locks);
@@ -104,7 +119,9 @@ internal sealed class ClientTransaction
     /// <summary>Like <see cref="TransactionOptions.MayUseReserve"/>, for a transaction that knows this only at its commit.</summary>
     public bool MayUseReserve { get; set; }
 
-    public bool IsOverdue => _context.TimeLeft(_options, _begun) == TimeSpan.Zero;
+    public TimeSpan TimeLeft => _context.TimeLeft(_options, _begun);
+
+    public bool IsOverdue => TimeLeft == TimeSpan.Zero;
 
     /// <summary>
     /// A callback that <see cref="Rollback"/> invokes once. Callers also roll back after a commit, so it runs in both cases.
@@ -275,6 +292,9 @@ internal sealed class ClientTransaction
         using Deadline deadline = StartDeadline(cancellationToken);
         try
         {
+            if (!Lease.TryUse())
+                await Lease.UseAsync(cancellationToken).ConfigureAwait(false);
+
             // Locking in key order keeps two calls for the same keys from deadlocking.
             foreach (byte[] key in ownKeys.Length == 1 ? ownKeys : [.. ownKeys.Order(ByteOrder.Instance)])
             {
@@ -444,8 +464,14 @@ internal sealed class ClientTransaction
         _state = State.Ended;
         using OpenSnapshots.Registration snapshot = _snapshot;
         cancellationToken.ThrowIfCancellationRequested();
-        if (_context.TimeLeft(_options, _begun) == TimeSpan.Zero)
+
+        // Whoever has found the transaction abandoned read the clock before this flag was set, so the check below fails too.
+        Interlocked.Exchange(ref _isCommitting, 1);
+        if (IsOverdue)
+        {
+            Volatile.Write(ref _isCommitting, 0);
             throw TransactionContext.TimedOut(_options, null);
+        }
 
         // A cancelled SQL statement must not have written anything, so a commit that has started ignores cancellation.
         if (_options.IsPatient)
@@ -453,9 +479,11 @@ internal sealed class ClientTransaction
         KeyWrite[] committed = [];
         ShardCommit? commit = null;
         AdmissionGate? calls = null;
+        Func<CancellationToken, Task<bool>>? resolve = null;
         long bytes = _writes.Bytes;
         try
         {
+            Lease.ThrowIfEnded();
             if (IsStagingDue || _staging is { HasSent: true })
             {
                 await Staging.PrepareAsync(cancellationToken).ConfigureAwait(false);
@@ -465,6 +493,7 @@ internal sealed class ClientTransaction
             // A read-only transaction is serializable at its snapshot and needs no log entry (R23).
             if ((_writes.Count == 0 && _locks.IsEmpty) || await PrepareAsync(cancellationToken).ConfigureAwait(false) is not { } spec)
             {
+                await Lease.ConfirmAsync().ConfigureAwait(false);
                 Committed = _start;
                 return;
             }
@@ -484,13 +513,29 @@ internal sealed class ClientTransaction
         {
             throw TransactionContext.TimedOut(_options, error);
         }
+        catch (Exception error) when (error is OutcomeUnknownException or OperationCanceledException
+            && (Lease.Number != 0 || HasAdvisoryLocks))
+        {
+            resolve = error is OutcomeUnknownException unknown ? unknown.Resolver : commit?.Resolver;
+            if (error is OutcomeUnknownException && resolve is not null && await Lease.HasKeptOutAsync(resolve).ConfigureAwait(false))
+                Lease.ThrowIfEnded();
+            throw;
+        }
         finally
         {
             calls?.Leave(bytes);
             Cleanup = commit?.Cleanup ?? Task.CompletedTask;
-            _locks.Release(committed);
             _staging?.End();
-            EndRowLocks(_staging is { HasSent: true } ? null : commit, committed);
+            if (resolve is null)
+            {
+                _locks.Release(committed);
+                EndRowLocks(_staging is { HasSent: true } ? null : commit, committed);
+            }
+            else
+            {
+                _context.Background.Track(_settling = ReleaseWhenSettledAsync(resolve));
+            }
+
             _memory.Release();
 
             // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through
@@ -498,6 +543,14 @@ internal sealed class ClientTransaction
             if (commit is { HasLetGoOfWrites: true })
                 Array.Clear(committed);
         }
+    }
+
+    // The commit may still be on its way, and the next holder of a lock must not miss it (R104).
+    private async Task ReleaseWhenSettledAsync(Func<CancellationToken, Task> resolve)
+    {
+        await Lease.SettleAsync(resolve).ConfigureAwait(false);
+        _locks.Release([]);
+        _rows?.End();
     }
 
     private void EndRowLocks(ShardCommit? commit, KeyWrite[] committed)
@@ -563,6 +616,7 @@ internal sealed class ClientTransaction
             MayUseReserve = (MayUseReserve || _options.MayUseReserve) && _context.Features.AreKnown(FeatureLevels.Locks),
             Writes = writes,
             LockedAt = lockedAt,
+            LockLease = Lease.Number,
             Fence = Fence,
             ReadKeys = readKeys,
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
@@ -647,11 +701,12 @@ internal sealed class ClientTransaction
     }
 
     /// <summary>
-    /// Throws if the transaction has ended or timed out. For callers that work or wait without calling into the transaction.
+    /// Throws if the transaction has ended, timed out or lost its locks. For callers that work or wait without calling into it.
     /// </summary>
     public void CheckInTime()
     {
         CheckOpen();
+        Lease.ThrowIfEnded();
         if (IsOverdue)
             throw TransactionContext.TimedOut(_options, null);
     }
@@ -663,9 +718,13 @@ internal sealed class ClientTransaction
             Touched = [.. _writes.Keys, .. _locks.Held.Keys, .. _reads.Keys];
         _state = State.Ended;
         _snapshot.Dispose();
-        _locks.Release([]);
         _staging?.End();
-        _rows?.End();
+        if (_settling is null)
+        {
+            _locks.Release([]);
+            _rows?.End();
+        }
+
         _writes.Clear();
         _memory.Release();
         OnEnd?.Invoke();

@@ -83,6 +83,12 @@ internal sealed class TransactionContext
 
     public OpenRowLocks RowLocks { get; } = new();
 
+    /// <summary>The lease under which this node holds locks, or null in a test without a metadata group. Set once.</summary>
+    public NodeLockLease? LockLease { get; set; }
+
+    /// <summary>Asks the holders of all lock leases. Set once, with <see cref="LockLease"/>.</summary>
+    public RollCall? RollCall { get; set; }
+
     /// <summary>The settings and the outcomes of transactions that stage their writes.</summary>
     public StagedOutcomes Staging => field ?? Interlocked.CompareExchange(ref field, new StagedOutcomes(this), null) ?? field;
 

@@ -5,6 +5,7 @@ using ShardForge.Sql;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
@@ -209,7 +210,16 @@ public sealed class ClusterLockTests
         await _cluster[0].RunAsync("create table quiet (id int primary key, n int)");
         ConcurrentQueue<int?> senders = [];
         for (int i = 1; i < _cluster.Count; i++)
-            _cluster[i].Node.Network.Register(PeerService.TableLocks, new Recorder(_cluster[i].Node.Sql.Locks, senders));
+        {
+            ClusterLocks locks = _cluster[i].Node.Sql.Locks;
+            _cluster[i].Node.Network.Register(PeerService.TableLocks, new Recorder(locks, senders));
+            _cluster[i].Node.Transactions.RollCall!.Register(RollCallTopic.TableLocks, question =>
+            {
+                senders.Enqueue(JsonSerializer.Deserialize(question, LockJson.Default.LockRequest)!.Message?.ProcessId);
+                return locks.AnswerRollCallAsync(question);
+            });
+        }
+
         await using ShardForgeConnection session = await _cluster[0].OpenAsync("insert into quiet values (1, 0), (2, 0)");
         int pid = await session.PidAsync();
         await session.RunAsync("""

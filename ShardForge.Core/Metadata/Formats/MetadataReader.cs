@@ -68,6 +68,8 @@ internal ref struct MetadataReader(ReadOnlySpan<byte> bytes)
 
     public byte[] Bytes() => Take(Int32()).ToArray();
 
+    public readonly bool IsAtEnd => _rest.IsEmpty;
+
     public readonly void ExpectEnd()
     {
         if (!_rest.IsEmpty)

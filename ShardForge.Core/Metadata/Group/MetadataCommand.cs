@@ -28,6 +28,8 @@ namespace ShardForge.Metadata.Group;
 ///  17 drop hold      | name string |
 ///  18 set setting    | name string | optional value | flag | expected revision if flag | at timestamp | by string |
 ///  19 label node     | id string | labels string |
+///  20 begin lease    | id string | run | expected version of the lock leases |
+///  21 end lease      | number |
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. The log record carries the checksum. An
 /// unknown kind or version stops the replica (R42). Commands are idempotent, so they can be retried after an unknown outcome.
@@ -59,6 +61,8 @@ internal abstract record MetadataCommand
         DropHold = 17,
         SetSetting = 18,
         LabelNode = 19,
+        BeginLockLease = 20,
+        EndLockLease = 21,
     }
 
     public byte[] Encode()
@@ -137,6 +141,12 @@ internal abstract record MetadataCommand
             case LabelNodeCommand label:
                 Head(Kind.LabelNode).Text(label.NodeId).Text(label.Labels);
                 break;
+            case BeginLockLeaseCommand begin:
+                Head(Kind.BeginLockLease).Text(begin.NodeId).Number(begin.Run).Number(begin.IfVersion);
+                break;
+            case EndLockLeaseCommand end:
+                Head(Kind.EndLockLease).Number(end.Number);
+                break;
             default:
                 throw new InvalidOperationException($"No encoding for {GetType().Name}.");
         }
@@ -161,7 +171,7 @@ internal abstract record MetadataCommand
     {
         byte kind = reader.Byte();
         byte version = reader.Byte();
-        if (version != CommandVersion || (Kind)kind is < Kind.OracleWindow or > Kind.LabelNode)
+        if (version != CommandVersion || (Kind)kind is < Kind.OracleWindow or > Kind.EndLockLease)
         {
             throw new ConfigurationException("DataDirectory",
                 $"The metadata group's log has a command of kind {kind} in version {version}, which this build does not know. Nothing was "
@@ -188,6 +198,8 @@ internal abstract record MetadataCommand
                 ClusterStateCodec.ReadHold(ref reader), new Timestamp(reader.Number()), reader.Flag(), reader.Text()),
             Kind.DropHold => new DropHoldCommand(reader.Text()),
             Kind.LabelNode => new LabelNodeCommand(reader.Text(), reader.Text()),
+            Kind.BeginLockLease => new BeginLockLeaseCommand(reader.Text(), reader.Number(), reader.Number()),
+            Kind.EndLockLease => new EndLockLeaseCommand(reader.Number()),
             Kind.SetSetting => new SetSettingCommand(reader.Text(), reader.OptionalText(), reader.Flag() ? reader.Number() : null,
                 new Timestamp(reader.Number()), reader.Text()),
             Kind.EndAdd => new EndAddCommand(new ShardId(reader.Int32()), new ReplicaId(reader.Number())),
@@ -260,6 +272,12 @@ internal sealed record DropHoldCommand(string Name) : MetadataCommand;
 
 /// <summary>Sets a node's labels; see <see cref="NodeLabels"/>.</summary>
 internal sealed record LabelNodeCommand(string NodeId, string Labels) : MetadataCommand;
+
+/// <summary>Gives a node a new lock lease (R100), if the list of leases still has the version that the node has seen.</summary>
+internal sealed record BeginLockLeaseCommand(string NodeId, ulong Run, ulong IfVersion) : MetadataCommand;
+
+/// <summary>Ends a lock lease, so that no transaction which has held a lock under it can commit any more (R101).</summary>
+internal sealed record EndLockLeaseCommand(ulong Number) : MetadataCommand;
 
 /// <summary>Changes a cluster setting.</summary>
 /// <param name="Name">The setting's name.</param>

@@ -1,16 +1,20 @@
 using ShardForge.Metadata.Formats;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Group;
 
 /// <summary>The immutable replicated state of the metadata group at one log index. Applying a command creates a new image.</summary>
 /// <remarks><code>
-/// image | format 1 | applied index | applied term | oracle window timestamp | cluster state |        varints; ClusterStateCodec
+/// image | format 1 | applied index | applied term | oracle window timestamp | cluster state | lock leases, in format 2 |
 /// </code>
-/// The enclosing file carries the checksum. The only format version is 1.
+/// The numbers are varints, and the enclosing file carries the checksum. Format 2 is written once a lock lease has begun.
 /// </remarks>
 internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term AppliedTerm, Timestamp OracleWindow, ClusterState State)
 {
-    private const byte FormatVersion = 1;
+    private const byte FormatVersion = 2, WithoutLeases = 1;
+
+    /// <summary>The lock leases (R100). They are not in <see cref="State"/>, because they reach the nodes with the timestamps.</summary>
+    public LockLeases Leases { get; init; } = LockLeases.None;
 
     /// <summary>The initial image of a founding replica: the formation record at log index 0.</summary>
     public static MetadataImage OfFormation(ClusterState record) => new(default, default, Timestamp.Zero, record);
@@ -18,8 +22,11 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
     public byte[] Encode()
     {
         MetadataWriter writer = new();
-        writer.Byte(FormatVersion).Number(AppliedIndex.Value).Number(AppliedTerm.Value).Number(OracleWindow.Value);
+        writer.Byte(Leases.Version > 0 ? FormatVersion : WithoutLeases)
+            .Number(AppliedIndex.Value).Number(AppliedTerm.Value).Number(OracleWindow.Value);
         ClusterStateCodec.Write(writer, State);
+        if (Leases.Version > 0)
+            LockLeasesCodec.Write(writer, Leases);
         return writer.ToArray();
     }
 
@@ -28,10 +35,12 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
     {
         MetadataReader reader = new(bytes);
         byte format = reader.Byte();
-        if (format != FormatVersion)
-            throw new InvalidDataException($"An image of format {format}; this build reads format {FormatVersion}.");
+        if (format is < WithoutLeases or > FormatVersion)
+            throw new InvalidDataException($"An image of format {format}; this build reads formats {WithoutLeases} to {FormatVersion}.");
         MetadataImage image =
             new(new LogIndex(reader.Int64()), new Term(reader.Int64()), new Timestamp(reader.Number()), ClusterStateCodec.Read(ref reader));
+        if (format > WithoutLeases)
+            image = image with { Leases = LockLeasesCodec.Read(ref reader) };
         reader.ExpectEnd();
         return image;
     }
@@ -44,6 +53,12 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
             case OracleWindowCommand window:
                 outcome = MetadataOutcome.Ok;
                 return this with { OracleWindow = Timestamp.Later(OracleWindow, window.UpperEnd) };
+            case BeginLockLeaseCommand begin:
+                outcome = begin.IfVersion == Leases.Version ? MetadataOutcome.Ok : MetadataOutcome.Outdated;
+                return outcome == MetadataOutcome.Ok ? this with { Leases = Leases.Begin(begin.NodeId, begin.Run) } : this;
+            case EndLockLeaseCommand end:
+                outcome = MetadataOutcome.Ok;
+                return this with { Leases = Leases.End(end.Number) };
             case RegisterNodeCommand register:
                 return Changed(Register(register, out outcome));
             case RaiseFeatureLevelCommand raise:

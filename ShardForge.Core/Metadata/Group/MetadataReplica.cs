@@ -5,6 +5,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Timestamps;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Group;
 
@@ -62,6 +63,8 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
     public LogIndex RecoveredIndex => Image.AppliedIndex;
 
     public Timestamp PersistedWindow => Image.OracleWindow;
+
+    public LockLeases Leases => Image.Leases;
 
     /// <summary>The node of the group's leader, or null if this replica knows none.</summary>
     public string? LeaderNode

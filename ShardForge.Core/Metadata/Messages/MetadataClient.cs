@@ -5,6 +5,7 @@ using ShardForge.Consensus;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.History;
 using ShardForge.Metadata.Timestamps;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Messages;
 
@@ -42,6 +43,9 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     private string? _leaderHint, _avoided, _relay;
     private long _relaySince;
     private int _rotation;
+    private LockLeases _leases = LockLeases.None;
+
+    public LockLeases Leases => Volatile.Read(ref _leases);
 
     /// <summary>This node's replica of the metadata group, or null if it has none.</summary>
     public MetadataReplica? Replica
@@ -74,22 +78,36 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     public bool TryNext(out Timestamp timestamp)
     {
-        if (Replica is { } replica)
-            return replica.Oracle.TryNext(1, out timestamp);
         timestamp = default;
-        return false;
+        if (Replica is not { } replica || !replica.Oracle.TryNext(1, out timestamp))
+            return false;
+        Adopt(replica.Leases);
+        return true;
+    }
+
+    private void Adopt(LockLeases? leases)
+    {
+        LockLeases known = Leases;
+        while (leases?.Version > known.Version && !ReferenceEquals(Interlocked.CompareExchange(ref _leases, leases, known), known))
+            known = Leases;
     }
 
     public async ValueTask<Timestamp?> RequestAsync(int count, Timestamp oldestOpenSnapshot, CancellationToken cancellationToken)
     {
         oldestOpenSnapshot = forwarded.With(oldestOpenSnapshot);
         if (Replica is { } replica && replica.TryGetServingTerm(out Term _))
-            return await AskOracleHereAsync(replica, options.NodeId, count, oldestOpenSnapshot, isForwarded: false,
-                cancellationToken).ConfigureAwait(false);
-        return await AskLeaderAsync(new TimestampsRequest(count, oldestOpenSnapshot, IsForwarded: false),
-            cancellationToken).ConfigureAwait(false) is TimestampsAnswer answer
-            ? answer.First
-            : null;
+        {
+            Timestamp? first = await AskOracleHereAsync(
+                replica, options.NodeId, count, oldestOpenSnapshot, isForwarded: false, cancellationToken).ConfigureAwait(false);
+            Adopt(replica.Leases);
+            return first;
+        }
+
+        TimestampsRequest request = new(count, oldestOpenSnapshot, IsForwarded: false) { KnownLeases = Leases.Version };
+        if (await AskLeaderAsync(request, cancellationToken).ConfigureAwait(false) is not TimestampsAnswer answer)
+            return null;
+        Adopt(answer.Leases);
+        return answer.First;
     }
 
     /// <summary>Makes one attempt to get consecutive timestamps from the local replica's oracle.</summary>

@@ -1,5 +1,6 @@
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Group;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Messages;
 
@@ -8,12 +9,12 @@ namespace ShardForge.Metadata.Messages;
 /// </summary>
 /// <remarks><code>
 /// request          | kind 1 | version 1 | fields |
-///   1 timestamps   | count | oldest open snapshot | forwarded flag | answered by the metadata group's leader
+///   1 timestamps   | count | oldest open snapshot | forwarded flag | version of the known lock leases, unless it is zero |
 ///   2 state        | known version | longest wait, ms |             answered when there is a higher version, or the wait is over
 ///   3 propose      | command |                                      answered by the metadata group's leader
 ///   4 forwarded    | command |                                      a proposal forwarded by a member that is not the leader
 /// answer           | status 1 | version 1 | fields |
-///   1 timestamps   | first timestamp |
+///   1 timestamps   | first timestamp | lock leases, if the request knows older ones |
 ///   2 state        | flag | state bytes if there is a higher version |
 ///   3 applied      | outcome 1 |
 ///   4 not leader   | node id string, empty: not known |             nothing was done
@@ -52,6 +53,8 @@ internal abstract record MetadataMessage
         {
             case TimestampsRequest request:
                 Request(RequestKind.Timestamps).Number(request.Count).Number(request.OldestOpenSnapshot.Value).Flag(request.IsForwarded);
+                if (request.KnownLeases > 0)
+                    writer.Number(request.KnownLeases);
                 break;
             case StateRequest request:
                 Request(RequestKind.State).Number(request.KnownVersion).Number((long)request.WaitMax.TotalMilliseconds);
@@ -61,6 +64,8 @@ internal abstract record MetadataMessage
                 break;
             case TimestampsAnswer answer:
                 Answer(AnswerKind.Timestamps).Number(answer.First.Value);
+                if (answer.Leases is not null)
+                    LockLeasesCodec.Write(writer, answer.Leases);
                 break;
             case StateAnswer answer:
                 Answer(AnswerKind.State).Flag(answer.State is not null);
@@ -102,7 +107,10 @@ internal abstract record MetadataMessage
         switch (kind)
         {
             case RequestKind.Timestamps:
-                request = new TimestampsRequest(reader.Int32(), new Timestamp(reader.Number()), reader.Flag());
+                request = new TimestampsRequest(reader.Int32(), new Timestamp(reader.Number()), reader.Flag())
+                {
+                    KnownLeases = reader.IsAtEnd ? 0 : reader.Number(),
+                };
                 break;
             case RequestKind.State:
                 request = new StateRequest(reader.Number(), TimeSpan.FromMilliseconds(reader.Int32()));
@@ -130,7 +138,10 @@ internal abstract record MetadataMessage
             return null;
         MetadataMessage? answer = kind switch
         {
-            AnswerKind.Timestamps => new TimestampsAnswer(new Timestamp(reader.Number())),
+            AnswerKind.Timestamps => new TimestampsAnswer(new Timestamp(reader.Number()))
+            {
+                Leases = reader.IsAtEnd ? null : LockLeasesCodec.Read(ref reader),
+            },
             AnswerKind.State => new StateAnswer(reader.Flag() ? ClusterStateCodec.Read(ref reader) : null),
             AnswerKind.Applied => new AppliedAnswer((MetadataOutcome)reader.Byte()),
             AnswerKind.NotLeader => new NotLeaderAnswer(reader.Text() is { Length: > 0 } node ? node : null),
@@ -149,7 +160,11 @@ internal abstract record MetadataMessage
 /// <param name="OldestOpenSnapshot">A lower bound of all current and future snapshots on the requesting node (R28).</param>
 /// <param name="IsForwarded">Whether a non-leader forwarded the request for a node that may not reach the leader. A request is forwarded
 /// only once.</param>
-internal sealed record TimestampsRequest(int Count, Timestamp OldestOpenSnapshot, bool IsForwarded) : MetadataMessage;
+internal sealed record TimestampsRequest(int Count, Timestamp OldestOpenSnapshot, bool IsForwarded) : MetadataMessage
+{
+    /// <summary>The version of the lock leases that the node has. It is zero below feature level 5.</summary>
+    public ulong KnownLeases { get; init; }
+}
 
 internal sealed record StateRequest(ulong KnownVersion, TimeSpan WaitMax) : MetadataMessage;
 
@@ -158,7 +173,11 @@ internal sealed record StateRequest(ulong KnownVersion, TimeSpan WaitMax) : Meta
 /// <param name="IsForwarded">Whether the request was forwarded, as in <see cref="TimestampsRequest"/>.</param>
 internal sealed record ProposeRequest(MetadataCommand Command, bool IsForwarded = false) : MetadataMessage;
 
-internal sealed record TimestampsAnswer(Timestamp First) : MetadataMessage;
+internal sealed record TimestampsAnswer(Timestamp First) : MetadataMessage
+{
+    /// <summary>The lock leases, read after the timestamps were issued, or null if the request knows them (R101).</summary>
+    public LockLeases? Leases { get; init; }
+}
 
 internal sealed record StateAnswer(ClusterState? State) : MetadataMessage;
 

@@ -43,7 +43,7 @@ internal sealed class MetadataRequestHandler(
         Timestamp? first = await MetadataClient.AskOracleHereAsync(
             replica, from, request.Count, request.OldestOpenSnapshot, request.IsForwarded, cancellationToken).ConfigureAwait(false);
         if (first is { } timestamp)
-            return new TimestampsAnswer(timestamp);
+            return new TimestampsAnswer(timestamp) { Leases = replica.Leases.Version > request.KnownLeases ? replica.Leases : null };
         if (!request.IsForwarded && replica.LeaderNode is { } leader && MayForward(from, leader))
         {
             if (!request.OldestOpenSnapshot.IsZero)

@@ -1,5 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Timestamps;
 
@@ -37,9 +38,13 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     /// <summary>Exists while the loop runs, and is completed when it ends.</summary>
     private TaskCompletionSource? _running;
     private bool _stopped;
-    private ulong _lastKnown;
+    private ulong _lastKnown, _lastAnswer;
 
     public Timestamp LastKnown => new(Volatile.Read(ref _lastKnown));
+
+    public LockLeases Leases => _sender.Leases;
+
+    public Timestamp LeasesKnownUpTo => new(Volatile.Read(ref _lastAnswer) + LockLeases.Reach);
 
     public ValueTask<Timestamp> NextAsync(CancellationToken cancellationToken)
     {
@@ -60,8 +65,17 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     {
         if (!_sender.TryNext(out Timestamp timestamp))
             return default;
-        Learn(timestamp);
+        NoteAnswer(timestamp);
         return timestamp;
+    }
+
+    // A timestamp that was learnt from another node has come without the leases, so only the oracle's own answers count here. Any of them
+    // is a valid bound, which is why the field is written at most once a millisecond and without a lock.
+    private void NoteAnswer(Timestamp timestamp)
+    {
+        if (timestamp.Value > Volatile.Read(ref _lastAnswer) + (1UL << Timestamp.CounterBits))
+            Volatile.Write(ref _lastAnswer, timestamp.Value);
+        Learn(timestamp);
     }
 
     /// <summary>A lower bound of all current and future snapshots on this node (R28).</summary>
@@ -155,7 +169,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
             if (first is { } timestamp)
             {
                 failures = 0;
-                Learn(new(timestamp.Value + (ulong)batch.Count - 1));
+                NoteAnswer(new(timestamp.Value + (ulong)batch.Count - 1));
                 bool isBusy = batch.Count > LoneWaitersMax;
                 for (int i = 0; i < batch.Count; i++)
                     batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)i));
@@ -222,6 +236,9 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 /// <summary>How a <see cref="TimestampClient"/> reaches the timestamp oracle.</summary>
 internal interface ITimestampSender
 {
+    /// <summary>The lock leases, as the oracle had them after it issued the timestamps that this sender has returned, or later.</summary>
+    LockLeases Leases => LockLeases.None;
+
     /// <summary>Gets a fresh timestamp if the oracle is on this node and can issue one without waiting.</summary>
     bool TryNext(out Timestamp timestamp);
 

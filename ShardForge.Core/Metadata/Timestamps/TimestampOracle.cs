@@ -1,5 +1,6 @@
 using ShardForge.Consensus;
 using ShardForge.Metadata.History;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Timestamps;
 
@@ -30,6 +31,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     private Term _term;
     private ulong _last;
     private ulong _windowEnd;
+    private ulong _skippedForLeaseEnd;
     private Task<bool>? _extension;
 
     /// <summary>The highest timestamp that this oracle has issued or skipped, or zero before its first term.</summary>
@@ -147,7 +149,8 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
                 return TakeResult.NotServing;
             if (term != _term)
                 StartTermLocked(term);
-
+            if (_group.Leases.LastEnd is var leaseEnd && leaseEnd != _skippedForLeaseEnd)
+                (_last, _skippedForLeaseEnd) = (_last + LockLeases.Reach, leaseEnd);     // R101
             ulong physical = (ulong)_clock.Milliseconds() << Timestamp.CounterBits;
             ulong next = Math.Max(_last + 1, physical);
             ulong last = next + (ulong)count - 1;
@@ -172,6 +175,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         // The persisted end itself was never issued. Nothing above it is available until the next window is persisted.
         _last = Math.Max(_last, persisted.Value);
         _windowEnd = persisted.Value;
+        _skippedForLeaseEnd = 0;
         _extension = null;
         _reports.Clear();
         _clock.Restart(persisted.IsZero ? null : persisted.Milliseconds);
@@ -230,6 +234,9 @@ internal interface IOracleGroup
 {
     /// <summary>The end of the last window that this replica has applied, or zero.</summary>
     Timestamp PersistedWindow { get; }
+
+    /// <summary>The lock leases that this replica has applied.</summary>
+    LockLeases Leases { get; }
 
     /// <summary>Whether this replica is the leader and has applied an entry of its own term (R10).</summary>
     bool TryGetServingTerm(out Term term);

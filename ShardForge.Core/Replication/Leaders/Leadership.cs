@@ -151,7 +151,10 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
         int locksMax = Options.Limits.ShardLocksMax;
         return new LeaderState(
             term,
-            new PessimisticLockTable(Options.TimeProvider, Options.LockLife, locksMax, Core.Continuations),
+            new PessimisticLockTable(Options.TimeProvider, Options.LockLife, locksMax, Core.Continuations)
+            {
+                Holders = Options.LockHolders,
+            },
             new WaitGraph(Options.TimeProvider, locksMax),
             new RetryQueue(Options.TimeProvider, locksMax, Core.Continuations),
             Core.Continuations);

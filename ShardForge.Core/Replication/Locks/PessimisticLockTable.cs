@@ -11,8 +11,8 @@ namespace ShardForge.Replication.Locks;
 /// <para>Waiters are served in arrival order, except that retried transactions and those that already hold another key queue by age, oldest
 /// first. The oldest transaction never loses a deadlock, so a lock that a younger victim releases must go to it. Giving that lock to an
 /// earlier arrival would only start the next deadlock.</para>
-/// <para>Pessimistic locks make conflicts rare, but the commit still validates what was read under them. A lock that is lost, through a
-/// leader change or because its owner fell silent, therefore costs at most a conflict, and the table need not be replicated.</para>
+/// <para>The table is not replicated. It is rebuilt from the nodes' reports before it grants a lock (R60), and a silent holder is dropped
+/// only after the nodes were asked about it (R102). Without lock leases neither happens, and the commit only validates the keys.</para>
 /// <para>Invariants: no queue is empty; held positions come first; a position is in both its key's queue and its owner's list, or in
 /// neither.</para>
 /// <para>Thread-safe; waiters are woken outside the table's lock. There is no timer: waiters ask again regularly, and silent owners are
@@ -39,6 +39,13 @@ internal sealed class PessimisticLockTable(
     private int _count;
     private bool _isLost;
     private Drain? _drain;
+    private TaskCompletionSource? _recovery;
+    private Task _review = Task.CompletedTask;
+
+    public ILockHolders? Holders { get; init; }
+
+    /// <summary>Whether the table knows the locks that were granted before it was created or last dropped, or need not know them.</summary>
+    public bool IsRecovered => Volatile.Read(ref _recovery) is { Task.IsCompleted: true } || Holders is not { HaveLeases: true };
 
     /// <summary>Whether no lock is held or awaited.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
@@ -182,6 +189,90 @@ internal sealed class PessimisticLockTable(
         }
     }
 
+    /// <summary>Marks a granted lock as known to its owner. Returns false if it is not held, so that the owner has to ask again.</summary>
+    public bool TryTake(QueuePosition position)
+    {
+        lock (_gate)
+        {
+            position.IsTaken = position.IsHeld;
+            return position.IsHeld && IsRecovered;
+        }
+    }
+
+    // ---- recovery
+
+    /// <summary>Starts rebuilding the table, or joins that. The task also ends if the table is dropped again meanwhile.</summary>
+    public Task RecoverAsync(Func<SlotRange> findSlots)
+    {
+        TaskCompletionSource recovery;
+        lock (_gate)
+        {
+            if (_recovery is not null)
+                return _recovery.Task;
+            Volatile.Write(ref _recovery, recovery = new(TaskCreationOptions.RunContinuationsAsynchronously));
+        }
+
+        _ = RestoreAsync(recovery, findSlots());
+        return recovery.Task;
+    }
+
+    private async Task RestoreAsync(TaskCompletionSource recovery, SlotRange slots)
+    {
+        if (await Holders!.FindKeyLocksAsync(slots).ConfigureAwait(false) is not { } locks)
+            return;
+        QueuePosition[] early;
+        lock (_gate)
+        {
+            if (_recovery != recovery || _isLost)
+            {
+                recovery.TrySetResult();
+                return;
+            }
+
+            // A request may have entered just after the table was dropped. It has not got its lock, and asks again.
+            early = ClearLocked();
+            long now = timeProvider.GetTimestamp();
+            foreach (ReportedKeyLock held in locks)
+            {
+                // The release may have overtaken the report.
+                if (_released.Contains((held.Transaction, KeyComparer.Instance.GetHashCode(held.Key.AsSpan()))))
+                    continue;
+                LockOwner owner = CountInLocked(held.Transaction, held.Age, now);
+                if (!_queues.TryGetValue(held.Key, out List<QueuePosition>? queue))
+                    _queues.Add(held.Key, queue = []);
+                queue.Add(Hold(held.Key, owner, held.Age, now, held.IsShared));
+            }
+
+            recovery.TrySetResult();
+        }
+
+        Array.ForEach(early, static position => position.Complete(isHeld: false));
+    }
+
+    private QueuePosition[] ClearLocked()
+    {
+        QueuePosition[] cleared = [.. _queues.Values.SelectMany(static queue => queue)];
+        Array.ForEach(cleared, static position => position.IsHeld = false);
+        _queues.Clear();
+        _owners.Clear();
+        Volatile.Write(ref _count, 0);
+        return cleared;
+    }
+
+    private async Task ReviewAsync(LockOwner[] silent)
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (await Holders!.FindOpenAsync(Array.ConvertAll(silent, static owner => owner.Id)).ConfigureAwait(false) is not { } open)
+            return;
+        foreach (LockOwner owner in silent)
+        {
+            if (open.Contains(owner.Id))
+                Heard(owner.Id);
+            else
+                Release(owner.Id);
+        }
+    }
+
     // ---- draining before a leadership transfer
 
     /// <summary>Whether any live owner has held a lock for longer than the given time.</summary>
@@ -247,17 +338,17 @@ internal sealed class PessimisticLockTable(
     public void Lose(bool isFinal)
     {
         QueuePosition[] lost;
+        TaskCompletionSource? recovery;
         lock (_gate)
         {
+            recovery = Interlocked.Exchange(ref _recovery, null);
             _isLost |= isFinal;
-            lost = [.. _queues.Values.SelectMany(static queue => queue)];
-            _queues.Clear();
-            _owners.Clear();
-            Volatile.Write(ref _count, 0);
+            lost = ClearLocked();
             _drain?.End();
             _drain = null;
         }
 
+        recovery?.TrySetResult();
         foreach (QueuePosition position in lost)
             position.Complete(isHeld: false);
     }
@@ -347,16 +438,19 @@ internal sealed class PessimisticLockTable(
 
     private QueuePosition AddFirstLocked(byte[] key, LockOwner owner, Timestamp order, long now, bool isShared)
     {
-        QueuePosition only = new(key, owner, order, now, continuations: null)
-        {
-            IsShared = isShared,
-            IsHeld = true,
-            IsTaken = true,
-            GrantedAt = now,
-        };
+        QueuePosition only = Hold(key, owner, order, now, isShared);
         _queues.Add(key, [only]);
-        owner.Positions.Add(only);
         return only;
+    }
+
+    private static QueuePosition Hold(byte[] key, LockOwner owner, Timestamp order, long now, bool isShared)
+    {
+        QueuePosition held = new(key, owner, order, now, continuations: null)
+        {
+            IsShared = isShared, IsHeld = true, IsTaken = true, GrantedAt = now,
+        };
+        owner.Positions.Add(held);
+        return held;
     }
 
     private static QueuePosition? FindOwn(List<QueuePosition> queue, LockOwner? owner, bool mayBeShared)
@@ -375,10 +469,16 @@ internal sealed class PessimisticLockTable(
         long now = timeProvider.GetTimestamp();
         for (int at = 0; at < queue.Count && queue[at].IsHeld;)
         {
-            if (IsSilent(queue[at], now))
+            bool isSilent = IsSilent(queue[at], now);
+            if (isSilent && (!queue[at].IsTaken || Holders is not { HaveLeases: true }))
+            {
                 RemoveLocked(queue[at], ref granted);
-            else
-                at++;
+                continue;
+            }
+
+            if (isSilent && _review.IsCompleted)
+                _review = ReviewAsync([.. _owners.Values.Where(owner => timeProvider.GetElapsedTime(owner.Heard, now) >= ownerLife)]);
+            at++;
         }
     }
 

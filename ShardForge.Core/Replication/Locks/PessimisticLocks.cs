@@ -20,16 +20,18 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
     public ShardResponse? TryLockNow(PessimisticLockRequest request, Epoch epoch)
     {
         ShardShape shape = Core.Shape;
-        if (Core.Leader is not { IsServing: true, PessimisticLocks.IsDraining: false } leader || Core.Fault is not null
+        if (Core.Leader is not { IsServing: true, PessimisticLocks: { IsDraining: false, IsRecovered: true } } leader
+            || Core.Fault is not null
             || CheckKey(shape, epoch, request.Key.Span) is not null
-            || Enter(leader, request, out _) is not { Granted: { IsCompleted: true, Result: true } })
+            || Enter(leader, request, out _) is not { Granted: { IsCompleted: true, Result: true } } position)
         {
             return null;
         }
 
         return TryBeginRead(leader, request, out Timestamp at, out ReadWaiter? waiter) && waiter is null
             && reads.TryReadNewest(shape, request.Key.Span, request.Decided, out ShardResponse newest, out Timestamp expiry)
-            && Judge(request, at, newest, expiry) is { Status: ShardStatus.Ok } read && Core.Group!.HasLease(leader.Term) && !leader.IsLost
+            && Judge(request, at, newest, expiry) is { Status: ShardStatus.Ok } read && leader.PessimisticLocks.TryTake(position)
+            && Core.Group!.HasLease(leader.Term) && !leader.IsLost
             ? read : null;
     }
 
@@ -42,6 +44,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
             if (leader is null)
                 return refusal!;
             await leader.PessimisticLocks.WaitForDrainAsync(request.Transaction, cancellationToken).ConfigureAwait(false);
+            while (!leader.PessimisticLocks.IsRecovered && !leader.IsLost)
+                await leader.PessimisticLocks.RecoverAsync(() => Core.Shape.Slots).WaitAsync(cancellationToken).ConfigureAwait(false);
             ShardShape shape = Core.Shape;
             if (CheckKey(shape, epoch, request.Key.Span) is { } wrong)
                 return wrong;
@@ -64,6 +68,8 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
                     return Responses.PessimisticallyLocked(position.Key, holder.Id, holder.Age);
             }
 
+            if (!leader.PessimisticLocks.TryTake(position))
+                return Responses.PessimisticallyLocked(position.Key, request.Transaction, request.Age);
             if (!TryBeginRead(leader, request, out Timestamp at, out ReadWaiter? waiter)
                 || (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false)))
             {

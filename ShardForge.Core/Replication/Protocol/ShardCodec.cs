@@ -21,11 +21,12 @@ namespace ShardForge.Replication.Protocol;
 ///   key lease   | holder's node? | decided |
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
-///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve; bits 5-7 must be 0
+///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve, bit 7 lock lease; others 0
 ///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a pushdown; bits 5-7 must be 0
 ///     prewrite  | primary | others | explicit 1 |
 ///     locked at for each write, the timestamp (8) at which its pessimistic lock was taken; only if flag bit 2 is set
 ///     lives     for each write, its time to live (TTL) in milliseconds (8); only if flag bit 3 is set
+///     lock lease  the number (8) of the transaction's lock lease, after the lives; only if flag bit 7 is set
 ///     decided   a list of transactions with known outcomes: | id 16 | commit timestamp 8, or zero if it aborted |
 /// response  | version 1 | status 1 | leader node? | epoch 8 | message? | value? | timestamp 8 | entries | has more 1 | lock? | locked key? |
 ///
@@ -42,7 +43,7 @@ namespace ShardForge.Replication.Protocol;
 internal static class ShardCodec
 {
     private const byte Version = 1, RetryFlag = 1, ConditionFlag = 2, LockedAtFlag = 4, LifeFlag = 8, AfterFlag = 8, ProgramFlag = 16;
-    private const byte ReserveFlag = 16;
+    private const byte ReserveFlag = 16, LeaseFlag = 128;
 
     private enum Kind : byte
     {
@@ -356,7 +357,8 @@ internal static class ShardCodec
         writer.Id(write.Id);
         writer.UInt64(write.KnownTimestamp.Value);
         writer.Byte((byte)((write.IsRetry ? RetryFlag : 0) | (write.HasCondition ? ConditionFlag : 0) | (write.LockedAt.Count > 0
-            ? LockedAtFlag : 0) | (hasLives ? LifeFlag : 0) | (write.MayUseReserve ? ReserveFlag : 0)));
+            ? LockedAtFlag : 0) | (hasLives ? LifeFlag : 0) | (write.MayUseReserve ? ReserveFlag : 0)
+            | (write.LockLease != 0 ? LeaseFlag : 0)));
         writer.Byte((byte)write.Step);
         writer.Byte((byte)write.Change);
         writer.UInt64(write.Age.Value);
@@ -386,6 +388,8 @@ internal static class ShardCodec
             writer.UInt64(write.LockedAt[i].Value);
         for (int i = 0; hasLives && i < write.Writes.Length; i++)
             writer.UInt64((ulong)write.Writes[i].LifeMilliseconds);
+        if (write.LockLease != 0)
+            writer.UInt64(write.LockLease);
     }
 
     private static PessimisticLockRequest ReadLock(ref ShardReader reader)
@@ -431,7 +435,7 @@ internal static class ShardCodec
         OperationId id = reader.Id();
         Timestamp known = reader.Timestamp();
         byte flags = reader.Byte();
-        if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag | ReserveFlag)) != 0)
+        if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag | ReserveFlag | LeaseFlag)) != 0)
             throw new InvalidDataException($"A write request has the unknown flags 0x{flags:X2}.");
         WriteStep step = (WriteStep)reader.Byte();
         ValueChange change = (ValueChange)reader.Byte();
@@ -488,7 +492,7 @@ internal static class ShardCodec
                 throw new InvalidDataException("Invalid write request: a time to live is negative or belongs to a delete.");
         }
 
-        return request;
+        return (flags & LeaseFlag) != 0 ? request with { LockLease = reader.UInt64() } : request;
     }
 
     private static Timestamp[] ReadLockedAt(ref ShardReader reader, int count)

@@ -455,6 +455,10 @@ internal sealed record WriteRequest : ShardRequest
     /// </summary>
     public IReadOnlyList<Timestamp> LockedAt { get; init; } = [];
 
+    /// <summary>The number of the lease under which the transaction holds its locks, or zero. The write fails if it has ended (R101).
+    /// </summary>
+    public ulong LockLease { get; init; }
+
     /// <summary>Whether any value has a time to live, which requires the feature level for expiry.</summary>
     public bool HasTimeToLive
     {

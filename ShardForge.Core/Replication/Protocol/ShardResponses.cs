@@ -47,6 +47,13 @@ internal sealed class ShardResponses(ShardId shard, string nodeId, Action<Except
         Message = $"Shard {shard} on {nodeId}: key {Prefix(key)} has {with}. Nothing was written.",
     };
 
+    public ShardResponse LocksLost(OperationId transaction) => new()
+    {
+        Status = ShardStatus.Conflict,
+        Message = $"Shard {shard} on {nodeId}: transaction {transaction} has lost its locks, because its node did not answer for a while. "
+            + "Nothing was written.",
+    };
+
     public ShardResponse Locked(byte[] key, Mvcc.LockRecord met) => new()
     {
         Status = ShardStatus.Locked,

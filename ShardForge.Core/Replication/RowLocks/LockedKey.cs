@@ -126,6 +126,9 @@ internal sealed class RowLockOwner(OperationId id)
     /// </summary>
     public int NumberMin { get; set; }
 
+    /// <summary>The highest number of a lock request. A release with a lower number has been overtaken by it.</summary>
+    public int LastLockNumber { get; set; }
+
     public List<RowLockGrant> Grants { get; } = new(2);
 
     /// <summary>The grants that stand for staged writes, each with its level without them and the write's sequence number.</summary>

@@ -59,6 +59,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             {
                 Recovery = recovered.Task,
                 IsOpenHere = Options.IsOpenHere,
+                Holders = Options.LockHolders,
             };
         }
 
@@ -69,15 +70,11 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
 
     private async Task RestoreAsync(RowLockTable table, TaskCompletionSource recovered)
     {
-        try
-        {
-            if (Options.FindRowLocks is { } find)
-                table.Restore(await find(table.Shape.Slots).ConfigureAwait(false));
-        }
-        finally
-        {
-            recovered.SetResult();
-        }
+        // A table without the reports must grant nothing. Its requests end with the node.
+        if ((Options.FindRowLocks is { } find ? await find(table.Shape.Slots).ConfigureAwait(false) : []) is not { } locks)
+            return;
+        table.Restore(locks);
+        recovered.SetResult();
     }
 
     public async ValueTask<ShardResponse> AnswerAsync(RowLockRequest request, Epoch epoch, CancellationToken cancellationToken)
@@ -107,7 +104,11 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             }
 
             if (request.Step is RowLockStep.Try or RowLockStep.Wait or RowLockStep.Peek)
+            {
+                await table.ReviewHoldersAsync(request).WaitAsync(cancellationToken).ConfigureAwait(false);
                 return await LockAsync(leader, table, request, cancellationToken).ConfigureAwait(false);
+            }
+
             if (request.Step == RowLockStep.Lower)
                 table.Lower(request, request.Items);
             else if (request.Step == RowLockStep.End)

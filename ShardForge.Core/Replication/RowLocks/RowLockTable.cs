@@ -1,3 +1,4 @@
+using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication.RowLocks;
@@ -6,12 +7,12 @@ namespace ShardForge.Replication.RowLocks;
 /// <remarks>
 /// The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait. The others
 /// are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
-/// <para>There is no timer. A holder whose node has been silent for <paramref name="ownerLife"/> loses all its locks here when a request
-/// conflicts with one of them.</para>
+/// <para>There is no timer. If a request conflicts with a holder that has been silent for <paramref name="ownerLife"/>, the nodes are
+/// asked whether it is still open (R102). Without lock leases, it loses its locks at once.</para>
 /// </remarks>
 internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
 {
-    private const int ListedKeysMax = 4_096;
+    private const int ListedKeysMax = 4_096, ShortQueue = 8;
 
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
@@ -20,6 +21,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     private long _lastGrant, _lowerCount;
     private int _count;
     private bool _isLost;
+    private Task _review = Task.CompletedTask;
 
     /// <summary>The slot range that the table covers. A split creates a new table.</summary>
     public ShardShape Shape => shape;
@@ -32,6 +34,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     /// <summary>Recognises the transactions of the leader's own node, which keep their locks even if the process stalls.</summary>
     public Func<OperationId, bool>? IsOpenHere { get; init; }
+
+    public ILockHolders? Holders { get; init; }
+
+    private bool HasLeases => Holders is { HaveLeases: true };
 
     /// <summary>The number of keys that are locked.</summary>
     public int Count => Volatile.Read(ref _count);
@@ -49,6 +55,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             RowLockOwner owner = HearLocked(request.Transaction);
             owner.Start = request.Start;
+            owner.LastLockNumber = Math.Max(owner.LastLockNumber, request.Number);
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
                 RowLockItem item = request.Items[i];
@@ -138,6 +145,10 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             RowLockOwner owner = HearLocked(request.Transaction);
+
+            // The sender gave this request up, and may have taken the same locks again since.
+            if (request.Number < owner.LastLockNumber)
+                return;
             if (request.MayBeOvertaken)
                 owner.NumberMin = request.Number;
             DequeueLocked(owner, ref woken);
@@ -391,7 +402,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             }
 
             RowLockGrant? grant = locked.First;
-            while (grant is not null && (grant.Owner.Id == writer || IsSilent(grant.Owner, now)))
+            while (grant is not null && (grant.Owner.Id == writer || HasLapsed(grant.Owner, now)))
                 grant = grant.Next;
             return grant?.Owner.Id;
         }
@@ -410,7 +421,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             if (_owners.GetValueOrDefault(transaction)?.Waiter is not { } waiter)
                 return [];
-            OperationId[] queued = [.. waiter.WaitersAhead().Select(static ahead => ahead.Owner.Id)];
+
+            // Waiters that want the same lock wait for the same holders, so in a long queue the first of them stands for all (R105).
+            RowLockWaiter[] ahead = [.. waiter.WaitersAhead()];
+            OperationId[] queued = [.. (ahead.Length <= ShortQueue ? ahead : ahead.DistinctBy(static each => each.Level))
+                .Select(static each => each.Owner.Id)];
             return queued.Length == 0 && waiter.FindAwaited() is { } grant ? [grant.Owner.Id] : queued;
         }
     }
@@ -420,7 +435,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         while (_keys.TryGetValue(key, out LockedKey? locked) && locked.FindGrant(owner)?.Level.Covers(level) != true
             && locked.FindConflict(owner, level) is { } conflict)
         {
-            if (!IsSilent(conflict.Owner, timeProvider.GetTimestamp()))
+            if (!HasLapsed(conflict.Owner, timeProvider.GetTimestamp()))
                 return true;
             ReleaseLocked(conflict.Owner, ref woken);
         }
@@ -431,6 +446,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     private bool IsSilent(RowLockOwner owner, long now) =>
         timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
 
+    private bool HasLapsed(RowLockOwner owner, long now) => IsSilent(owner, now) && !HasLeases;
+
     private RowLockOwner HearLocked(OperationId id)
     {
         long now = timeProvider.GetTimestamp();
@@ -438,6 +455,23 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _owners.Add(id, owner = new RowLockOwner(id));
         owner.HeardAt = now;
         return owner;
+    }
+
+    /// <summary>Returns a task that ends when the silent holders which block a request have been asked about (R102).</summary>
+    public Task ReviewHoldersAsync(RowLockRequest request)
+    {
+        long now = timeProvider.GetTimestamp();
+        lock (_gate)
+        {
+            for (int i = 0; i < request.Items.Count; i++)
+            {
+                (byte[] key, RowLockLevel level, _) = request.Items[i];
+                if (_keys.GetValueOrDefault(key)?.FindConflict(request.Transaction, level) is { } held && IsSilent(held.Owner, now))
+                    return HasLeases ? StartReviewLocked(now) : Task.CompletedTask;
+            }
+
+            return Task.CompletedTask;
+        }
     }
 
     /// <summary>Frees the locks of long-dead transactions that no request has run into. Most calls return at once.</summary>
@@ -454,7 +488,33 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife && IsSilent(owner, now)).ToArray())
             {
                 owner.NumberMin = 0;
-                ReleaseLocked(owner, ref woken);
+                if (HasLeases && owner.Grants.Count > 0)
+                    _ = StartReviewLocked(now);
+                else
+                    ReleaseLocked(owner, ref woken);
+            }
+        }
+
+        Wake(woken);
+    }
+
+    private Task StartReviewLocked(long now) => !_review.IsCompleted ? _review
+        : _review = ReviewAsync([.. _owners.Values.Where(owner => owner.Grants.Count > 0 && IsSilent(owner, now))]);
+
+    private async Task ReviewAsync(RowLockOwner[] silent)
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (await Holders!.FindOpenAsync(Array.ConvertAll(silent, static owner => owner.Id)).ConfigureAwait(false) is not { } open)
+            return;
+        List<TaskCompletionSource>? woken = null;
+        lock (_gate)
+        {
+            foreach (RowLockOwner owner in silent.Where(owner => _owners.GetValueOrDefault(owner.Id) == owner))
+            {
+                if (open.Contains(owner.Id))
+                    owner.HeardAt = timeProvider.GetTimestamp();
+                else
+                    ReleaseLocked(owner, ref woken);
             }
         }
 

@@ -94,7 +94,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
                 proposals.RefuseQueuedLocked(leader, released);
         }
 
-        // Pessimistic locks on moved keys would protect nothing. Dropping the others too costs at most a conflict.
+        // Locks on moved keys would protect nothing. The others are recovered from their holders (R60).
         Core.Leader?.PessimisticLocks.Lose(isFinal: false);
         Core.Leader?.RowLocks?.Lose();
         released.Wake();

@@ -262,6 +262,12 @@ internal sealed class WriteEvaluation(
             Timestamp last = Timestamps.LastKnown;
             if (Rules.R06AsksAgain && commit > (validates ? last : last.Next))
                 return FixOutcome.AskAgain;
+            if (!MayFixUnderLease(request, commit))
+            {
+                refusal = Timestamps.Leases.HasEnded(request.LockLease) ? Responses.LocksLost(request.Id) : null;
+                return refusal is null ? FixOutcome.AskAgain : FixOutcome.Refused;
+            }
+
             if (!write.FoundExpiry.IsZero && commit >= write.FoundExpiry)
                 return FixOutcome.Expired;
             if (validates && Rules.R16Validates)
@@ -297,6 +303,7 @@ internal sealed class WriteEvaluation(
         lock (Core.Gate)
         {
             if (conflicts.CheckBeforeQueueLocked(write, shape) is not null || IsTooOld(write.Request, commit)
+                || !MayFixUnderLease(write.Request, commit)
                 || commit < leader.AboveReadsLocked(write, commit) || commit <= write.Met?.Highest
                 || (validates && leader.FindFixedLocked(write, commit) is not null))
             {
@@ -317,6 +324,10 @@ internal sealed class WriteEvaluation(
             return true;
         }
     }
+
+    // Whoever ends the lease afterwards gets only timestamps above this commit, and so sees the write (R101).
+    private bool MayFixUnderLease(WriteRequest request, Timestamp commit) =>
+        request.LockLease == 0 || (commit <= Timestamps.LeasesKnownUpTo && !Timestamps.Leases.HasEnded(request.LockLease));
 
     private bool IsTooOld(WriteRequest request, Timestamp now) =>
         Rules.R18RefusesTooOld && !request.EndsLocks

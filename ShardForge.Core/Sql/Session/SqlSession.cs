@@ -133,6 +133,13 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public void NoteEnded(ClientTransaction transaction, Task idReleased)
     {
         _endedRowLocks = idReleased.IsCompleted ? transaction.RowLocksReleased : Task.WhenAll(transaction.RowLocksReleased, idReleased);
+        if (!transaction.Settled.IsCompleted)
+        {
+            _locks?.KeepUntil(transaction.Settled);
+            TableLocks.Detach(transaction.Settled);
+            _tableLocks = null;
+        }
+
         TableLocks.ReleaseSince(mark: 0);
         TableLocks.Shared.Transaction = null;
     }

@@ -23,6 +23,9 @@ internal sealed record CommitSpec
     /// <summary>For each write, the timestamp at which its key was read under a lock, or zero if it was not. Empty if no key was.</summary>
     public IReadOnlyList<Timestamp> LockedAt { get; init; } = [];
 
+    /// <summary>See <see cref="WriteRequest.LockLease"/>.</summary>
+    public ulong LockLease { get; init; }
+
     /// <summary>The keys that a serializable transaction read but does not write.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadKeys { get; init; } = [];
 

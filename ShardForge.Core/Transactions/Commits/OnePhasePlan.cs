@@ -32,6 +32,7 @@ internal static class OnePhasePlan
                 Start = spec.Start,
                 Writes = share.Writes,
                 LockedAt = share.LockedAt,
+                LockLease = spec.LockLease,
                 ReadKeys = read,
                 ReadRanges = (IReadOnlyList<KeyRange>?)share.ReadRanges ?? [],
             };

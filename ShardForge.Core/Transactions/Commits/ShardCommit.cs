@@ -45,6 +45,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     private CommitFinalizer _ending = null!;
     private TimeSpan _keptForAsking;
     private ShardId[]? _releasedIn;
+    private WriteRequest? _sentAsOneEntry;
 
 #if RULE_SWITCHES
     private TransactionRules Rules => context.Rules;
@@ -60,6 +61,10 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
 
     /// <summary>Whether the writes were sent as prewrites, and not as one entry in each shard.</summary>
     public bool HasPrewritten => _plan is not null;
+
+    /// <summary>After a cancellation, finds the outcome and keeps out the writes that have not arrived. Null if none was sent.</summary>
+    public Func<CancellationToken, Task<bool>>? Resolver => HasPrewritten ? AskAgainAsync
+        : _sentAsOneEntry is { } request ? token => context.Resolver.FindOutcomeAsync(request, token) : null;
 
     /// <summary>Called when only the decision is missing, so that the transaction needs no row lock any more (R95).</summary>
     public Action<IReadOnlyList<ShardId>?>? OnValidated { get; init; }
@@ -133,7 +138,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
 
         // An abandoned attempt may still be in flight, and use the array, when a later one is answered.
         HasLetGoOfWrites = false;
-        WriteRequest request = new()
+        WriteRequest request = _sentAsOneEntry = new()
         {
             Id = spec.Id,
             Age = spec.Age,
@@ -142,6 +147,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Writes = spec.Writes,
             Start = spec.Start,
             LockedAt = spec.LockedAt,
+            LockLease = spec.LockLease,
             RollbackWaitsMax = spec.RollbackWaitsMax,
             ReadKeys = spec.Fence is null ? spec.ReadKeys : FenceBeside(spec.Writes[0]),
             ReadRanges = spec.ReadRanges.Count == 0 ? [] : [.. spec.ReadRanges.Select(static range => range.Keys)],
@@ -260,6 +266,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Writes = [.. part.Writes],
             Start = spec.Start,
             LockedAt = part.LockedAt,
+            LockLease = spec.LockLease,
             RollbackWaitsMax = spec.RollbackWaitsMax,
         };
         try

@@ -20,6 +20,9 @@ internal sealed class OpenRowLocks
     /// <summary>The number of row lock requests that this node has sent, including those to its own replicas.</summary>
     public long RequestCount => Volatile.Read(ref _requestCount);
 
+    /// <summary>Counts a collection. Call this before reading the locks to report.</summary>
+    public void CountRecovery() => Interlocked.Increment(ref _recoveries);
+
     public void CountRequest() => Interlocked.Increment(ref _requestCount);
 
     public void Add(OperationId id, TransactionRowLocks locks) => _open[id] = locks;
@@ -37,7 +40,7 @@ internal sealed class OpenRowLocks
     public List<ReportedRowLock> Report(SlotRange slots, bool isRecovery)
     {
         if (isRecovery)
-            Interlocked.Increment(ref _recoveries);
+            CountRecovery();
         List<ReportedRowLock> found = [];
         foreach ((_, TransactionRowLocks locks) in _open)
             locks.Report(slots, found);

@@ -32,6 +32,8 @@ internal sealed class RowLockCalls(
     {
         cancellationToken.ThrowIfCancellationRequested();
         await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (!transaction.Lease.TryUse())
+            await transaction.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
         if (_isLegacy)
             return await LockOneByOneAsync(request, cancellationToken).ConfigureAwait(false);
         using Deadline deadline = transaction.StartDeadline(cancellationToken);
@@ -158,9 +160,10 @@ internal sealed class RowLockCalls(
 
     public void SendHeartbeats(TimeSpan young)
     {
-        if (transaction.IsOverdue)
+        // A waiter is heard from by its own requests.
+        if (transaction.IsAbandoned)
             context.RowLocks.Remove(transaction.Id);
-        else if (context.TimeProvider.GetElapsedTime(_created) >= young)
+        else if (context.TimeProvider.GetElapsedTime(_created) >= young && !owner.IsEmpty)
             context.Background.Track(RunQuietlyAsync(Task.CompletedTask, SendHeartbeatsAsync));
     }
 

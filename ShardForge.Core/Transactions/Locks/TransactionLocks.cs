@@ -16,8 +16,8 @@ namespace ShardForge.Transactions.Locks;
 ///                       └─ queued: report the wait to the deadlock detector ─┬─ no deadlock ─► ask again, keeping the queue position
 ///                                                                            └─ youngest in a cycle ─► leave the queue and fail
 /// </code>
-/// <para>The locks exist only in the leaders' memory (<see cref="PessimisticLockTable"/>). The commit validates every key that was read
-/// under a lock, so a lost lock costs at most a conflict.</para>
+/// <para>The locks exist in the leaders' memory (<see cref="PessimisticLockTable"/>), which a new leader rebuilds from this record (R60).
+/// The commit also validates every key that was read under a lock.</para>
 /// <para>One thread takes locks, and another sends the heartbeats.</para>
 /// </remarks>
 internal sealed class TransactionLocks(TransactionContext context, OperationId id, Timestamp age, TimeSpan life)
@@ -30,6 +30,11 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     private KeyReadTimestamps? _checkedFrom;       // the timestamp from which each locked key is validated
     private bool _isOpen;
     private volatile ShardResponse? _met;
+    private long _recoveriesAtFirst;
+    private Task _withdrawn = Task.CompletedTask;
+
+    /// <summary>The transaction that holds the locks, or null for a batch.</summary>
+    public ClientTransaction? Owner { get; init; }
 
     /// <summary>A locked key's value, and the timestamp at which it was read.</summary>
     internal readonly record struct HeldKey(byte[]? Value, Timestamp At, bool IsShared);
@@ -60,10 +65,22 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     /// <summary>Takes a lock synchronously, if this node leads the key's shard and the lock is free.</summary>
     /// <returns>The key, or null. After null the caller must call <see cref="TakeAsync"/>, since this attempt may have joined the
     /// queue.</returns>
-    public HeldKey? TryTakeNow(byte[] key, Timestamp start, bool mayMove) =>
-        _held.Count < context.Limits.TransactionLocksMax
-        && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
-            ? Add(key, response, isShared: false) : null;
+    public HeldKey? TryTakeNow(byte[] key, Timestamp start, bool mayMove)
+    {
+        long recoveries = BeginRequest();
+        return _held.Count < context.Limits.TransactionLocksMax && _withdrawn.IsCompleted
+            && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
+            ? TryAdd(key, response, isShared: false, recoveries) : null;
+    }
+
+    // The transaction is known to the node before a leader can grant it a lock, so that a roll call finds it (R102).
+    private long BeginRequest()
+    {
+        long recoveries = context.RowLocks.Recoveries;
+        if (!_isOpen)
+            (_recoveriesAtFirst, _isOpen, context.OpenLocks[id]) = (recoveries, true, this);
+        return recoveries;
+    }
 
     private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
         new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };
@@ -87,15 +104,21 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         bool isHeld = false;
         try
         {
+            // An earlier attempt's withdrawal must not arrive after this grant.
+            await _withdrawn.ConfigureAwait(false);
             while (true)
             {
+                long recoveries = BeginRequest();
                 ShardResponse response = await context.Router.ReadAsync(request, static (request, map) => map.Find(request.Key.Span),
                     deadline).ConfigureAwait(false);
                 switch (response.Status)
                 {
-                    case ShardStatus.Ok:
+                    case ShardStatus.Ok when TryAdd(key, response, isShared, recoveries) is { } held:
                         isHeld = true;
-                        return Add(key, response, isShared);
+                        return held;
+                    case ShardStatus.Ok:
+                        // A new leader has collected this node's locks meanwhile, and the report lacked this grant (R60).
+                        break;
                     case ShardStatus.Conflict:
                         throw new TransactionConflictException(
                             $"The lock of key {ByteOrder.Show(key)} would show what the transaction's snapshot does not: "
@@ -133,7 +156,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             // Leave the queue, unless this was an upgrade: a release would drop the shared lock too, and the queue position times out
             // anyway.
             if (!isHeld && !_held.ContainsKey(key))
-                context.Background.Track(ReleaseAsync([key]));
+                context.Background.Track(_withdrawn = ReleaseAsync([key]));
         }
     }
 
@@ -159,6 +182,10 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         _isOpen = false;
         context.Ended.Add(id);
         context.OpenLocks.TryRemove(id, out _);
+        // A new leader may have restored the locks after the commit had released them.
+        if (context.RowLocks.Recoveries != _recoveriesAtFirst)
+            committed = [];
+
         // The commit removed each written key from _checkedFrom. If none is left, every lock was released by the commit.
         if (committed.Length > 0 && _checkedFrom is { Count: 0 })
             return;
@@ -180,7 +207,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         TimeSpan old = context.TimeProvider.GetElapsedTime(_created);
         if (old < young)
             return;
-        if (old > life)
+        if (Owner?.IsAbandoned ?? old > life)
         {
             context.OpenLocks.TryRemove(id, out _);
             return;
@@ -190,16 +217,30 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             context.Background.Track(SendAsync(TransactionRequestKind.Heartbeat, [keys[0]]));
     }
 
-    private HeldKey Add(byte[] key, ShardResponse read, bool isShared) => Add(key, new HeldKey(read.Value, read.Timestamp, isShared));
-
-    private HeldKey Add(byte[] key, HeldKey held)
+    /// <summary>Reports the locks within some slots, for a leader that is rebuilding its lock table. Any thread may call this.</summary>
+    public void Report(SlotRange slots, List<ReportedKeyLock> target)
     {
         lock (_gate)
+        {
+            foreach ((byte[] key, HeldKey held) in _held)
+            {
+                if (Owner?.Lease.HasEnded != true && slots.Contains(context.Router.Maps.Current!.PartitionRule.SlotOf(key)))
+                    target.Add(new ReportedKeyLock(id, age, key, held.IsShared));
+            }
+        }
+    }
+
+    private HeldKey? TryAdd(byte[] key, ShardResponse read, bool isShared, long recoveries)
+    {
+        HeldKey held = new(read.Value, read.Timestamp, isShared);
+        lock (_gate)
+        {
+            if (context.RowLocks.Recoveries != recoveries)
+                return null;
             _held[key] = held;
+        }
+
         CheckFrom(key, held.At);
-        if (!_isOpen)
-            context.OpenLocks[id] = this;
-        _isOpen = true;
         return held;
     }
 

@@ -246,13 +246,14 @@ internal sealed class TransactionRowLocks
     }
 
     /// <summary>Leaves the lock queue after a <see cref="WaitAsync"/> call that ended without the lock.</summary>
-    public void StopWaiting()
+    /// <param name="mayBeOvertaken">Whether that call may not have been answered.</param>
+    public void StopWaiting(bool mayBeOvertaken)
     {
         if (_waiting is not var (item, _))
             return;
         lock (_gate)
             _waiting = null;
-        _calls.Lower([item with { Held = Find(item.Key).Level }], mayBeOvertaken: true);
+        _calls.Lower([item with { Held = Find(item.Key).Level }], mayBeOvertaken);
     }
 
     /// <summary>Joins the write buffer's last savepoint, and returns its number, to pass to <see cref="RollbackTo"/>.</summary>
@@ -344,6 +345,8 @@ internal sealed class TransactionRowLocks
     /// <summary>Reports the locks and the wait within some slots, for a leader that is rebuilding its lock table.</summary>
     public void Report(SlotRange slots, List<ReportedRowLock> target, int heldMax = int.MaxValue)
     {
+        if (_transaction.Lease.HasEnded)
+            return;
         lock (_gate)
         {
             foreach ((byte[] key, KeyClaim claim) in _claims)

@@ -87,7 +87,11 @@ internal static class LockRelations
             yield break;
         if (session.Wait is { Kind: WaitKind.Table } wait)
             yield return RowOf(wait.Table, session.ProcessId, isGranted: false) with { WaitingSince = wait.Since };
-        if (session.Blockers is [var blocker, ..])
+
+        // A waiter that is parked on its node has not asked the row's leader for its blockers.
+        TransactionName? blocker = session.Blockers is [var first, ..] ? first
+            : session.Wait?.Kind == WaitKind.Row ? graph.Find(graph.BlockersOf(session.ProcessId)[0])?.Transaction : null;
+        if (blocker is not null)
         {
             yield return new LockRow("transactionid", session.ProcessId, "ShareLock", IsGranted: false)
             {

@@ -68,6 +68,7 @@ internal sealed class SessionLease(IRowsSession session)
         await ConfirmAsync(cancellationToken).ConfigureAwait(false);
         if (!session.Locks.HoldsAny || transaction.Writes.Count == 0)
             return;
+        transaction.HasAdvisoryLocks = true;
         transaction.KeepUnchanged(LeaseRows.GuardOf(_lease!.Id));
         if (await LeaseRows.ExistsAsync(session.Engine.Client, _lease.Id, cancellationToken).ConfigureAwait(false))
             return;

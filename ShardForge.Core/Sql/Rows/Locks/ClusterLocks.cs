@@ -6,13 +6,17 @@ using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Locks;
 
 /// <summary>
 /// Broadcasts strong table locks to all nodes, and collects the wait-for graph from them. There is one per node. Thread-safe.
 /// </summary>
-/// <remarks>An unreachable node counts as having no locks. If it does have writers, their commits fail the epoch check (R47).</remarks>
+/// <remarks>
+/// A node that does not answer a claim loses its lock lease (R103). Below feature level 5 it only counts as having no locks, and the
+/// commits of its writers fail the epoch check (R47).
+/// </remarks>
 internal sealed class ClusterLocks : IPeerRequestHandler
 {
     private static readonly TimeSpan s_relayAfter = TimeSpan.FromSeconds(1);
@@ -20,24 +24,33 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     private readonly TransactionContext _context;
     private readonly PeerBroadcast _peers;
     private readonly OlderNodeGates _older;
+    private int _isReviewing;
 
     public ClusterLocks(TransactionContext context, PeerBroadcast peers, AdvisoryLocks advisory)
     {
         (_context, _peers, Advisory) = (context, peers, advisory);
+        Local = new NodeTableLocks { HasLeaseEnded = lease => context.Timestamps.Leases.HasEnded(lease), OnSilence = StartReview };
         Writers = new NodeWriters(Local);
         EarlyChecks = new EarlyDeadlockChecks(context.TimeProvider);
+        Checks = new SharedDeadlockChecks(TryCollectAsync, context.Stopping);
         _older = new OlderNodeGates(Local, peers);
         peers.Register(PeerService.TableLocks, this);
         peers.Register(PeerService.TableGates, _older);
+        context.RollCall!.Register(RollCallTopic.TableLocks, AnswerRollCallAsync);
+        context.LockLease!.Prepare = () => CollectStrongLocksAsync(isNewLease: true);
     }
 
     public AdvisoryLocks Advisory { get; }
 
-    public NodeTableLocks Local { get; } = new();
+    public NodeTableLocks Local { get; }
 
     public NodeWriters Writers { get; }
 
     public EarlyDeadlockChecks EarlyChecks { get; }
+
+    public SharedDeadlockChecks Checks { get; }
+
+    public LocalLockQueues Queues { get; } = new();
 
     public NodeClaims Claims { get; } = new();
 
@@ -59,19 +72,72 @@ internal sealed class ClusterLocks : IPeerRequestHandler
             .Select(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.WritersReport)!)];
     }
 
+    /// <param name="message">The session's strong locks.</param>
+    /// <param name="isClaim">Whether the session will hold a lock if the answer is <see cref="StrongLockAnswer.Free"/>.</param>
     /// <returns>The least favourable answer of any node.</returns>
-    public async Task<StrongLockAnswer> BroadcastAsync(StrongLockMessage message)
+    public async Task<StrongLockAnswer> BroadcastAsync(StrongLockMessage message, bool isClaim)
     {
         ValueTask<StrongLockAnswer> here = AnswerAsync(message);
-        Task<byte[]?[]> others = AskOthersAsync(new LockRequest(message));
+        Task<byte[]?[]?> others = TellOthersAsync(new LockRequest(message), isClaim);
         bool isFreeAtOlder = _context.Features.AreKnown(FeatureLevels.Locks) || await _older.TellAsync(message).ConfigureAwait(false);
-        byte[]?[] replies = await others.ConfigureAwait(false);
         StrongLockAnswer own = await here.ConfigureAwait(false);
+        if (await others.ConfigureAwait(false) is not { } replies)
+            return StrongLockAnswer.Unavailable;
         StrongLockAnswer[] answers =
             [own, .. replies.Where(static reply => reply is [_]).Select(static reply => (StrongLockAnswer)reply![0])];
         if (answers.Max() == StrongLockAnswer.Incomplete)
             return StrongLockAnswer.Incomplete;
         return isFreeAtOlder && Array.IndexOf(answers, StrongLockAnswer.Refused) < 0 ? answers.Max() : StrongLockAnswer.Refused;
+    }
+
+    /// <returns>Null if a claim cannot be decided, because the metadata group does not answer or this node stops.</returns>
+    private async Task<byte[]?[]?> TellOthersAsync(LockRequest request, bool isClaim)
+    {
+        if (!_context.LockLease!.IsNeeded)
+            return await AskOthersAsync(request).ConfigureAwait(false);
+        try
+        {
+            return [.. await (isClaim ? _context.RollCall!.AskAllAsync(RollCallTopic.TableLocks, Encode(request))
+                : _context.RollCall!.AskOnceAsync(RollCallTopic.TableLocks, Encode(request))).ConfigureAwait(false)];
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            return null;
+        }
+    }
+
+    private async Task CollectStrongLocksAsync(bool isNewLease)
+    {
+        StrongLockMessage[] before = Local.ListForeign();
+        byte[] question = Encode(new LockRequest(Message: null) { AsksForStrongLocks = true });
+        List<byte[]> answers = await _context.RollCall!.AskAllAsync(RollCallTopic.TableLocks, question).ConfigureAwait(false);
+        IEnumerable<StrongLockMessage> reported =
+            answers.SelectMany(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.StrongLocks)!);
+        Local.Adopt(before, [.. reported], isNewLease);
+    }
+
+    private void StartReview()
+    {
+        if (Interlocked.Exchange(ref _isReviewing, 1) == 0)
+            _context.Background.Track(ReviewAsync());
+    }
+
+    // Finds out whether the strong locks that are no longer renewed are still held.
+    private async Task ReviewAsync()
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        try
+        {
+            await CollectStrongLocksAsync(isNewLease: false).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            // The locks stay, and the next waiter that meets them starts another review.
+        }
+        finally
+        {
+            Volatile.Write(ref _isReviewing, 0);
+        }
     }
 
     private async ValueTask<StrongLockAnswer> AnswerAsync(StrongLockMessage message) =>
@@ -96,7 +162,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     /// <remarks>When only the link between two nodes fails, both keep their locks at a third one. Only that node sees the whole cycle,
     /// but the victim may be on any node.</remarks>
     /// <returns>Null if the cluster did not answer.</returns>
-    public async Task<WaitForGraph?> TryCollectAsync(CancellationToken cancellationToken)
+    private async Task<WaitForGraph?> TryCollectAsync(CancellationToken cancellationToken)
     {
         Task<ClusterLockReport?> direct = TryCollectDirectlyAsync(cancellationToken);
         await ((Task)direct).WaitAsync(s_relayAfter, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -146,34 +212,50 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     {
         if (request.Peer.Purpose != HandshakePurpose.Link)
             return PeerReply.Empty;
-        LockRequest asked = JsonSerializer.Deserialize(request.Payload.Span, LockJson.Default.LockRequest)!;
+        LockRequest asked = Decode(request.Payload.Span);
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        if (asked.Probes is { } probes)
-        {
-            return PeerReply.Copy(
-                JsonSerializer.SerializeToUtf8Bytes(Claims.FindConflicts(asked.Asker, probes), LockJson.Default.ClaimKeys));
-        }
-
-        if (asked.WritersAt != 0)
-            return PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(Writers.Report(new(asked.WritersAt)),
-                LockJson.Default.WritersReport));
-        if (asked.AsksForAllNodes)
-        {
-            return await TryCollectDirectlyAsync(cancellationToken).ConfigureAwait(false) is { } all
-                ? PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(all, LockJson.Default.ClusterLockReport)) : PeerReply.Empty;
-        }
-
-        return PeerReply.Copy(asked.Message is { } message ? [(byte)await AnswerAsync(message).ConfigureAwait(false)]
-            : JsonSerializer.SerializeToUtf8Bytes(await ReportAsync().ConfigureAwait(false), LockJson.Default.LockReport));
+        return PeerReply.Copy(await AnswerAsync(asked, cancellationToken).ConfigureAwait(false));
     }
 
-    private Task<byte[]?[]> AskOthersAsync(LockRequest request) => _peers.AskAsync(PeerService.TableLocks,
-        JsonSerializer.SerializeToUtf8Bytes(request, LockJson.Default.LockRequest), static node => node >= FeatureLevels.Locks);
+    public Task<byte[]> AnswerRollCallAsync(byte[] question) => AnswerAsync(Decode(question), _context.Stopping);
+
+    private async Task<byte[]> AnswerAsync(LockRequest asked, CancellationToken cancellationToken) => asked switch
+    {
+        { Message: { } message } => [(byte)await AnswerAsync(message).ConfigureAwait(false)],
+        { Probes: { } probes } =>
+            JsonSerializer.SerializeToUtf8Bytes(Claims.FindConflicts(asked.Asker, probes), LockJson.Default.ClaimKeys),
+        { WritersAt: not 0 } => JsonSerializer.SerializeToUtf8Bytes(Writers.Report(new(asked.WritersAt)), LockJson.Default.WritersReport),
+        { AsksForStrongLocks: true } => JsonSerializer.SerializeToUtf8Bytes(Local.ListOwn(), LockJson.Default.StrongLocks),
+        { AsksForAllNodes: true } => await TryCollectDirectlyAsync(cancellationToken).ConfigureAwait(false) is { } all
+            ? JsonSerializer.SerializeToUtf8Bytes(all, LockJson.Default.ClusterLockReport) : [],
+        _ => JsonSerializer.SerializeToUtf8Bytes(await ReportAsync().ConfigureAwait(false), LockJson.Default.LockReport),
+    };
+
+    private static byte[] Encode(LockRequest request) => JsonSerializer.SerializeToUtf8Bytes(request, LockJson.Default.LockRequest);
+
+    private static LockRequest Decode(ReadOnlySpan<byte> bytes) => JsonSerializer.Deserialize(bytes, LockJson.Default.LockRequest)!;
+
+    private Task<byte[]?[]> AskOthersAsync(LockRequest request) =>
+        _peers.AskAsync(PeerService.TableLocks, Encode(request), static node => node >= FeatureLevels.Locks);
 
     private async Task<LockReport> ReportAsync()
     {
         SessionReport?[] sessions = await Task.WhenAll(Local.Sessions.Select(ReportAsync)).ConfigureAwait(false);
-        return new LockReport(_peers.NodeId, [.. sessions.OfType<SessionReport>()], [.. Local.FindEdges()]);
+        List<WaitEdge> edges = Local.FindEdges();
+        List<AdvisoryLockEntry> advisory = [];
+        foreach ((object wanted, int waiter, int first) in Queues.ListParked())
+        {
+            // The queue of a row cannot be passed, as in PostgreSQL.
+            if (wanted is (AdvisoryKey key, bool isShared))
+                advisory.Add(new AdvisoryLockEntry(key, waiter, isShared, IsGranted: false));
+            else
+                edges.Add(new WaitEdge(waiter, first, IsOfQueueOrder: wanted is TableLock));
+        }
+
+        return new LockReport(_peers.NodeId, [.. sessions.OfType<SessionReport>()], [.. edges])
+        {
+            ParkedAdvisory = advisory.Count == 0 ? null : advisory,
+        };
     }
 
     private static async Task<SessionReport?> ReportAsync(LockingSession session)
@@ -182,12 +264,12 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         TableLock[] held;
         lock (session.Gate)
             held = [.. session.Held.Select(static each => each.Lock)];
-        if (transaction is null && wait is null && held.Length == 0)
+        if (session.IsDetached || (transaction is null && wait is null && held.Length == 0))
             return null;
         OperationId[] blockers = transaction?.WaitsFor is { } holder ? [holder] : [];
         try
         {
-            if (wait?.RowKey is { } key && transaction is not null)
+            if (wait is { RowKey: { } key, Position: not { IsParked: true } } && transaction is not null)
                 blockers = await transaction.Rows.FindBlockersAsync(key).ConfigureAwait(false);
         }
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)

@@ -33,7 +33,11 @@ internal sealed record SessionReport(
     int ProcessId, TransactionName? Transaction, TableLock[] Held, WaitReport? Wait, TransactionName[] Blockers);
 
 /// <summary>One node's part of the wait-for graph: its own sessions, and the edges of its table lock queue.</summary>
-internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdge[] Edges);
+internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdge[] Edges)
+{
+    /// <summary>The node's waiters for advisory locks that are not in the locks' rows yet (R105), or null if there are none.</summary>
+    public List<AdvisoryLockEntry>? ParkedAdvisory { get; init; }
+}
 
 /// <summary>Everything that one node has collected for a wait-for graph.</summary>
 internal sealed record ClusterLockReport(List<LockReport> Nodes, List<AdvisoryLockEntry> Advisory)

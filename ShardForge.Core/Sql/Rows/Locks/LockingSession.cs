@@ -11,6 +11,9 @@ internal sealed class LockingSession(OperationId id, int processId)
 
     public DateTimeOffset CreatedAt { get; init; }
 
+    /// <summary>Whether the session has left these locks behind, with a commit whose outcome is not known yet (R104).</summary>
+    public bool IsDetached { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
     /// <summary>Guards <see cref="Held"/>. The lock is uncontended unless some session wants a strong table lock.</summary>
     public Lock Gate { get; } = new();
 

@@ -16,8 +16,8 @@ namespace ShardForge.Sql.Rows.Locks;
 /// </remarks>
 internal sealed class NodeTableLocks
 {
-    /// <summary>The time after which a strong lock expires if its session's node does not renew it.</summary>
-    public static readonly TimeSpan Life = TimeSpan.FromSeconds(5);
+    /// <summary>The time after which a strong lock that is not renewed is in doubt. Without a lock lease, it expires then.</summary>
+    public static readonly TimeSpan Life = TimeSpan.FromSeconds(4);
 
     /// <summary>The interval at which a waiter checks again, and so notices expired locks.</summary>
     public static readonly TimeSpan Poll = TimeSpan.FromMilliseconds(500);
@@ -25,12 +25,11 @@ internal sealed class NodeTableLocks
     private const int StripeCount = 1_024;
 
     private readonly Lock _gate = new();
-    private readonly HashSet<LockingSession> _sessions = [];
+    private readonly Dictionary<OperationId, LockingSession> _sessions = [];
     private readonly Dictionary<OperationId, StrongHolder> _strong = [];
     private readonly List<Request> _queue = [];
     private readonly int[] _strongCounts = new int[StripeCount];
     private readonly long[] _releasedAt = new long[StripeCount];
-    private TaskCompletionSource? _changed;
     private long _clock = 1;
 
     private sealed class StrongHolder(StrongLockMessage message)
@@ -72,8 +71,17 @@ internal sealed class NodeTableLocks
         /// <summary>Whether a weak request now holds its lock, or a strong request has its reservation on this node.</summary>
         public bool IsGranted { get; set; }
 
+        /// <summary>Completes when nothing blocks the request any more, or it has left the queue. It is null while nobody waits.</summary>
+        public TaskCompletionSource? Woken { get; set; }
+
         public bool IsAheadOf(Request other) => Local is null && other.Local is null ? Ticket < other.Ticket : arrivedAt < other.ArrivedAt;
     }
+
+    /// <summary>Tells whether a lock lease is known to have ended.</summary>
+    public Predicate<ulong>? HasLeaseEnded { get; init; }
+
+    /// <summary>Called under this type's lock if strong locks are not renewed, and their lease has not ended. It must not wait.</summary>
+    public Action? OnSilence { get; init; }
 
     /// <summary>A logical clock that advances with each queued request and each release of a strong lock.</summary>
     public long Clock => Volatile.Read(ref _clock);
@@ -90,13 +98,13 @@ internal sealed class NodeTableLocks
     public void Add(LockingSession session)
     {
         lock (_gate)
-            _sessions.Add(session);
+            _sessions[session.Id] = session;
     }
 
     public void Remove(LockingSession session)
     {
         lock (_gate)
-            _sessions.Remove(session);
+            _sessions.Remove(session.Id);
     }
 
     public LockingSession[] Sessions
@@ -104,7 +112,7 @@ internal sealed class NodeTableLocks
         get
         {
             lock (_gate)
-                return [.. _sessions];
+                return [.. _sessions.Values];
         }
     }
 
@@ -144,7 +152,7 @@ internal sealed class NodeTableLocks
             ExpireLocked();
             if (request.IsGranted)
                 return true;
-            changed = ChangedLocked;
+            changed = SubscribeLocked(request);
         }
 
         await changed.WaitAsync(Poll, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -203,7 +211,7 @@ internal sealed class NodeTableLocks
                     return isFree;
                 }
 
-                changed = ChangedLocked;
+                changed = SubscribeLocked(request);
             }
 
             if (Poll - Stopwatch.GetElapsedTime(begun) is not { Ticks: > 0 } left)
@@ -228,7 +236,7 @@ internal sealed class NodeTableLocks
 
     private bool MayGiveWayLocked(int processId, Request request)
     {
-        foreach (LockingSession session in _sessions.Where(session => session.ProcessId == processId))
+        foreach (LockingSession session in _sessions.Values.Where(session => session.ProcessId == processId))
         {
             lock (session.Gate)
             {
@@ -282,6 +290,7 @@ internal sealed class NodeTableLocks
         if (holder.Request is { } old && old.Ticket != message.Pending?.Ticket)
         {
             _queue.Remove(old);
+            WakeLocked(old);
             holder.Request = null;
         }
 
@@ -311,29 +320,101 @@ internal sealed class NodeTableLocks
     {
         foreach ((OperationId id, StrongHolder holder) in _strong)
         {
-            if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life || IsAliveHereLocked(holder.Message))
+            StrongLockMessage message = holder.Message;
+            bool isLeased = message is { Lease: > 0, IsEmpty: false };
+            if (isLeased && HasLeaseEnded?.Invoke(message.Lease) == true)
+                DropLocked(holder);
+            else if (Stopwatch.GetElapsedTime(holder.HeardAt) <= Life || IsAliveHereLocked(message))
                 continue;
-            _strong.Remove(id);
-            ReplaceLocked(holder, holder.Message with { Held = [], OmittedCount = 0, Pending = null });
+            else if (isLeased && !_sessions.ContainsKey(id))
+                OnSilence?.Invoke();
+            else
+                DropLocked(holder);
         }
     }
 
+    private void DropLocked(StrongHolder holder)
+    {
+        _strong.Remove(holder.Message.Session);
+        if (!holder.Message.IsEmpty)
+            ReplaceLocked(holder, holder.Message with { Held = [], OmittedCount = 0, Pending = null });
+    }
+
     // A stall of this process delays the renewals of its own sessions, which are known to be alive without them.
-    private bool IsAliveHereLocked(StrongLockMessage message) => message is { Held.Length: > 0 } or { Pending: not null }
-        && _sessions.Any(session => session.Id == message.Session && session.Transaction?.IsOverdue != true);
+    private bool IsAliveHereLocked(StrongLockMessage message) =>
+        !message.IsEmpty && _sessions.TryGetValue(message.Session, out LockingSession? session) && session.Transaction?.IsAbandoned != true;
+
+    // ---- collecting the strong locks of all nodes (R103)
+
+    /// <summary>Returns the strong locks that the sessions of this node hold or want.</summary>
+    public StrongLockMessage[] ListOwn()
+    {
+        lock (_gate)
+        {
+            return [.. _strong.Values.Where(holder => IsAliveHereLocked(holder.Message))
+                .Select(static holder => holder.Message with { Held = [.. holder.Held], OmittedCount = 0 })];
+        }
+    }
+
+    /// <summary>Returns the last messages of the other nodes' sessions. Call this before the nodes are asked for theirs.</summary>
+    public StrongLockMessage[] ListForeign()
+    {
+        lock (_gate)
+        {
+            return [.. _strong.Values.Select(static holder => holder.Message)
+                .Where(message => message is { Lease: > 0, IsEmpty: false } && !_sessions.ContainsKey(message.Session))];
+        }
+    }
+
+    /// <summary>Adopts the strong locks that the other nodes have reported, and drops those of sessions that none has reported.</summary>
+    /// <param name="before">The result of <see cref="ListForeign"/>.</param>
+    /// <param name="reported">What <see cref="ListOwn"/> has returned on every other node that still has a lease.</param>
+    /// <param name="isNewLease">Whether this node may have been left out of earlier requests.</param>
+    public void Adopt(StrongLockMessage[] before, StrongLockMessage[] reported, bool isNewLease)
+    {
+        lock (_gate)
+        {
+            foreach (StrongLockMessage message in reported)
+            {
+                // The claim may already have been decided without this node.
+                if (ApplyLocked(message) is { Request: { } request } && isNewLease && message.Pending is { Step: StrongLockStep.Claim })
+                    request.IsGranted = true;
+            }
+
+            foreach (StrongLockMessage gone in before.ExceptBy(reported.Select(static each => each.Session), static each => each.Session))
+            {
+                if (_strong.TryGetValue(gone.Session, out StrongHolder? holder) && holder.Message.Version == gone.Version)
+                    DropLocked(holder);
+            }
+
+            // Any lock may have been taken and released unseen, so no statement may go on with a catalog that it read before.
+            if (isNewLease)
+                Array.Fill(_releasedAt, ++_clock);
+        }
+    }
 
     // ---- the queue
 
-    private Task ChangedLocked => (_changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+    // The continuations run on the thread pool, not under this lock.
+    private static Task SubscribeLocked(Request request) =>
+        (request.Woken ??= new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
 
+    private static void WakeLocked(Request request)
+    {
+        request.Woken?.SetResult();
+        request.Woken = null;
+    }
+
+    // Only the requests that can go on are woken (R105).
     private void ServeLocked()
     {
         foreach (Request request in _queue.FindAll(static request => request.Local is not null))
             TryGrantLocked(request);
-
-        // The continuations run on the thread pool, not under this lock.
-        _changed?.SetResult();
-        _changed = null;
+        foreach (Request request in _queue)
+        {
+            if (request is { Local: null, Woken: not null } && !FindBlockersLocked(request).Any())
+                WakeLocked(request);
+        }
     }
 
     private void TryGrantLocked(Request request)
@@ -344,6 +425,7 @@ internal sealed class NodeTableLocks
         lock (request.Local!.Gate)
             request.Local.Held.Add((request.Wanted, _clock));
         request.IsGranted = true;
+        WakeLocked(request);
     }
 
     /// <summary>Returns the wait-for edges of this node's queue.</summary>
@@ -356,16 +438,22 @@ internal sealed class NodeTableLocks
         }
     }
 
+    // The weak locks come last, because a caller that needs only one blocker should not have to visit every session.
     private IEnumerable<WaitEdge> FindBlockersLocked(Request request)
     {
-        foreach (LockingSession session in request.Local is null ? _sessions : [])
+        foreach (WaitEdge edge in request.OnlyWatches ? [] : FindStrongAndQueuedLocked(request))
+            yield return edge;
+        if (request.Local is not null)
+            yield break;
+        foreach (LockingSession session in _sessions.Values)
         {
             if (session.Id != request.Session && HoldsAgainst(session, request))
                 yield return new WaitEdge(request.ProcessId, session.ProcessId);
         }
+    }
 
-        if (request.OnlyWatches)
-            yield break;
+    private IEnumerable<WaitEdge> FindStrongAndQueuedLocked(Request request)
+    {
         foreach ((OperationId id, StrongHolder holder) in _strong)
         {
             if (id != request.Session && (holder.Held.Exists(request.Wanted.ConflictsWith)
@@ -375,8 +463,12 @@ internal sealed class NodeTableLocks
             }
         }
 
-        // A session that holds a lock goes ahead of the first waiter that this lock blocks, and of all later waiters.
-        foreach (Request ahead in request.IsPromoted ? [] : _queue
+        // A session that holds a lock goes ahead of the first waiter that this lock blocks, and of all later waiters. For any other weak
+        // request only the strong ones matter, of which there are few.
+        IEnumerable<Request> queue = request.IsPromoted ? []
+            : request is { Local: not null, HeldModes: 0 } ? _strong.Values.Select(static holder => holder.Request).OfType<Request>()
+            : _queue;
+        foreach (Request ahead in queue
             .Where(other => other is { IsGranted: false, OnlyWatches: false } && other.Wanted.HasTargetOf(request.Wanted)
                 && other.Session != request.Session && other.IsAheadOf(request))
             .TakeWhile(other => !other.Wanted.Mode.ConflictsWithAny(request.HeldModes)))
@@ -390,9 +482,9 @@ internal sealed class NodeTableLocks
     {
         lock (session.Gate)
         {
-            // A transaction that has timed out is ignored: it can no longer commit, and its client may never return.
+            // An abandoned transaction is ignored: it can no longer commit, and its client may never return.
             return session.Held.Exists(held => held.Lock.Mode.IsWeak() && held.Lock.ConflictsWith(request.Wanted)
-                && (!request.OnlyWatches || held.TakenAt < request.ArrivedAt)) && session.Transaction?.IsOverdue != true;
+                && (!request.OnlyWatches || held.TakenAt < request.ArrivedAt)) && session.Transaction?.IsAbandoned != true;
         }
     }
 }

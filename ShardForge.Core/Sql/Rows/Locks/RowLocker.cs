@@ -321,11 +321,26 @@ internal sealed class RowLocker(TransactionStore store)
     private async ValueTask<RowLockResult> WaitLongAsync(
         KeyToLock key, RowLockResult result, bool knowsValue, CancellationToken cancellationToken)
     {
+        // A holder who wants a stronger mode does not queue behind anybody.
+        IRowsSession session = store.Session!;
+        using LocalLockQueues.Position? position = !Locks.Find(key.Item.Key).Level.IsNone ? null : session.Engine.Locks.Queues
+            .Join((Convert.ToBase64String(key.Item.Key), key.Item.Level), session.ProcessId, LocalLockQueues.RowWaitersMax);
         try
         {
-            SessionWait wait = new(WaitKind.Row) { Table = new TableLock(key.Table.Id, TableLockMode.None), RowKey = key.Item.Key };
-            await store.Session!.Waits.RunAsync(wait, async cancellation =>
+            SessionWait wait = new(WaitKind.Row)
             {
+                Table = new TableLock(key.Table.Id, TableLockMode.None),
+                RowKey = key.Item.Key,
+                Position = position,
+            };
+            await session.Waits.RunAsync(wait, async cancellation =>
+            {
+                if (position is { IsParked: true })
+                {
+                    Locks.StopWaiting(mayBeOvertaken: false);
+                    await position.WaitAsync(session.TableLocks.Shared, cancellation).ConfigureAwait(false);
+                }
+
                 // A blocked result carries the timestamp of the version that the statement is waiting for.
                 for (RowLockItem item = key.Item; result.IsBlocked;)
                 {
@@ -342,7 +357,7 @@ internal sealed class RowLocker(TransactionStore store)
         }
         finally
         {
-            Locks.StopWaiting();
+            Locks.StopWaiting(mayBeOvertaken: true);
         }
     }
 }

@@ -32,7 +32,7 @@ internal sealed class SessionTableLocks : IDisposable
     private long _version, _series;
     private int _isRenewing, _sentCount, _indexedCount;
 
-    private sealed record State(long Version, long Series, ImmutableList<TableLock> Held, StrongLockRequest? Pending);
+    private sealed record State(long Version, long Series, ImmutableList<TableLock> Held, StrongLockRequest? Pending, ulong Lease);
 
     public SessionTableLocks(IRowsSession session)
     {
@@ -74,7 +74,8 @@ internal sealed class SessionTableLocks : IDisposable
 
     /// <summary>Returns true if the lock is already held, or is weak and could be taken without queueing.</summary>
     public bool TryTake(TableLock wanted) =>
-        Holds(wanted) || (wanted.Mode.IsWeak() && _cluster.Local.TryTakeAtOnce(Shared, Qualify(wanted)));
+        Holds(wanted)
+        || (wanted.Mode.IsWeak() && Shared.Transaction?.Lease.TryUse() != false && _cluster.Local.TryTakeAtOnce(Shared, Qualify(wanted)));
 
     /// <returns>False if the lock is not available immediately, and <paramref name="waits"/> is false.</returns>
     /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01.</exception>
@@ -123,6 +124,7 @@ internal sealed class SessionTableLocks : IDisposable
 
     private async ValueTask<bool> TakeWeakAsync(TableLock wanted, bool waits, CancellationToken cancellationToken)
     {
+        await UseLeaseAsync(cancellationToken).ConfigureAwait(false);
         NodeTableLocks node = _cluster.Local;
         int heldModes = ModesToPassWaiters(wanted, waits);
         NodeTableLocks.Request request = node.Enqueue(Shared, wanted, heldModes);
@@ -155,20 +157,28 @@ internal sealed class SessionTableLocks : IDisposable
         StrongLockRequest pending = await NewRequestAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
         pending = pending with { HeldModes = ModesToPassWaiters(wanted, waits), IsNoWait = !waits };
         bool isHeld = false, stepsAside = false;
+        using LocalLockQueues.Position? position = waits && pending.HeldModes == 0
+            ? _cluster.Queues.Join(wanted, Shared.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
         try
         {
-            isHeld = await TellAsync(pending, cancellationToken).ConfigureAwait(false);
+            isHeld = position is not { IsParked: true } && await TellAsync(pending, cancellationToken).ConfigureAwait(false);
             if (isHeld || !waits)
                 return isHeld;
             SessionWait wait = new(WaitKind.Table)
             {
                 Table = wanted,
                 IsUpgrade = pending.HeldModes != 0,
-                Promote = () => Task.FromResult(pending = pending with { IsPromoted = true }),
+                Promote = () =>
+                {
+                    pending = pending with { IsPromoted = true };
+                    position?.Promote();
+                    return Task.CompletedTask;
+                },
                 StepAside = () => Volatile.Write(ref stepsAside, value: true),
             };
             await _session.Waits.RunAsync(wait, async cancellation =>
             {
+                await (position?.WaitAsync(Shared, cancellation) ?? Task.CompletedTask).ConfigureAwait(false);
                 while (!await TellAsync(pending with { Step = StrongLockStep.Wait }, cancellation).ConfigureAwait(false)
                     || !await TellAsync(pending, cancellation).ConfigureAwait(false))
                 {
@@ -193,28 +203,38 @@ internal sealed class SessionTableLocks : IDisposable
                 _strong = _strong.Add(wanted);
                 _told = NewState(pending: null);
             }
-            else
+            else if (position is not { IsParked: true })
             {
                 Announce();
             }
         }
     }
 
-    private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step,
-        CancellationToken cancellationToken) =>
-        new(
-        wanted, (await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value,
-        ModesOn(wanted), step);
+    private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken)
+    {
+        await UseLeaseAsync(cancellationToken).ConfigureAwait(false);
+        Timestamp ticket = await _session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        return new(wanted, ticket.Value, ModesOn(wanted), step);
+    }
+
+    // Without a transaction, a lock is held only during a call of a sequence, and protects no commit.
+    private ValueTask UseLeaseAsync(CancellationToken cancellationToken) =>
+        Shared.Transaction?.Lease is { } lease && !lease.TryUse() ? lease.UseAsync(cancellationToken) : default;
 
     // A session passes the waiters that wait for a mode which it holds. With NOWAIT it fails behind them, as in PostgreSQL 16.
     private int ModesToPassWaiters(TableLock wanted, bool waits) => waits ? ModesOn(wanted) : 0;
 
-    private State NewState(StrongLockRequest? pending) => new(++_version, _series, _strong, pending);
+    private State NewState(StrongLockRequest? pending) => new(++_version, _series, _strong, pending, Shared.Transaction?.Lease.Number ?? 0);
 
-    private Task<StrongLockAnswer> BroadcastAsync(State state, int omitted = 0) => _cluster.BroadcastAsync(new StrongLockMessage(
-        Shared.Id.High, Shared.Id.Low, Shared.ProcessId, state.Version, [.. state.Held.GetRange(omitted, state.Held.Count - omitted)],
-        state.Pending)
-    { OmittedCount = omitted, Series = state.Series });
+    private Task<StrongLockAnswer> BroadcastAsync(State state, int omitted = 0, bool isClaim = false) => _cluster.BroadcastAsync(
+        new StrongLockMessage(Shared.Id.High, Shared.Id.Low, Shared.ProcessId, state.Version,
+            [.. state.Held.GetRange(omitted, state.Held.Count - omitted)], state.Pending)
+        {
+            OmittedCount = omitted,
+            Series = state.Series,
+            Lease = state.Lease,
+        },
+        isClaim);
 
     private async Task<bool> TellAsync(StrongLockRequest pending, CancellationToken cancellationToken)
     {
@@ -222,10 +242,21 @@ internal sealed class SessionTableLocks : IDisposable
         for (long begun = Stopwatch.GetTimestamp(); ;)
         {
             int omitted = _sentCount >= ManyLocks && _context.Features.AreKnown(FeatureLevels.Locks) ? _sentCount : 0;
-            Task<StrongLockAnswer> telling = BroadcastAsync(_told = NewState(pending), omitted);
+
+            // A waiter that only asks again keeps its version, so that the nodes need not look at their queues again.
+            State state = _told = pending.Step == StrongLockStep.Wait && _told is { } last && last.Pending == pending ? last
+                : NewState(pending);
+            Task<StrongLockAnswer> telling = BroadcastAsync(state, omitted, isClaim: pending.Step == StrongLockStep.Claim);
             if (Interlocked.Exchange(ref _isRenewing, 1) == 0)
                 _context.Background.Track(RenewAsync());
             StrongLockAnswer answer = await telling.WaitAsync(cancellationToken).ConfigureAwait(false);
+            if (answer == StrongLockAnswer.Unavailable)
+            {
+                _context.ThrowIfDisposed();
+                throw new ShardUnavailableException(
+                    $"A table lock needs the metadata group, which did not answer in time.{_context.Router.Problems} Nothing was written.");
+            }
+
             _sentCount = answer == StrongLockAnswer.Incomplete ? 0 : _strong.Count;
             if (answer == StrongLockAnswer.Incomplete)
                 continue;
@@ -245,6 +276,7 @@ internal sealed class SessionTableLocks : IDisposable
     }
 
     // A waiter's own requests renew its locks, but an unresponsive node can delay those requests, so this loop runs for waiters too.
+    // Under a lease they need no renewal, because a node asks before it drops them.
     private async Task RenewAsync()
     {
         do
@@ -252,8 +284,11 @@ internal sealed class SessionTableLocks : IDisposable
             while (_told is { Held.Count: > 0 } or { Pending: not null } && !_context.Stopping.IsCancellationRequested)
             {
                 await Task.Delay(NodeTableLocks.Poll, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                if (_told is ({ Held.Count: > 0 } or { Pending: not null }) and var told && Shared.Transaction?.IsOverdue != true)
+                if (_told is ({ Held.Count: > 0 } or { Pending: not null, Lease: 0 }) and var told
+                    && Shared.Transaction?.IsAbandoned != true)
+                {
                     _context.Background.Track(BroadcastAsync(told));
+                }
             }
 
             Volatile.Write(ref _isRenewing, 0);
@@ -291,6 +326,20 @@ internal sealed class SessionTableLocks : IDisposable
             Shared.Held[at] = (held with { Mode = lower }, 0);
         (_modes, _indexedCount) = (null, 0);
         Announce();
+    }
+
+    /// <summary>Keeps the locks until a commit is settled (R104), and then disposes of this object. The session must not use it again.
+    /// </summary>
+    public void Detach(Task settled)
+    {
+        Shared.IsDetached = true;
+        _context.Background.Track(DisposeAfterAsync(settled));
+    }
+
+    private async Task DisposeAfterAsync(Task settled)
+    {
+        await settled.ConfigureAwait(false);
+        Dispose();
     }
 
     public void Dispose()

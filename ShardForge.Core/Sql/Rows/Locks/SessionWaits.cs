@@ -23,6 +23,9 @@ internal sealed class SessionWait(WaitKind kind)
 
     public byte[]? RowKey { get; init; }
 
+    /// <summary>The session's place among the waiters of its node for the same lock, or null if it does not queue there.</summary>
+    public LocalLockQueues.Position? Position { get; init; }
+
     /// <summary>Whether the session already holds another lock mode on the same table.</summary>
     public bool IsUpgrade { get; init; }
 
@@ -82,12 +85,14 @@ internal sealed class SessionWaits(IRowsSession session)
         shared.Wait = what;
         Task waiting = wait(deadline.Token);
         string? deadlock = null;
+        session.Engine.Locks.Checks.CountWait(1);
         try
         {
             deadlock = await WatchAsync(what, waiting, settings.DeadlockTimeout, deadline.Token).ConfigureAwait(false);
         }
         finally
         {
+            session.Engine.Locks.Checks.CountWait(-1);
             if (!waiting.IsCompleted)
                 await stop.CancelAsync().ConfigureAwait(false);
             await waiting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -120,7 +125,7 @@ internal sealed class SessionWaits(IRowsSession session)
             await waiting.WaitAsync(EarlyDeadlockChecks.Delay, CancellationToken.None)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             timeout -= EarlyDeadlockChecks.Delay;
-            if (!waiting.IsCompleted && early.TryStart()
+            if (!waiting.IsCompleted && what.Position is not { IsParked: true } && early.TryStart()
                 && await FindAsync(graph => graph.FindCycleToEndEarly(self)).ConfigureAwait(false) is { } young)
             {
                 early.NoteDeadlock(wasEarly: true);
@@ -139,14 +144,14 @@ internal sealed class SessionWaits(IRowsSession session)
         }
 
         async Task<string?> FindAsync(Func<WaitForGraph, List<int>?> find) =>
-            await CollectAsync(waiting, cancellationToken).ConfigureAwait(false) is { } graph && find(graph) is { } members
+            await CollectAsync(waiting, isUrgent: true, cancellationToken).ConfigureAwait(false) is { } graph && find(graph) is { } members
                 ? await ConfirmAsync(graph, members, waiting, cancellationToken).ConfigureAwait(false) : null;
     }
 
     private async Task<string?> CheckAsync(SessionWait what, Task waiting, CancellationToken cancellationToken)
     {
         int self = session.ProcessId;
-        if (await CollectAsync(waiting, cancellationToken).ConfigureAwait(false) is not { } graph)
+        if (await CollectAsync(waiting, isUrgent: false, cancellationToken).ConfigureAwait(false) is not { } graph)
             return null;
         if (graph.FindCycleToEnd(self) is { } cycle)
         {
@@ -164,7 +169,7 @@ internal sealed class SessionWaits(IRowsSession session)
 
     // The nodes answered at different times. The cycle is real only if a second graph shows its members in the same waits.
     private async Task<string?> ConfirmAsync(WaitForGraph graph, List<int> cycle, Task waiting, CancellationToken cancellationToken) =>
-        (await CollectAsync(waiting, cancellationToken).ConfigureAwait(false))?.Confirms(cycle, graph) == true
+        (await CollectAsync(waiting, isUrgent: true, cancellationToken).ConfigureAwait(false))?.Confirms(cycle, graph) == true
             ? graph.Describe(cycle) : null;
 
     /// <summary>Breaks the deadlocks that pass through a node below feature level 4, which does not report its waits (R64).</summary>
@@ -200,9 +205,9 @@ internal sealed class SessionWaits(IRowsSession session)
     }
 
     /// <returns>Null if the wait has ended first, or the cluster did not answer.</returns>
-    private async Task<WaitForGraph?> CollectAsync(Task waiting, CancellationToken cancellationToken)
+    private async Task<WaitForGraph?> CollectAsync(Task waiting, bool isUrgent, CancellationToken cancellationToken)
     {
-        Task<WaitForGraph?> collecting = session.Engine.Locks.TryCollectAsync(cancellationToken);
+        Task<WaitForGraph?> collecting = session.Engine.Locks.Checks.CollectAsync(isUrgent, cancellationToken);
         await Task.WhenAny(waiting, collecting).ConfigureAwait(false);
         return waiting.IsCompleted ? null : await collecting.ConfigureAwait(false);
     }

@@ -38,6 +38,9 @@ internal enum StrongLockAnswer : byte
 
     /// <summary>The message leaves out locks that the node does not know, so it has to be sent again in full.</summary>
     Incomplete = 3,
+
+    /// <summary>The metadata group did not say which nodes have to be asked. No node sends this.</summary>
+    Unavailable = 4,
 }
 
 /// <summary>The held and requested strong locks of one session, as broadcast to every node (R63).</summary>
@@ -54,6 +57,12 @@ internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, in
     /// <summary>A number that stays the same while the session only adds locks.</summary>
     public long Series { get; init; }
 
+    /// <summary>The number of the lock lease under which the locks are held (R103), or zero below feature level 5.</summary>
+    public ulong Lease { get; init; }
+
+    [JsonIgnore]
+    public bool IsEmpty => Held.Length == 0 && Pending is null;
+
     [JsonIgnore]
     public OperationId Session => new(SessionHigh, SessionLow);
 }
@@ -62,11 +71,16 @@ internal sealed record StrongLockMessage(ulong SessionHigh, ulong SessionLow, in
 /// <remarks>Without a message it asks for the node's <see cref="LockReport"/>, or for a whole <see cref="ClusterLockReport"/>,
 /// or for the <see cref="WritersReport"/> at a timestamp, or for the claims that conflict with the rows of a transaction.</remarks>
 internal sealed record LockRequest(
-    StrongLockMessage? Message, bool AsksForAllNodes = false, ulong WritersAt = 0, ExclusionProbe[]? Probes = null, Guid Asker = default);
+    StrongLockMessage? Message, bool AsksForAllNodes = false, ulong WritersAt = 0, ExclusionProbe[]? Probes = null, Guid Asker = default)
+{
+    /// <summary>Whether the request is for the strong locks of the node's own sessions.</summary>
+    public bool AsksForStrongLocks { get; init; }
+}
 
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault)]
 [JsonSerializable(typeof(LockRequest))]
 [JsonSerializable(typeof(LockReport))]
+[JsonSerializable(typeof(StrongLockMessage[]), TypeInfoPropertyName = "StrongLocks")]
 [JsonSerializable(typeof(WritersReport))]
 [JsonSerializable(typeof(byte[][][]), TypeInfoPropertyName = "ClaimKeys")]
 [JsonSerializable(typeof(ClusterLockReport))]

@@ -6,12 +6,17 @@ namespace ShardForge.Sql.Rows.Locks;
 /// <summary>The cluster's wait-for graph over row, table and advisory locks, for deadlock detection (R64). It does no I/O.</summary>
 internal sealed class WaitForGraph
 {
+    // A waiter with more than this many ahead of it has edges only to the first holder and the first waiter in its way (R105).
+    private const int ShortQueue = 8;
+
     private readonly Dictionary<int, SessionReport> _sessions = [];
+    private readonly HashSet<int> _blockers;
     private readonly ILookup<int, WaitEdge> _edges;
 
     public WaitForGraph(IReadOnlyList<LockReport> reports, IReadOnlyList<AdvisoryLockEntry> advisory)
     {
-        (Reports, Advisory) = (reports, advisory);
+        Reports = reports;
+        Advisory = [.. advisory.Union(reports.SelectMany(static report => report.ParkedAdvisory ?? []))];
         Dictionary<TransactionName, int> byTransaction = [];
         foreach (SessionReport session in reports.SelectMany(static report => report.Sessions))
         {
@@ -27,24 +32,41 @@ internal sealed class WaitForGraph
         // Other nodes learn only later that a wait has ended. A victim's old request must not make a second victim.
         IEnumerable<WaitEdge> tables =
             reports.SelectMany(static report => report.Edges).Where(edge => Find(edge.Waiter)?.Wait is not null);
-        _edges = tables.Concat(rows).Concat(EdgesOf(advisory)).Distinct().ToLookup(static edge => edge.Waiter);
+
+        // A session waits for itself only while an earlier commit of its own is being settled (R104), which is no deadlock.
+        _edges = tables.Concat(rows).Concat(Advisory.GroupBy(static entry => entry.Key).SelectMany(EdgesOf))
+            .Where(static edge => edge.Waiter != edge.Blocker).Distinct().ToLookup(static edge => edge.Waiter);
+        _blockers = [.. _edges.SelectMany(static edges => edges).Select(static edge => edge.Blocker)];
     }
 
     public IReadOnlyList<LockReport> Reports { get; }
 
     public IReadOnlyList<AdvisoryLockEntry> Advisory { get; }
 
+    public int WaiterCount => _edges.Count;
+
     public SessionReport? Find(int processId) => _sessions.GetValueOrDefault(processId);
 
     public int[] BlockersOf(int processId) => [.. _edges[processId].Select(static edge => edge.Blocker).Distinct()];
 
-    private static IEnumerable<WaitEdge> EdgesOf(IReadOnlyList<AdvisoryLockEntry> entries) =>
-        from queue in entries.GroupBy(static entry => entry.Key)
-        from waiter in queue.Index()
-        where !waiter.Item.IsGranted
-        from ahead in queue.Take(waiter.Index)
-        where ahead.ProcessId != waiter.Item.ProcessId && !(ahead.IsShared && waiter.Item.IsShared)
-        select new WaitEdge(waiter.Item.ProcessId, ahead.ProcessId, IsOfQueueOrder: !ahead.IsGranted);
+    // The holders of a lock are listed before its waiters.
+    private static IEnumerable<WaitEdge> EdgesOf(IEnumerable<AdvisoryLockEntry> entries)
+    {
+        List<AdvisoryLockEntry> ahead = [], firsts = [];
+        int waiterCount = 0;
+        foreach (AdvisoryLockEntry entry in entries)
+        {
+            foreach (AdvisoryLockEntry other in entry.IsGranted ? [] : waiterCount++ <= ShortQueue ? ahead : firsts)
+            {
+                if (!(other.IsShared && entry.IsShared))
+                    yield return new WaitEdge(entry.ProcessId, other.ProcessId, IsOfQueueOrder: !other.IsGranted);
+            }
+
+            ahead.Add(entry);
+            if (!firsts.Exists(first => first.IsGranted == entry.IsGranted && first.IsShared == entry.IsShared))
+                firsts.Add(entry);
+        }
+    }
 
     /// <summary>Finds a deadlock cycle whose victim is this session. The cycle starts with the session.</summary>
     /// <remarks>
@@ -105,6 +127,9 @@ internal sealed class WaitForGraph
     /// <returns>The sessions on a shortest path of at least one edge, without its end.</returns>
     private List<int>? FindPath(int from, int to, Func<WaitEdge, bool> mayFollow)
     {
+        // Nobody waits for most members of a long queue, so their checks cost nothing.
+        if (!_blockers.Contains(to))
+            return null;
         Dictionary<int, int> before = new() { [from] = from };
         for (Queue<int> open = new([from]); open.TryDequeue(out int at);)
         {

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Syntax;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks.Advisory;
 
@@ -8,6 +9,8 @@ namespace ShardForge.Sql.Rows.Locks.Advisory;
 /// <remarks>
 /// A session may take a lock several times and must release it as often, but other sessions see one holder. A release runs in the
 /// background, and <see cref="Released"/> is awaited before the client gets the result of the releasing statement.
+/// <para>The session's thread calls this type. A timer releases the locks of a transaction that has passed <c>transaction_timeout</c>, so
+/// the locks change only under a gate.</para>
 /// </remarks>
 internal sealed class SessionAdvisoryLocks(IRowsSession session)
 {
@@ -15,6 +18,15 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
     // The locks of the transaction, in the order in which it first took them.
     private readonly List<HeldLock> _ofTransaction = [];
+
+    // A commit with an unknown outcome, and the releases that wait for it (R104). The client does not wait for those.
+    private Task _unsettled = Task.CompletedTask;
+
+    private readonly Lock _gate = new();
+    private ITimer? _timeout;
+
+    // The number of locks that the timer has released, and whose uses of the session's lease the session's thread still has to end.
+    private int _timedOutCount;
 
     internal sealed class HeldLock(AdvisoryKey key, AdvisoryRequest request, NodeLease lease)
     {
@@ -43,50 +55,95 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         AdvisoryKey key, bool isShared, bool isOfTransaction, bool waits, CancellationToken cancellationToken)
     {
         key = key with { Database = session.Engine.Database };
-        if (!_held.TryGetValue((key, isShared), out HeldLock? held))
+        bool isUpgrade;
+        lock (_gate)
         {
-            // Reading this property registers the session with its node, so that an administrator can find the holder.
-            _ = session.TableLocks;
-            await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
-            NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
-            held = new HeldLock(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
-            AdvisoryOutcome outcome = await RunOrWithdrawAsync(
-                held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, cancellation), cancellationToken)
-                .ConfigureAwait(false);
-            if (outcome == AdvisoryOutcome.Queued)
-                outcome = await WaitInTimeAsync(held, cancellationToken).ConfigureAwait(false);
-            if (outcome != AdvisoryOutcome.Granted)
+            if (_held.TryGetValue((key, isShared), out HeldLock? again))
             {
-                session.Lease.Release(Task.CompletedTask);
-                return outcome == AdvisoryOutcome.Refused ? false : throw new SqlException(SqlState.Deadlock, "deadlock detected")
-                {
-                    Detail = $"Process {session.ProcessId} and another one share an advisory lock, and both wait for the exclusive one.",
-                };
+                CountLocked(again, isOfTransaction);
+                return true;
             }
 
-            _held.Add((key, isShared), held);
+            isUpgrade = _held.ContainsKey((key, !isShared));
         }
 
+        // Reading this property registers the session with its node, so that an administrator can find the holder.
+        _ = session.TableLocks;
+        await Task.WhenAll(Released, _unsettled).WaitAsync(cancellationToken).ConfigureAwait(false);
+        NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
+        HeldLock held = new(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
+        using LocalLockQueues.Position? position = waits && !isUpgrade
+            ? session.Engine.Locks.Queues.Join((key, isShared), session.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
+        AdvisoryOutcome outcome = position is { IsParked: true } ? AdvisoryOutcome.Queued : await RunOrWithdrawAsync(
+            held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, cancellation), cancellationToken)
+            .ConfigureAwait(false);
+        if (outcome == AdvisoryOutcome.Queued)
+            outcome = await WaitInTimeAsync(held, position, cancellationToken).ConfigureAwait(false);
+        if (outcome != AdvisoryOutcome.Granted)
+        {
+            session.Lease.Release(Task.CompletedTask);
+            return outcome == AdvisoryOutcome.Refused ? false : throw new SqlException(SqlState.Deadlock, "deadlock detected")
+            {
+                Detail = $"Process {session.ProcessId} and another one share an advisory lock, and both wait for the exclusive one.",
+            };
+        }
+
+        lock (_gate)
+        {
+            _held.Add((key, isShared), held);
+            CountLocked(held, isOfTransaction);
+        }
+
+        return true;
+    }
+
+    private void CountLocked(HeldLock held, bool isOfTransaction)
+    {
         if (!isOfTransaction)
             Counts = Counts.SetItem(held, Counts.GetValueOrDefault(held) + 1);
         else if (!held.IsOfTransaction)
             _ofTransaction.Add(held);
         held.IsOfTransaction |= isOfTransaction;
-        return true;
+        if (isOfTransaction && _timeout is null && session.TableLocks.Shared.Transaction is { } transaction)
+            StartTimeoutLocked(transaction);
+    }
+
+    private void StartTimeoutLocked(ClientTransaction transaction) => _timeout = session.Engine.Client.Context.TimeProvider.CreateTimer(
+        _ => OnTimeout(transaction), state: null, transaction.TimeLeft + TimeSpan.FromMilliseconds(1), Timeout.InfiniteTimeSpan);
+
+    // The client may never come back. A transaction whose commit has begun keeps its locks, and releases them itself.
+    private void OnTimeout(ClientTransaction transaction)
+    {
+        lock (_gate)
+        {
+            if (_timeout is null || !transaction.IsOpen)
+                return;
+            _timeout.Dispose();
+            _timeout = null;
+            if (!transaction.IsOverdue)
+                StartTimeoutLocked(transaction);
+            else if (transaction.IsAbandoned && TakeUnusedLocked(LeaveTransactionLocked(mark: 0)) is [_, ..] unused)
+                (_timedOutCount, _) = (_timedOutCount + unused.Length, StartReleaseLocked(unused));
+        }
     }
 
     /// <returns>False if the session does not hold the lock, or only for its transaction.</returns>
     public async ValueTask<bool> ReleaseAsync(AdvisoryKey key, bool isShared)
     {
         key = key with { Database = session.Engine.Database };
-        if (!_held.TryGetValue((key, isShared), out HeldLock? held) || !Counts.TryGetValue(held, out long count))
+        lock (_gate)
         {
-            session.Notices.Add("WARNING", SqlState.Warning, $"you don't own a lock of type {(isShared ? "ShareLock" : "ExclusiveLock")}");
-            return false;
+            if (!_held.TryGetValue((key, isShared), out HeldLock? held) || !Counts.TryGetValue(held, out long count))
+            {
+                session.Notices.Add(
+                    "WARNING", SqlState.Warning, $"you don't own a lock of type {(isShared ? "ShareLock" : "ExclusiveLock")}");
+                return false;
+            }
+
+            Counts = count == 1 ? Counts.Remove(held) : Counts.SetItem(held, count - 1);
+            ReleaseUnused([held]);
         }
 
-        Counts = count == 1 ? Counts.Remove(held) : Counts.SetItem(held, count - 1);
-        ReleaseUnused([held]);
         await Released.ConfigureAwait(false);
         return true;
     }
@@ -105,10 +162,13 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     {
         if (earlier == Counts)
             return;
-        if (earlier.Keys.Any(held => _held.GetValueOrDefault((held.Key, held.Request.IsShared)) != held))
-            throw new SqlException(SqlState.SerializationFailure, "could not restart a statement that has released an advisory lock");
-        Counts = earlier;
-        ReleaseUnused(_held.Values);
+        lock (_gate)
+        {
+            if (earlier.Keys.Any(held => _held.GetValueOrDefault((held.Key, held.Request.IsShared)) != held))
+                throw new SqlException(SqlState.SerializationFailure, "could not restart a statement that has released an advisory lock");
+            Counts = earlier;
+            ReleaseUnused(_held.Values);
+        }
     }
 
     /// <summary>Returns what a savepoint has to remember for <see cref="ReleaseSinceAsync"/>.</summary>
@@ -126,36 +186,75 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     /// </summary>
     public void ReleaseSince(int mark)
     {
-        if (mark >= _ofTransaction.Count)
-            return;
+        lock (_gate)
+        {
+            if (mark == 0)
+            {
+                _timeout?.Dispose();
+                _timeout = null;
+            }
+
+            for (; _timedOutCount > 0; _timedOutCount--)
+                session.Lease.Release(Task.WhenAll(Released, _unsettled));
+            if (mark < _ofTransaction.Count)
+                ReleaseUnused(LeaveTransactionLocked(mark));
+        }
+    }
+
+    private List<HeldLock> LeaveTransactionLocked(int mark)
+    {
         List<HeldLock> later = _ofTransaction[mark..];
         _ofTransaction.RemoveRange(mark, later.Count);
         later.ForEach(static held => held.IsOfTransaction = false);
-        ReleaseUnused(later);
+        return later;
     }
+
+    /// <summary>Delays all releases until a commit can no longer take effect.</summary>
+    public void KeepUntil(Task settled) => _unsettled = Task.WhenAll(_unsettled, settled);
 
     public void EndTransaction() => ReleaseSince(mark: 0);
 
     public void EndSession()
     {
-        foreach (HeldLock held in _held.Values)
-            held.IsOfTransaction = false;
         Counts = [];
-        _ofTransaction.Clear();
+        EndTransaction();
         ReleaseUnused(_held.Values);
     }
 
-    private async ValueTask<AdvisoryOutcome> WaitInTimeAsync(HeldLock wanted, CancellationToken cancellationToken)
+    private async ValueTask<AdvisoryOutcome> WaitInTimeAsync(
+        HeldLock wanted, LocalLockQueues.Position? position, CancellationToken cancellationToken)
     {
         AdvisoryOutcome outcome = AdvisoryOutcome.Queued;
         SessionWait wait = new(WaitKind.Advisory)
         {
-            Promote = () => Cluster.PromoteAsync(wanted.Key, session.ProcessId, cancellationToken),
+            Promote = () =>
+            {
+                if (position is not { IsParked: true })
+                    return Cluster.PromoteAsync(wanted.Key, session.ProcessId, cancellationToken);
+                position.Promote();
+                return Task.CompletedTask;
+            },
         };
-        await session.Waits.RunAsync(
-            wait, async cancellation => outcome = await WaitAsync(wanted, cancellation).ConfigureAwait(false), cancellationToken)
-            .ConfigureAwait(false);
+        await session.Waits.RunAsync(wait, async cancellation =>
+        {
+            await WaitForAdmissionAsync(position, cancellation).ConfigureAwait(false);
+            outcome = await WaitAsync(wanted, cancellation).ConfigureAwait(false);
+        }, cancellationToken).ConfigureAwait(false);
         return outcome;
+    }
+
+    // A parked session is not in the lock's row, so it has nothing to withdraw. Its first poll of the row makes the request.
+    private async Task WaitForAdmissionAsync(LocalLockQueues.Position? position, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await (position?.WaitAsync(session.TableLocks.Shared, cancellationToken) ?? Task.CompletedTask).ConfigureAwait(false);
+        }
+        catch
+        {
+            session.Lease.Release(Task.CompletedTask);
+            throw;
+        }
     }
 
     /// <summary>
@@ -185,19 +284,44 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
     private void ReleaseUnused(IEnumerable<HeldLock> candidates)
     {
+        lock (_gate)
+        {
+            if (TakeUnusedLocked(candidates) is [_, ..] unused)
+                Release(unused);
+        }
+    }
+
+    private HeldLock[] TakeUnusedLocked(IEnumerable<HeldLock> candidates)
+    {
         HeldLock[] unused = [.. candidates.Where(held => !held.IsOfTransaction && !Counts.ContainsKey(held))];
         foreach (HeldLock held in unused)
             _held.Remove((held.Key, held.Request.IsShared));
-        if (unused.Length > 0)
-            Release(unused);
+        return unused;
+    }
+
+    private async Task ReleaseAfterAsync(Task before, HeldLock[] locks)
+    {
+        await before.ConfigureAwait(false);
+        await Cluster.ReleaseAsync(locks.Select(static held => (held.Key, held.Request)), locks[0].Lease).ConfigureAwait(false);
     }
 
     private void Release(HeldLock[] locks)
     {
-        Task releasing = Cluster.ReleaseAsync(locks.Select(static held => (held.Key, held.Request)), locks[0].Lease);
-        session.Engine.Client.Context.Background.Track(releasing);
-        Released = Released.IsCompleted ? releasing : Task.WhenAll(Released, releasing);
+        Task releasing;
+        lock (_gate)
+            releasing = StartReleaseLocked(locks);
         for (int i = 0; i < locks.Length; i++)
             session.Lease.Release(i == 0 ? releasing : Task.CompletedTask);
+    }
+
+    private Task StartReleaseLocked(HeldLock[] locks)
+    {
+        Task releasing = ReleaseAfterAsync(_unsettled, locks);
+        session.Engine.Client.Context.Background.Track(releasing);
+        if (_unsettled.IsCompleted)
+            Released = Released.IsCompleted ? releasing : Task.WhenAll(Released, releasing);
+        else
+            KeepUntil(releasing);
+        return releasing;
     }
 }
