@@ -15,7 +15,8 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class ChaosTests
 {
-    private const FaultKinds Whole = FaultKinds.NodeFailures | FaultKinds.Links | FaultKinds.Clocks | FaultKinds.LeadershipTransfers;
+    private const FaultKinds Whole =
+        FaultKinds.NodeFailures | FaultKinds.Links | FaultKinds.Clocks | FaultKinds.LeadershipTransfers | FaultKinds.Pauses;
 
     private static IEnumerable<int> SplitSeeds() => FirstSeeds(2);
 

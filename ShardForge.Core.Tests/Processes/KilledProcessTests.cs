@@ -164,11 +164,12 @@ public sealed class KilledProcessTests : IDisposable
 
     /// <summary>
     /// Returns ports that are free now. They are below the ephemeral port range, so the operating system will not hand them out.
+    /// A fixture that runs beside this one leaves the first ports to it by <paramref name="skipped"/>.
     /// </summary>
-    private static Dictionary<string, int> FindPorts(IEnumerable<WriteRecord> records)
+    internal static Dictionary<string, int> FindPorts(IEnumerable<WriteRecord> records, int skipped = 0)
     {
         const int First = 20_000, Count = 12_000;
-        int port = First + (Environment.ProcessId * 37 % Count);
+        int port = First + (((Environment.ProcessId * 37) + skipped) % Count);
         Dictionary<string, int> ports = [];
         foreach (WriteRecord record in records)
         {

@@ -52,7 +52,7 @@ internal sealed class NodeProcess : IAsyncDisposable
     /// <summary>Starts the process without waiting. All members of a cluster must be started before the first can become ready.</summary>
     public static NodeProcess Start(
         WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports,
-        AddOnEngine? engine = null)
+        AddOnEngine? engine = null, int? postgresPort = null)
     {
         ProcessStartInfo start = new(DotnetPath())
         {
@@ -63,6 +63,8 @@ internal sealed class NodeProcess : IAsyncDisposable
         };
         start.ArgumentList.Add("exec");
         engine?.AddTo(start);
+        if (postgresPort is not null)
+            start.Environment["NODEHOST_POSTGRES_PORT"] = $"{postgresPort}";
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));
         start.ArgumentList.Add(directory);
         start.ArgumentList.Add(nodeId);
@@ -107,6 +109,14 @@ internal sealed class NodeProcess : IAsyncDisposable
         _process.Kill();
         await _process.WaitForExitAsync().WaitAsync(s_patience);
         await Task.WhenAll(_reading, _readingErrors).WaitAsync(s_patience);
+    }
+
+    /// <summary>Sends a signal such as <c>STOP</c> or <c>CONT</c>. It needs a Unix shell.</summary>
+    public async Task SignalAsync(string signal)
+    {
+        using Process kill = Process.Start("/bin/sh", ["-c", $"kill -{signal} {_process.Id}"]);
+        await kill.WaitForExitAsync().WaitAsync(s_patience);
+        Assert.That(kill.ExitCode, Is.Zero, $"SIG{signal}");
     }
 
     public async ValueTask DisposeAsync()

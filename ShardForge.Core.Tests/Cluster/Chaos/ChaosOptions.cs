@@ -18,6 +18,9 @@ internal enum FaultKinds
 
     /// <summary>Nodes join, leave and return with an empty disk, so replicas move by snapshots.</summary>
     Members = 16,
+
+    /// <summary>A node is paused, as by a long garbage collection, while the others go on.</summary>
+    Pauses = 32,
 }
 
 /// <summary>Everything that defines a chaos run except its seed.</summary>

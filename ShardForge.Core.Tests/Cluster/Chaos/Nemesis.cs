@@ -61,6 +61,8 @@ internal sealed class Nemesis(
             yield return BlockAsync;
         }
 
+        if (kinds.HasFlag(FaultKinds.Pauses))
+            yield return PauseAsync;
         if (kinds.HasFlag(FaultKinds.Clocks))
             yield return JumpAsync;
         if (kinds.HasFlag(FaultKinds.LeadershipTransfers))
@@ -125,6 +127,15 @@ internal sealed class Nemesis(
         cluster.Partition([node]);
         await goOn(random.Next(5, 40));
         cluster.Heal();
+    }
+
+    private async Task PauseAsync(int node)
+    {
+        bool goesOn = await CanGoOnWithoutAsync(node);
+        using Harm harm = Begin($"pause {node}", node);
+        await cluster.PauseAsync(node).WaitAsync(s_stepLimit);
+        await (goesOn ? goOn(random.Next(5, 40)) : Task.Delay(random.Next(100, 1_500)));
+        await cluster.ResumeAsync(node);
     }
 
     private async Task BlockAsync(int node)

@@ -31,6 +31,12 @@ internal sealed record NodeArguments(string DataDirectory, string NodeId, int Sh
         ShardForgeConfig config = new()
         { DataDirectory = DataDirectory, NodeId = NodeId, ShardCount = ShardCount, OperationTimeout = TimeSpan.FromSeconds(20) };
         config = config with { StorageEngine = Engine ?? config.StorageEngine };
+        if (Environment.GetEnvironmentVariable("NODEHOST_POSTGRES_PORT") is { } port)
+        {
+            IPEndPoint address = new(IPAddress.Loopback, int.Parse(port, CultureInfo.InvariantCulture));
+            config = config with { Postgres = new() { EndPoint = address, TrustLocal = true } };
+        }
+
         return PortByNode.Count == 0 ? config : config with
         {
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, PortByNode[NodeId]),
