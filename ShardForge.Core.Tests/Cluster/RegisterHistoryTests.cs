@@ -56,6 +56,19 @@ public sealed class RegisterHistoryTests
     }
 
     [Test]
+    public void An_abandoned_write_may_take_effect_late_but_not_after_a_later_write([Values] bool isOverwritten)
+    {
+        RegisterHistory history = new();
+        history.AbandonedPut("k", "1", history.Now());
+        history.Get("k", null, history.Now());
+        if (isOverwritten)
+            history.Put("k", "2", history.Now(), isKnown: true);
+        history.Get("k", "1", history.Now());
+
+        Assert.That(history.FindViolation(), isOverwritten ? Is.Not.Null : Is.Null);
+    }
+
+    [Test]
     public void Overlapping_operations_may_be_linearized_in_either_order()
     {
         RegisterHistory history = new();

@@ -149,20 +149,16 @@ internal sealed class UnknownOutcomeTests
             throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
         };
         using Deadline deadline = world.Context.StartBackground();
-        ValueTask<ShardResponse> writing = world.Context.Router.WriteAsync(write, SingleShard.Find, deadline);
-        if (kind == WriteKind.CompareAndSet && !keepsTheRule)
-        {
-            Assert.ThrowsAsync<OutcomeUnknownException>(async () => await writing);
-            return;
-        }
+        ShardResponse response = await world.Context.Router.WriteAsync(write, SingleShard.Find, deadline);
 
-        ShardResponse response = await writing;
-        Assert.That(response.Timestamp == first, Is.EqualTo(keepsTheRule));
+        // Without the rule, the repeated compare-and-set is refused, and the abort marker then finds the first attempt.
+        bool isFound = keepsTheRule || kind == WriteKind.CompareAndSet;
+        Assert.That((response.Status, response.Timestamp == first), Is.EqualTo((ShardStatus.Ok, isFound)));
         string? value = await world.GetAsync(s_moves);
         if (kind == WriteKind.Add)
             Assert.That(BinaryPrimitives.ReadInt64LittleEndian(Bytes(value!)), Is.EqualTo(keepsTheRule ? 1 : 2), "added once");
         else
-            Assert.That(value, Is.EqualTo(keepsTheRule ? "another's" : "mine"));
+            Assert.That(value, Is.EqualTo(isFound ? "another's" : "mine"));
     }
 #endif
 

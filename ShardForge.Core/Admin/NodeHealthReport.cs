@@ -9,4 +9,7 @@ internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOn
 {
     /// <summary>The URLs of the node's gateways by protocol.</summary>
     public Dictionary<string, string>? Gateways { get; init; }
+
+    /// <summary>The nodes to which this one has no link, or a link on probation. Null before version 0.4.</summary>
+    public IReadOnlyList<string>? BadLinks { get; init; }
 }

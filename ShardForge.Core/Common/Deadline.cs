@@ -13,14 +13,16 @@ internal sealed class Deadline : IDisposable
 {
     private readonly TimeProvider _timeProvider;
     private readonly long _started;
+    private readonly TimeSpan _limit;
     private readonly CancellationToken _caller, _owner;
+    private CancellationToken _early;
 
     // Created on first use of the token, because many calls never wait.
     private Alarm? _alarm;
 
     public Deadline(TimeSpan limit, TimeProvider timeProvider, CancellationToken caller, CancellationToken owner = default)
     {
-        Limit = limit;
+        _limit = limit;
         _timeProvider = timeProvider;
         _started = timeProvider.GetTimestamp();
         _caller = caller;
@@ -32,7 +34,12 @@ internal sealed class Deadline : IDisposable
         new(TimeSpan.MaxValue, TimeProvider.System, caller, owner);
 
     /// <summary>The timeout, or <see cref="TimeSpan.MaxValue"/> if there is none.</summary>
-    public TimeSpan Limit { get; }
+    public TimeSpan Limit =>
+        _early.IsCancellationRequested && !_owner.IsCancellationRequested && _timeProvider.GetElapsedTime(_started) is var elapsed
+        && elapsed < _limit ? elapsed : _limit;
+
+    /// <summary>Cancelled when the node stops.</summary>
+    public CancellationToken Owner => _owner;
 
     public CancellationToken Token
     {
@@ -53,6 +60,14 @@ internal sealed class Deadline : IDisposable
             TimeSpan remaining = Limit - _timeProvider.GetElapsedTime(_started);
             return remaining > TimeSpan.Zero ? remaining : TimeSpan.Zero;
         }
+    }
+
+    /// <summary>Makes the time run out as soon as a token is cancelled. Call this before <see cref="Token"/> is used.</summary>
+    /// <param name="early">The token, which must also be cancelled when the node stops.</param>
+    public Deadline EndingWith(CancellationToken early)
+    {
+        _early = early;
+        return this;
     }
 
     public string WhyEnded => _owner.IsCancellationRequested ? "the node was stopped" : $"the time of {Limit.TotalSeconds:0.###} s is over";
@@ -144,7 +159,7 @@ internal sealed class Deadline : IDisposable
             }
 
             alarm._callerRegistration = alarm.RingAfter(deadline._caller);
-            alarm._ownerRegistration = alarm.RingAfter(deadline._owner);
+            alarm._ownerRegistration = alarm.RingAfter(deadline._early.CanBeCanceled ? deadline._early : deadline._owner);
             return alarm;
         }
 

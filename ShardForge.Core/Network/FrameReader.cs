@@ -106,6 +106,7 @@ internal sealed class FrameReader(
                     return null;
                 TimeSpan roundTrip = Stopwatch.GetElapsedTime(sent, now);
                 counters.RoundTrip(roundTrip);
+                counters.Probation.OnPong(roundTrip, Stopwatch.GetElapsedTime(0, now), isBusy: options.BusySlack() > TimeSpan.Zero);
                 options.Instruments.LinkAnswered(roundTrip);
                 return null;
             case FrameKind.Goodbye:

@@ -36,6 +36,7 @@ internal sealed class PeerConnection
     private readonly HandshakeOutcome _handshake;
     private readonly LinkDirection _direction;
     private readonly PeerNetworkOptions _options;
+    private readonly LinkProbation _probation;
     private readonly PeerCalls _calls;
     private readonly FramePump _pump;
     private readonly RequestDispatcher _requests;
@@ -69,6 +70,7 @@ internal sealed class PeerConnection
         _handshake = handshake;
         _direction = direction;
         _options = options;
+        _probation = counters.Probation;
         string way = direction == LinkDirection.Outgoing ? "link to" : "link from";
         _name = $"{way} {handshake.Remote.NodeId} ({transport.Remote?.ToString() ?? "address unknown"})";
         _calls = new PeerCalls(this, _gate, options);
@@ -235,6 +237,9 @@ internal sealed class PeerConnection
         int quietTicks = Interlocked.Increment(ref _quietTicks);
         if (quietTicks > quietTicksMax)
         {
+            // An incoming connection may be a leftover of one that the peer has replaced.
+            if (_direction == LinkDirection.Outgoing && !IsClosed)
+                _probation.OnSilent(Stopwatch.GetElapsedTime(0));
             Close(new CloseCause(
                 RefusalCode.Silent, $"Nothing was heard for {_options.SilenceAlarm.TotalMilliseconds:N0} ms.", CloseKind.Lost));
             return;

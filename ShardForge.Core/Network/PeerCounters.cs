@@ -9,6 +9,8 @@ internal sealed class PeerCounters
     private int _incomingCount;
     private long _lastHeard, _roundTripTicks, _bytesSent, _bytesReceived, _framesSent, _framesReceived, _flushes, _duplicates, _connects;
 
+    public LinkProbation Probation { get; } = new();
+
     /// <summary>Whether the peer has an open link to this node.</summary>
     public bool IsLinkedBack => Volatile.Read(ref _incomingCount) > 0;
 

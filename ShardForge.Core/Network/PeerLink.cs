@@ -10,7 +10,7 @@ namespace ShardForge.Network;
 /// <code>
 /// Opening ──→ Open ──→ Opening            a request waits for the first attempt after a start or a loss,
 ///    ↓         ↑                          within its own time limit
-///   Down ──────┘                          after a failure requests fail at once, until an attempt succeeds
+///   Down ──────┘                          after a failure or a silence requests fail at once, until an attempt succeeds
 /// </code>
 /// One loop drives the link; the other members are thread-safe. <c>_gate</c> guards the state, and nothing is completed or called under it.
 /// </remarks>
@@ -53,7 +53,7 @@ internal sealed class PeerLink
     /// <summary>The open connection; null while there is none.</summary>
     public PeerConnection? Connection => Volatile.Read(ref _connection) is { IsClosed: false } open ? open : null;
 
-    /// <summary>Whether the latest attempt to connect has failed.</summary>
+    /// <summary>Whether the latest attempt to connect has failed, or the latest connection fell silent.</summary>
     public bool IsDown
     {
         get
@@ -212,7 +212,12 @@ internal sealed class PeerLink
         lock (_gate)
         {
             Volatile.Write(ref _connection, null);
-            _opening = NewOpening();
+
+            // A stopped process still accepts connections, so its handshake would keep requests waiting for the whole connect timeout.
+            if (connection.Cause is { Code: RefusalCode.Silent } silence)
+                _lastError = new IOException(silence.Text);
+            else
+                _opening = NewOpening();
         }
 
         NetworkLog.LinkLost(_network.Options.Logger, _network.NodeId, NodeId, connection.Cause!.Text);

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Net;
 
 namespace ShardForge.Network;
@@ -201,6 +202,10 @@ internal sealed partial class PeerNetwork : IPeerNetwork
     public bool IsConnected(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.Connection is not null;
 
     public bool IsDown(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.IsDown;
+
+    /// <summary>Whether the link to a peer is open, and not on probation (<see cref="LinkProbation"/>).</summary>
+    public bool IsSound(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.Connection is not null
+        && link.Counters.Probation.IsSound(Stopwatch.GetElapsedTime(0));
 
     public long LastHeard(string nodeId) => _counters.TryGetValue(nodeId, out PeerCounters? counters) ? counters.LastHeard : 0;
 

@@ -58,7 +58,8 @@ internal sealed class StatusReport(
             {
                 await Task.Delay(pause, core.Stopping).ConfigureAwait(false);
                 bool isUp = core.BroughtUp.Task.IsCompletedSuccessfully && maps.Current is not null;
-                if (isUp && maps.Current!.Shards.All(shard => router.GetLeader(shard.Shard) is not null))
+                if (isUp && maps.Current!.Shards.All(
+                    shard => router.GetLeader(shard.Shard) is not null || clusterProblems.Links.IsRelayed(shard.Shard, out _)))
                 {
                     looks = 0;
                     saidAt = 0;
@@ -103,7 +104,8 @@ internal sealed class StatusReport(
 
         // A node without a replica of the metadata group does not know its leader, but can tell if there can be none.
         if (open.FindGroup(ShardId.Metadata) is null
-            ? !PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable) : metadata.LeaderNodeId is null)
+            ? !PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable)
+            : metadata.LeaderNodeId is null && !clusterProblems.Links.IsRelayed(ShardId.Metadata, out _))
             leaderless.Insert(0, metadata.ShardId);
         problems.AddRange(clusterProblems.Find(state, leaderless));
         if (readiness.IsOracleMissed)
@@ -167,6 +169,8 @@ internal sealed class StatusReport(
 
         // Unless the local replica follows it, the leader comes from the router's cache, which may name a node that has gone since.
         string? leader = router.GetLeader(shard);
+        if (local?.Leader is null && clusterProblems.Links.IsRelayed(shard, out string? relayed))
+            return relayed ?? leader;
         return leader is null || local?.Leader is not null || core.IsReachable(leader) ? leader : null;
     }
 

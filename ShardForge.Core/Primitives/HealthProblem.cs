@@ -50,6 +50,9 @@ public static class HealthProblemKinds
     /// <summary>A node is connected but does not report its health, or no other node can connect to it.</summary>
     public const string NodeSilent = "node-silent";
 
+    /// <summary>Two nodes have no link to each other, although a third reaches both.</summary>
+    public const string LinkDown = "link-down";
+
     /// <summary>A node is drained or is being removed.</summary>
     public const string NodeDraining = "node-draining";
 

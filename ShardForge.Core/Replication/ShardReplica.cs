@@ -347,6 +347,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         ScanRequest scan => _scanReads.ScanAsync(scan, call.Epoch, cancellationToken),
         GetManyRequest many => _pointReads.GetManyAsync(many, call.Epoch, cancellationToken),
         WriteRequest write => _writes.WriteAsync(write, call.Epoch, cancellationToken),
+        ResumedWrite resumed => _writes.WriteAsync(resumed, call.Epoch, cancellationToken),
         ValidateRequest validate => _validator.ValidateAsync(validate, call.Epoch, cancellationToken),
         TransactionRequest { Question: TransactionRequestKind.Erase } erase => _erasure.AnswerAsync(erase, call.Epoch, cancellationToken),
         TransactionRequest transaction => _questions.AnswerAsync(transaction, call.Epoch, cancellationToken),

@@ -15,6 +15,9 @@ internal interface IShardLink
     ValueTask<ShardResponse> SendAsync(string nodeId, ShardCall call, bool mayRelay, TimeSpan timeout,
         CancellationToken cancellationToken);
 
+    /// <summary>Whether the link to a node is open.</summary>
+    bool IsConnected(string nodeId) => true;
+
     /// <summary>Sends a one-way request, which may be lost silently.</summary>
     /// <returns>A task that completes when this node is done with the request, and never fails.</returns>
     async Task PostAsync(string nodeId, ShardCall call, TimeSpan timeout, CancellationToken cancellationToken)

@@ -31,6 +31,8 @@ internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKn
         }
     }
 
+    public bool IsConnected(string nodeId) => network.IsConnected(nodeId);
+
     public Task PostAsync(string nodeId, ShardCall call, TimeSpan timeout, CancellationToken cancellationToken)
     {
         PeerBuffer payload = new();

@@ -214,6 +214,9 @@ internal sealed class RoutedCall
                 // Retrying with a newer one is safe, since no earlier attempt is in doubt. The same is not true of a transaction's step or
                 // an outcome query: others may have rolled that transaction back, and their marks may have been removed since.
                 return CallState.TimestampOutdated;
+            case ShardStatus.TooOld when request is WriteRequest { Step: WriteStep.Mark }:
+                // Whether an earlier attempt has left the marker makes no difference to a write that is too old itself.
+                return CallState.Failed;
             default:
                 return IsInDoubt ? CallState.OutcomeUnknown : CallState.Failed;
         }

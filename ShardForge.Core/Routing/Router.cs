@@ -34,6 +34,9 @@ internal sealed partial class Router(RouterOptions options)
     /// <summary>The read barriers (R80), or null if there are none. Set once, before the first request.</summary>
     public ReadBarriers? Barriers { get; set; }
 
+    /// <summary>Tells whether this node is cut off, or is null if nobody watches that. Set once, before the first request.</summary>
+    public MajorityWatch? Majority { get; set; }
+
     /// <summary>
     /// Known reasons why other nodes may not answer, as sentences to append to an error message. Empty if there are none.
     /// </summary>
@@ -99,13 +102,6 @@ internal sealed partial class Router(RouterOptions options)
         return RunAsync(request, find, deadline, first: null);
     }
 
-    /// <summary>Executes a write until its outcome is known or the deadline passes.</summary>
-    /// <returns><see cref="ShardStatus.Ok"/> or <see cref="ShardStatus.ConditionFailed"/>.</returns>
-    /// <exception cref="OutcomeUnknownException">An attempt may have been written, and then the deadline passed or a later attempt got a
-    /// negative response.</exception>
-    public ValueTask<ShardResponse> WriteAsync(WriteRequest request, Func<WriteRequest, ShardMap, ShardRoute> find, Deadline deadline) =>
-        RunAsync(request, find, deadline, first: null);
-
     private async ValueTask<ShardResponse> ReadNearestAsync<TRequest>(
         IShardReplica replica, ShardCall call, TRequest request, Func<TRequest, ShardMap, ShardRoute> find, Deadline deadline)
         where TRequest : ShardRequest =>
@@ -123,6 +119,7 @@ internal sealed partial class Router(RouterOptions options)
         RoutedCall call = new();
         ShardRoute? route = null;
         string target = _options.NodeId;
+        bool hasLeftNode = false;
         try
         {
             ShardMap map = await GetMapAsync(deadline).ConfigureAwait(false);
@@ -135,6 +132,7 @@ internal sealed partial class Router(RouterOptions options)
                 {
                     target = ChooseTarget(route, call);
                     deadline.Token.ThrowIfCancellationRequested();
+                    hasLeftNode |= !IsLocal(target);
                 }
 
                 try
@@ -142,7 +140,8 @@ internal sealed partial class Router(RouterOptions options)
                     call.OnSending();
                     response = first is not null
                         ? await first.ConfigureAwait(false)
-                        : await SendAsync(target, Address(request, route, call), call.MetBrokenLink, deadline).ConfigureAwait(false);
+                        : await SendAsync(target, Address(request, route, call), hasLeftNode && MayRelay(route, call), deadline)
+                            .ConfigureAwait(false);
                     call.OnAnswer(request, target, response);
                     _breaker.Succeeded(target);
                 }
@@ -185,8 +184,12 @@ internal sealed partial class Router(RouterOptions options)
                     case CallState.Failed:
                         throw RouterErrors.Of(response!, request, route, target);
                     case CallState.OutcomeUnknown:
-                        throw RouterErrors.OutcomeUnknown(
-                            (request as WriteRequest)!, route, target, call, response!.Message ?? response.Status.ToString(), Locks);
+                        WriteRequest inDoubt = (request as WriteRequest)!;
+                        if (await ConfirmRefusalAsync(inDoubt, response!, deadline).ConfigureAwait(false) is { } final)
+                            return final.Status == ShardStatus.Conflict ? throw RouterErrors.Of(final, request, route, target) : final;
+                        if (hasLeftNode && response!.Status != ShardStatus.TooOld)
+                            Abandon(inDoubt, deadline);
+                        throw RouterErrors.OutcomeUnknown(inDoubt, route, target, call, response!.Message ?? $"{response.Status}", Locks);
                     case CallState.Refused:
                         await PauseAsync(route, call, deadline).ConfigureAwait(false);
                         break;
@@ -206,12 +209,25 @@ internal sealed partial class Router(RouterOptions options)
         }
         catch (OperationCanceledException error)
         {
+            // A local replica has either dropped the write by now, or has given it its place in the log.
+            WriteRequest? unanswered = call.IsInDoubt || call.State == CallState.InFlight ? request as WriteRequest : null;
+            if (unanswered is not null && hasLeftNode)
+                Abandon(unanswered, deadline);
             deadline.ThrowIfCallerCancelled(error);
-            if (request is WriteRequest write && (call.IsInDoubt || call.State == CallState.InFlight))
-                throw RouterErrors.OutcomeUnknown(write, route, target, call, deadline.WhyEnded, Locks);
+            if (unanswered is not null)
+                throw RouterErrors.OutcomeUnknown(unanswered, route, target, call, deadline.WhyEnded, Locks);
             deadline.ThrowIfOwnerStopped();
             throw RouterErrors.Unavailable(this, _options.NodeId, call, deadline.Limit);
         }
+    }
+
+    // The leader may be at the other end of a link that is down.
+    private bool MayRelay(ShardRoute route, RoutedCall call)
+    {
+        bool mayRelay = call.MetBrokenLink;
+        for (int i = 0; i < route.Nodes.Count && !mayRelay; i++)
+            mayRelay = !IsLocal(route.Nodes[i]) && !_options.Link.IsConnected(route.Nodes[i]);
+        return mayRelay;
     }
 
     private static ShardCall Address(ShardRequest request, ShardRoute route, RoutedCall call) => new(

@@ -43,9 +43,13 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
         using Deadline deadline = new(timeout, timeProvider, cancellationToken);
         try
         {
-            ShardResponse response = call.Request is ScanRequest { EncodedProgram: not null } scan
-                ? await ComputeAsync(replica, call, scan, deadline.Token).ConfigureAwait(false)
-                : await replica.ExecuteAsync(call, deadline.Token).ConfigureAwait(false);
+            ValueTask<ShardResponse> executing = call.Request is ScanRequest { EncodedProgram: not null } scan
+                ? ComputeAsync(replica, call, scan, deadline.Token)
+                : replica.ExecuteAsync(call, deadline.Token);
+
+            // A write that has waited here for a leader that was deposed may have been given up since (R114).
+            mayRelay &= executing.IsCompleted || call.Request is not WriteRequest;
+            ShardResponse response = await executing.ConfigureAwait(false);
             if (request.Kind == PeerRequestKind.OneWay)
                 return PeerReply.Empty;
             if (mayRelay && response is { Status: ShardStatus.NotLeader, LeaderNode: { } leader } && !IsSelfOr(request.From, leader))

@@ -426,6 +426,8 @@ internal sealed class StoreClient
         // The values are not needed, but older builds cannot scan keys only.
         ScanContent content = _context.Features.AreKnown(FeatureLevels.Expiry) ? ScanContent.None : ScanContent.Values;
         ScanOptions options = CheckScan(range, options: null);
+        using (Deadline deadline = _context.StartDeadline(cancellationToken))
+            await _context.Router.Abandoned.SettleAsync(range, deadline).ConfigureAwait(false);
         IAsyncEnumerable<byte[]> keys = _scan.RunAsync<byte[], KeyOnlyEntry>(range, options, content, cancellationToken);
         return await new RangeDelete(_context).RunAsync(keys, cancellationToken).ConfigureAwait(false);
     }

@@ -162,8 +162,19 @@ internal sealed class TransactionContext
         return left > TimeSpan.Zero ? StartCallOf(options.IsPatient, left, cancellationToken) : throw TimedOut(options, null);
     }
 
-    public Deadline StartCallOf(bool isPatient, TimeSpan limit, CancellationToken cancellationToken) =>
-        (isPatient ? StartLongCall ?? StartCall : StartCall)(limit, cancellationToken);
+    /// <summary>Starts the deadline of one call. A patient call's longer deadline ends when the node is cut off (R116).</summary>
+    public Deadline StartCallOf(bool isPatient, TimeSpan limit, CancellationToken cancellationToken)
+    {
+        if (!isPatient || StartLongCall is null)
+            return StartCall(limit, cancellationToken);
+        CancellationToken cutOff = Router.Majority?.CutOff ?? default;
+        if (!cutOff.IsCancellationRequested)
+            return StartLongCall(limit, cancellationToken).EndingWith(cutOff);
+
+        // The shard may still have a majority on this side. A statement may make several calls before it gives up.
+        TimeSpan brief = Router.Majority!.OperationTimeout / 4;
+        return StartCall(limit < brief ? limit : brief, cancellationToken);
+    }
 
     public static TransactionTimeoutException TimedOut(TransactionOptions options, Exception? inner) =>
         new(

@@ -210,11 +210,12 @@ internal sealed class RandomClient(RandomRun run, int number)
         {
             Task<ShardResponse> sent = AttemptAsync(operation, (request with { IsRetry = isRetry }).To(shard));
             isRetry = true;
-            if (run.Chance(8))
+            if (run.Chance(run.IsForgetful ? 40 : 8))
             {
                 // The response times out, so the write is retried while the first attempt may still be in flight.
                 openCount++;
-                await run.MessageAsync();
+                for (int delay = run.IsForgetful ? 30 : 1; delay > 0; delay--)
+                    await run.MessageAsync();
                 continue;
             }
 

@@ -14,7 +14,7 @@ namespace ShardForge.Tests.Replication.Random;
 /// </remarks>
 internal sealed class RandomRun
 {
-    public const int ShardCount = 2, KeyCount = 3;
+    public const int ShardCount = 2, KeyCount = 3, ForgetfulFrom = 300;
     private const int StepsMax = 20_000;
 
     private readonly System.Random _random;
@@ -34,7 +34,11 @@ internal sealed class RandomRun
     {
         _random = new System.Random(seed);
         _hasFaults = seed % 5 != 0;
+        IsForgetful = seed / ForgetfulFrom % 2 == 1;
     }
+
+    /// <summary>Whether retries are frequent and late, and history is collected often, so that a retry misses its first attempt.</summary>
+    public bool IsForgetful { get; }
 
     public ScriptedOracle Oracle { get; } = new();
 
@@ -149,7 +153,9 @@ internal sealed class RandomRun
     {
         int pick = Next(100);
         ScriptedShard shard = Shards[Next(ShardCount)];
-        if (pick < 40)
+        if (IsForgetful && !_isDraining && pick < 8)
+            Forget(shard);
+        else if (pick < 40)
             Deliver();
         else if (pick < 60)
             Oracle.Answer(1 + Next(3));
@@ -170,6 +176,12 @@ internal sealed class RandomRun
                 new(Oracle.Last.Value > 6 ? Oracle.Last.Value - (ulong)Next(6) : 0), _never.Token).AsTask();
         else if (pick < 98)
             Collect(shard.Replicas[Next(ScriptedShard.ReplicaCount)]);
+    }
+
+    private void Forget(ScriptedShard shard)
+    {
+        Collect(shard.Leader);
+        _ = shard.Leader.RaiseHistoryLimitAsync(Oracle.Last, _never.Token).AsTask();
     }
 
     // Acts like a compaction above the last level. Tombstones stay, because the check needs them to know what a read saw. The dropped

@@ -34,7 +34,7 @@ internal sealed class RandomRunTests
     [TestCase(nameof(ReplicationRules.R12ConflictsAboveStart))]
     [TestCase(nameof(ReplicationRules.R16Validates))]
     [TestCase(nameof(ReplicationRules.R22FindsOwnTraces))]
-    [TestCase(nameof(ReplicationRules.R22BeginsAboveLimit), 1000)]      // a rare one: none of the seeds before shows it
+    [TestCase(nameof(ReplicationRules.R22BeginsAboveLimit), RandomRun.ForgetfulFrom)]
     public void Random_histories_detect_the_anomaly_when_a_rule_is_disabled(string rule, int firstSeed = 1)
     {
         ReplicationRules rules = new();

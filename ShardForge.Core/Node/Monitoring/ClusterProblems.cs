@@ -11,10 +11,12 @@ namespace ShardForge.Node.Monitoring;
 /// Builds the list of a cluster's health problems from the metadata, this node's own problems and the reports of the other nodes. Causes
 /// come before their effects: first nodes and disks, then shards.
 /// </summary>
-internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealth peers, UpgradeWatch upgrade)
+internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealth peers, UpgradeWatch upgrade, LinkHealth links)
 {
     // A hold is reported only after this long: a large backup takes hours, and an archive's store may be unreachable for a while.
     private static readonly TimeSpan s_longHold = TimeSpan.FromHours(12);
+
+    public LinkHealth Links => links;
 
     /// <param name="state">The cluster state.</param>
     /// <param name="leaderless">The groups of which this node knows no leader, including the metadata group.</param>

@@ -5,13 +5,15 @@ using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Node.Monitoring;
 
-/// <summary>Transfers this node's leaderships to other nodes while its disk is full or failing, and those of corrupt replicas.</summary>
+/// <summary>
+/// Transfers this node's leaderships to other nodes while its disk is full or failing or its links are bad, and those of corrupt replicas.
+/// </summary>
 /// <remarks>
 /// The preferred leaders in the metadata do not change, so nothing has to be written, and the ordinary transfer to the preferred leader
 /// brings the shards back once the node reports that it can lead again. A shard stays if a transfer would not help, because too many of its
 /// other replicas are in the same state. A drained node uses the same way for a shard whose preferred leader cannot take it.
 /// </remarks>
-internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas, DiskHealth disk, PeerHealth peers)
+internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas, DiskHealth disk, PeerHealth peers, LinkHealth links)
 {
     public const string TaskName = "leadership evacuation";
 
@@ -28,8 +30,11 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
     /// <summary>Whether a node's disk lets it lead, as far as this node knows.</summary>
     public bool MayLead(string nodeId) => core.IsThisNode(nodeId) ? !disk.CannotLead : peers.Of(nodeId) is not { CannotLead: true };
 
+    /// <summary>Whether a shard's leadership may go back to a node: its replica can lead, and its links have been sound (R117).</summary>
+    public bool MayLead(string nodeId, ShardId shard) => CanLead(nodeId, shard) && links.IsAsWellLinked(nodeId);
+
     /// <summary>Whether a node's disk lets it lead, and its replica of the shard is not known to be corrupt or to differ.</summary>
-    public bool MayLead(string nodeId, ShardId shard) => MayLead(nodeId) && (core.IsThisNode(nodeId)
+    private bool CanLead(string nodeId, ShardId shard) => MayLead(nodeId) && (core.IsThisNode(nodeId)
         ? replicas.FindShard(shard) is not { Handle.IsSound: false }
         : peers.Of(nodeId)?.Problems.Any(problem => problem.Kind is HealthProblemKinds.ReplicaCorrupt or HealthProblemKinds.ReplicaDiffers
             && problem.Shards.Contains(shard.Value)) != true);
@@ -83,7 +88,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
     private List<IRaftGroup> GroupsToTransfer()
     {
         ClusterState state = core.Metadata.State;
-        IEnumerable<IRaftGroup?> groups = disk.CannotLead ? replicas.Groups.Select(static open => open.Value)
+        IEnumerable<IRaftGroup?> groups = disk.CannotLead || links.IsPoorlyLinked ? replicas.Groups.Select(static open => open.Value)
             : LeaderRanks.Of(state).IsDrained(core.NodeId) ? state.Shards.Where(IsStranded).Select(shard => replicas.FindGroup(shard.Shard))
             : [];
         groups = groups.Union(
@@ -91,7 +96,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         return [.. groups.OfType<IRaftGroup>().Where(group => Successors(group).Count > 0)];
 
         bool IsStranded(ShardInfo shard) =>
-            shard.Group.NodeOf(shard.PreferredLeader) is { } preferred && !(core.IsReachable(preferred) && MayLead(preferred));
+            shard.Group.NodeOf(shard.PreferredLeader) is { } preferred && !(links.IsAsWellLinked(preferred) && MayLead(preferred));
     }
 
     /// <summary>The members that could lead a group instead of this node. Empty if this node does not lead, or none would do
@@ -106,8 +111,8 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         // alone, or the two would pass the shard back and forth.
         LeaderRanks ranks = LeaderRanks.Of(core.Metadata.State);
         List<RaftMember> able = [.. members.Where(member => core.Network.IsConnected(member.NodeId) && !core.IsThisNode(member.NodeId)
-            && MayLead(member.NodeId, group.Shard) && !peers.IsOlder(member.NodeId)
-            && (disk.CannotLead || !ranks.IsDrained(member.NodeId)))];
+            && CanLead(member.NodeId, group.Shard) && !peers.IsOlder(member.NodeId)
+            && (disk.CannotLead || (!ranks.IsDrained(member.NodeId) && (!links.IsPoorlyLinked || links.IsBetterLinked(member.NodeId)))))];
 
         // If the election needs this node's vote, its log must have room for it.
         return able.Count > members.Count / 2 || core.Directory.Log.HasRoom ? able : [];

@@ -2,6 +2,7 @@ using System.Reflection;
 using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Replication;
 using ShardForge.Routing;
 using ShardForge.Sql.Session;
@@ -28,6 +29,8 @@ internal sealed class NodeMonitor
     private readonly DiskHealth _disk;
     private readonly ReplicaLag _lag;
     private readonly LoadSampler _load;
+    private readonly LinkHealth _links;
+    private readonly MajorityWatch _majority;
     private readonly long _startedAt;
 
     public NodeMonitor(NodeCore core, OpenReplicas replicas, ReplicaFaults faults, Router router, SnapshotWatch snapshots)
@@ -39,8 +42,15 @@ internal sealed class NodeMonitor
         Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
         Peers = new PeerHealth(core, replicas, router);
         Upgrade = new UpgradeWatch(core, Peers);
-        Problems = new ClusterProblems(core, Own, Peers, Upgrade);
-        Evacuation = new LeadershipEvacuation(core, replicas, _disk, Peers);
+        _links = new LinkHealth(core, replicas, router, Peers);
+        Own.Add(_links.FindProblems);
+        Problems = new ClusterProblems(core, Own, Peers, Upgrade, _links);
+        Evacuation = new LeadershipEvacuation(core, replicas, _disk, Peers, _links);
+        router.Majority = _majority = new MajorityWatch(
+            () => core.Metadata.Current is not { } state
+                || PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable),
+            () => core.Live.OperationTimeout, core.Stopping);
+        core.Network.PeerStateChanged += (_, _) => _majority.Review();
     }
 
     /// <summary>The library's version, without the commit.</summary>
@@ -73,12 +83,14 @@ internal sealed class NodeMonitor
                 _core.Stopping.ThrowIfCancellationRequested();
                 _disk.Review();
                 _lag.Review();
+                _majority.Review();
                 if (round % RoundsPerLoadSample == 0)
                     _load.Sample();
                 if (round % RoundsPerCertificateLoad == 0)
                     Own.LoadCertificates();
                 await Peers.PollAsync(_core.Metadata.State).ConfigureAwait(false);
                 Upgrade.Review(_core.Metadata.State);
+                await _links.ProbeAsync(_core.Metadata.State).ConfigureAwait(false);
                 _core.Tasks.NoteSuccess(TaskName);
             }
             catch (Exception error)
@@ -95,6 +107,7 @@ internal sealed class NodeMonitor
         _core.Metadata.Current is { } state ? Own.Find(state) : [])
     {
         Gateways = _core.Gateways.GetOwnAddresses(),
+        BadLinks = _links.BadLinks,
     };
 
     /// <summary>Lists the tasks of this node, with the compactions that its engines are running.</summary>

@@ -59,6 +59,13 @@ internal sealed class KeyLatches
         }
     }
 
+    /// <summary>Shares the latches of a blind write that has its commit timestamp with the next blind writes.</summary>
+    public void Share(RegisteredWrite write, ReleasedWaiters released)
+    {
+        foreach (ulong hash in write.KeyHashes)
+            (_byHash[hash] as KeyQueue)?.Grant(released);
+    }
+
     /// <summary>Returns the highest commit timestamp assigned on a key since the key last had no registered write.</summary>
     public Timestamp HighestFixed(ulong hash) => _byHash[hash] switch
     {

@@ -2,8 +2,9 @@ namespace ShardForge.Replication.Leaders;
 
 /// <summary>The FIFO latch queue of the writes registered on one key. Guarded by the replica's gate.</summary>
 /// <remarks>
-/// Invariant: the first <see cref="_grantedCount"/> writes hold the latch, and are either one exclusive write or all shared. The queue
-/// exists as long as it has a write.
+/// Invariant: the first <see cref="_grantedCount"/> writes hold the latch, and are either one exclusive write or all shared. Of shared
+/// writes, all but the last have their commit timestamp, so they commit in the order of their arrival (R114). The queue exists as long as
+/// it has a write.
 /// </remarks>
 internal sealed class KeyQueue
 {
@@ -34,7 +35,7 @@ internal sealed class KeyQueue
             return;
         write.IsQueued = true;
         _writes.Add(write);
-        if (CanGrantNext())
+        if (_grantedCount == _writes.Count - 1 && CanGrantNext())
             _grantedCount++;
         else
             write.BlockedKeyCount++;
@@ -51,6 +52,12 @@ internal sealed class KeyQueue
         _writes.RemoveAt(at);
         if (at < _grantedCount)
             _grantedCount--;
+        Grant(released);
+    }
+
+    /// <summary>Grants the latch to the waiting writes that may have it now.</summary>
+    public void Grant(ReleasedWaiters released)
+    {
         while (_grantedCount < _writes.Count && CanGrantNext())
         {
             RegisteredWrite next = _writes[_grantedCount++];
@@ -59,5 +66,6 @@ internal sealed class KeyQueue
         }
     }
 
-    private bool CanGrantNext() => _grantedCount == 0 || (_writes[_grantedCount].IsShared && _writes[0].IsShared);
+    private bool CanGrantNext() => _grantedCount == 0
+        || (_writes[_grantedCount].IsShared && _writes[_grantedCount - 1] is { IsShared: true, CommitTimestamp.IsZero: false });
 }

@@ -232,6 +232,9 @@ internal sealed class LeaderState(
         }
     }
 
+    /// <inheritdoc cref="KeyLatches.Share"/>
+    public void ShareLatchesLocked(RegisteredWrite write, ReleasedWaiters released) => _latches.Share(write, released);
+
     public Timestamp HighestFixedLocked(ulong keyHash) => _latches.HighestFixed(keyHash);
 
     /// <summary>

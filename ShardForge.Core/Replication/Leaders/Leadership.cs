@@ -69,7 +69,7 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
         if (leader is null)
             return refusal!;
         return await MayReadAsync(leader, cancellationToken).ConfigureAwait(false)
-            ? new ShardResponse { Status = ShardStatus.Ok, Epoch = Core.Shape.Epoch }
+            ? new ShardResponse { Status = ShardStatus.Ok, Epoch = Core.Shape.Epoch, LeaderNode = Options.NodeId }
             : NotLeader();
     }
 

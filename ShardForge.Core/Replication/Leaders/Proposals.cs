@@ -29,8 +29,11 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     // With this many bytes of unapplied commands, entries are pipelined instead of waiting for the one in flight.
     private const long PipelinedBytes = 256 * 1024;
 
-    // Appended entries whose outcome is not known yet, by index. They outlive the leadership, because the apply loop still reveals their
-    // outcome.
+    // How long the writes of a deposed leader wait for the apply loop to reveal their outcome. It never does if the new leader is out of
+    // reach, so their senders then ask that leader (R22).
+    private static readonly TimeSpan s_deposedWait = TimeSpan.FromSeconds(1);
+
+    // Appended entries whose outcome is not known yet, by index. They outlive the leadership.
     private readonly Dictionary<LogIndex, ProposedEntry> _proposed = [];
 
     // The terms of entries applied while a thread was proposing, since an entry can be applied before its index is recorded in _proposed.
@@ -199,12 +202,14 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     /// <summary>
     /// Completes the proposals that an installed snapshot covers as unknown, because a snapshot does not keep the terms of its entries.
     /// </summary>
-    public void Forget(LogIndex covered)
+    public void Forget(LogIndex covered) => Forget((index, _) => index <= covered);
+
+    private void Forget(Func<LogIndex, ProposedEntry, bool> isUnknown)
     {
         ReleasedWaiters released = new();
         lock (Core.Gate)
         {
-            foreach (LogIndex index in _proposed.Keys.Where(index => index <= covered).ToArray())
+            foreach (LogIndex index in _proposed.Keys.Where(index => isUnknown(index, _proposed[index])).ToArray())
             {
                 if (_proposed.Remove(index, out ProposedEntry proposed))
                     EndLocked(proposed, CommandOutcome.Unknown, released);
@@ -222,6 +227,15 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         leader.LoseLocked(released);
         RefuseQueuedLocked(leader, released);
         Core.EndLeadershipLocked(leader);
+        if (Core.Fault is null && leader.EntriesInFlight > 0)
+            _ = ForgetLaterAsync(leader);          // ends with the replica, and never fails
+    }
+
+    private async Task ForgetLaterAsync(LeaderState deposed)
+    {
+        await Task.Delay(s_deposedWait, Options.TimeProvider, Core.Stopping)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ForceYielding);
+        Forget((_, entry) => entry.Leader == deposed && entry.Round is not (null or [SplitCommand]));
     }
 
     /// <summary>

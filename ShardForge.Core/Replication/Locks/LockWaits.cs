@@ -33,7 +33,15 @@ internal sealed class LockWaits(
         ValueTask<ShardResponse> first, ShardCall call, CancellationToken cancellationToken)
     {
         ShardRequest request = call.Request;
+        Timestamp arrivedAt = Timestamps.LastKnown;
         ShardResponse response = await first.ConfigureAwait(false);
+        if (response is { Status: ShardStatus.Locked or ShardStatus.PessimisticallyLocked, Lock: { } awaited }
+            && request is WriteRequest blind && ResumedWrite.IsBlind(blind))
+        {
+            bool isEarlier = response.Status == ShardStatus.Locked && blind.Writes.Length == 1;
+            call = call with { Request = new ResumedWrite(blind, arrivedAt, isEarlier ? awaited.Transaction : default) };
+        }
+
         if (response.Status == ShardStatus.PessimisticallyLocked && request is WriteRequest write)
             return await WriteUnderLockAsync(call, write, response, cancellationToken).ConfigureAwait(false);
 
@@ -78,8 +86,11 @@ internal sealed class LockWaits(
         ShardResponse response = first;
         long begun = Options.TimeProvider.GetTimestamp();
         while (response is { Status: ShardStatus.PessimisticallyLocked, LockedKey: { } key } && Core.Leader is { } leader
-            && Options.TimeProvider.GetElapsedTime(begun) < Options.PessimisticLockWait)
+            && !ResumedWrite.IsReturned(request, response) && Options.TimeProvider.GetElapsedTime(begun) < Options.PessimisticLockWait)
         {
+            // A batch may still hold the lock of another key from its previous attempt.
+            if (request.Writes.Length > 1)
+                leader.PessimisticLocks.ReleaseOthers(request.Id, key);
             if (leader.PessimisticLocks.Enter(key, request.Id, request.Age, Timestamps.LastKnown) is not { } position)
                 return leader.IsLost ? NotLeader() : Responses.TooManyLocks(Options.Limits.ShardLocksMax, leader.PessimisticLocks.Count);
             if (!await pessimistic.WaitAsync(leader, position, cancellationToken).ConfigureAwait(false))
@@ -96,7 +107,9 @@ internal sealed class LockWaits(
             }
             finally
             {
-                leader.PessimisticLocks.Release(request.Id);
+                // A returned write keeps the lock for its sender's retry, or the next holder would overtake it again.
+                if (!ResumedWrite.IsReturned(request, response))
+                    leader.PessimisticLocks.Release(request.Id);
             }
         }
 
@@ -109,6 +122,7 @@ internal sealed class LockWaits(
     {
         WriteStep.Commit => request.Start is null,
         WriteStep.Decide => response.Status == ShardStatus.Decided,
+        WriteStep.Mark => response.Status == ShardStatus.Missing,
         WriteStep.Resolve => true,
         _ => false,
     };

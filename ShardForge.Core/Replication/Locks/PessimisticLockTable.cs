@@ -177,6 +177,20 @@ internal sealed class PessimisticLockTable(
         Wake(granted);
     }
 
+    /// <summary>Releases a transaction's locks on all keys but one.</summary>
+    public void ReleaseOthers(OperationId id, byte[] key)
+    {
+        List<QueuePosition>? granted = null;
+        lock (_gate)
+        {
+            LockOwner? owner = _owners.GetValueOrDefault(id);
+            while (owner?.Positions.Find(position => !position.Key.AsSpan().SequenceEqual(key)) is { } other)
+                RemoveLocked(other, ref granted);
+        }
+
+        Wake(granted);
+    }
+
     /// <summary>Records a heartbeat from a lock owner (R19).</summary>
     public void Heard(OperationId id)
     {

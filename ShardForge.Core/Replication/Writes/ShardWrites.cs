@@ -27,13 +27,23 @@ internal sealed class ShardWrites(
     /// <summary>
     /// Executes a write. The response comes once it is applied here, is certainly not in the log, or has an unknown outcome.
     /// </summary>
-    public async ValueTask<ShardResponse> WriteAsync(WriteRequest request, Epoch epoch, CancellationToken cancellationToken)
+    public ValueTask<ShardResponse> WriteAsync(WriteRequest request, Epoch epoch, CancellationToken cancellationToken) =>
+        WriteAsync(request, resumed: null, epoch, cancellationToken);
+
+    /// <inheritdoc cref="WriteAsync(WriteRequest, Epoch, CancellationToken)"/>
+    public ValueTask<ShardResponse> WriteAsync(ResumedWrite resumed, Epoch epoch, CancellationToken cancellationToken) =>
+        WriteAsync(resumed.Write, resumed, epoch, cancellationToken);
+
+    private async ValueTask<ShardResponse> WriteAsync(
+        WriteRequest request, ResumedWrite? resumed, Epoch epoch, CancellationToken cancellationToken)
     {
         long bytes = CheckWrites(request);
         RegisteredWrite write;
         ShardShape shape;
         try
         {
+            if (Core.Leader is { IsServing: false } && ResumedWrite.IsBlind(request))
+                resumed ??= new ResumedWrite(request, Timestamps.LastKnown);
             (LeaderState? leader, ShardResponse? refusal) = await EnterAsync(cancellationToken).ConfigureAwait(false);
             if (leader is null)
                 return refusal!;
@@ -49,7 +59,9 @@ internal sealed class ShardWrites(
                     : NotLeader();
             }
 
-            write = new RegisteredWrite(request, new AwaitedCommandOutcome(Core.Continuations)) { ChargedBytes = bytes, Leader = leader };
+            AwaitedCommandOutcome awaited = new(Core.Continuations);
+            write = resumed is null ? new RegisteredWrite(request, awaited) { ChargedBytes = bytes, Leader = leader }
+                : new RegisteredWrite(request, awaited) { ChargedBytes = bytes, Leader = leader, IsShared = false };
             if (request.EndsCommitted)
                 await lockEnds.LingerAsync(leader, request).ConfigureAwait(false);
         }
@@ -74,6 +86,8 @@ internal sealed class ShardWrites(
             Timestamp answer = before ?? await AskAsync(request, cancellationToken).ConfigureAwait(false);
             if (!hasLatches && !await write.WaitForLatchesAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
+            if (resumed is not null && ReturnIfOvertaken(resumed, write) is { } returned)
+                return returned;
             if (await evaluation.EvaluateAsync(write, shape, answer, cancellationToken).ConfigureAwait(false) is { } answered)
                 return answered;
             isProposed = true;
@@ -92,6 +106,8 @@ internal sealed class ShardWrites(
                 Release(write);
         }
 
+        if (write is { IsShared: true, IsQueued: true })
+            ShareLatches(write);
         proposals.Propose(write.Leader);
         CommandOutcome fate;
         long begun = Options.Instruments.ProposalBegins();
@@ -123,6 +139,38 @@ internal sealed class ShardWrites(
             return write;
         Release(write);
         return null;
+    }
+
+    private void ShareLatches(RegisteredWrite write)
+    {
+        ReleasedWaiters released = new();
+        lock (Core.Gate)
+            write.Leader.ShareLatchesLocked(write, released);
+        released.Wake();
+    }
+
+    private ShardResponse? ReturnIfOvertaken(ResumedWrite resumed, RegisteredWrite write)
+    {
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return NotLeader();
+        try
+        {
+            // The senders of all versions repeat a write at once after this status.
+            return resumed.FindOvertakenKey(engine.Engine, locks, write) is { } key
+                ? Responses.PessimisticallyLocked(key, write.Request.Id, write.Request.Age) with
+                {
+                    Message = $"Shard {Shard} on {Options.NodeId}: a key was written while this write waited. Nothing was done.",
+                }
+                : null;
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            return Responses.Faulted(error);
+        }
+        finally
+        {
+            engine.Exit();
+        }
     }
 
     private ShardResponse? CheckKeys(WriteRequest request, ShardShape shape, Epoch epoch)

@@ -44,6 +44,16 @@ public sealed class RegisterHistory
     public void Put(string key, string? value, long start, bool isKnown) =>
         Add(new(key, Kind.Put, null, value, start, isKnown ? Now() : long.MaxValue, isKnown, Succeeded: true));
 
+    /// <summary>
+    /// Records a write that was cancelled or has timed out just now, as a client that repeats its writes through one node makes them. It
+    /// may take effect later, or never, but not after an acknowledged write that starts from now on.
+    /// </summary>
+    /// <param name="key">The key.</param>
+    /// <param name="value">What was to be written, or null for a delete.</param>
+    /// <param name="start">From <see cref="Now"/>, before the call.</param>
+    public void AbandonedPut(string key, string? value, long start) =>
+        Add(new(key, Kind.Put, null, value, start, long.MaxValue, IsKnown: false, Succeeded: true) { AbandonedAt = Now() });
+
     /// <summary>Records a compare-and-set.</summary>
     /// <param name="key">The key.</param>
     /// <param name="expected">The expected value, or null for an absent key.</param>
@@ -85,16 +95,18 @@ public sealed class RegisterHistory
             if (state.Known == known)
                 return true;    // what is left has an unknown outcome, and may never have happened
             // An operation can be linearized next only if it started before the earliest end among the remaining operations.
-            long firstEnd = long.MaxValue;
+            long firstEnd = long.MaxValue, lastWriteStart = 0;
             for (int i = 0; i < operations.Length; i++)
             {
                 if (!state.Done[i])
                     firstEnd = Math.Min(firstEnd, operations[i].End);
+                else if (operations[i] is { Kind: not Kind.Get, IsKnown: true, Succeeded: true })
+                    lastWriteStart = operations[i].Start;
             }
 
             for (int i = 0; i < operations.Length && operations[i].Start < firstEnd; i++)
             {
-                if (state.Done[i] || !operations[i].TryApply(state.Value, out string? after))
+                if (state.Done[i] || operations[i].AbandonedAt < lastWriteStart || !operations[i].TryApply(state.Value, out string? after))
                     continue;
                 bool[] done = (bool[])state.Done.Clone();
                 done[i] = true;
@@ -126,6 +138,8 @@ public sealed class RegisterHistory
     private sealed record Operation(
         string Key, Kind Kind, string? Expected, string? Value, long Start, long End, bool IsKnown, bool Succeeded)
     {
+        public long AbandonedAt { get; init; } = long.MaxValue;
+
         public bool TryApply(string? present, out string? after)
         {
             after = present;
@@ -150,6 +164,6 @@ public sealed class RegisterHistory
         public override string ToString() => string.Create(CultureInfo.InvariantCulture,
             $"  [{Start},{(End == long.MaxValue ? "?" : End)}] {Kind} "
                 + $"{(Kind == Kind.CompareAndSet ? $"{Expected ?? "(absent)"} -> " : "")}{Value ?? "(absent)"} "
-                + $"{(IsKnown ? Succeeded ? "" : "no" : "unknown")}");
+                + $"{(IsKnown ? Succeeded ? "" : "no" : AbandonedAt == long.MaxValue ? "unknown" : $"abandoned at {AbandonedAt}")}");
     }
 }

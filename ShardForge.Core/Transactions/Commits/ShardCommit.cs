@@ -349,6 +349,9 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         // Stop the prewrites that are waiting for locks.
         await attempt.Stop.CancelAsync().ConfigureAwait(false);
 
+        // The router must know a batch's unanswered prewrites before the caller can write their keys again (R115).
+        if (spec.Start is null)
+            await attempt.Prewrites.ConfigureAwait(false);
         if (attempt.Caller.IsCancellationRequested)
         {
             NoteAnswer(null);

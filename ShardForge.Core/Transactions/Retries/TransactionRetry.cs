@@ -15,6 +15,9 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     // The most keys to queue for. Queueing for more would delay other calls longer than a conflict does.
     internal const int ContendedKeysMax = 256;
 
+    // For how many operation timeouts a call is retried while every attempt finds a shard unavailable.
+    private const int OutageTimeouts = 5;
+
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(32));
 
     // How long a retry waits for the failed attempt's locks to be removed, which would otherwise block it.
@@ -25,6 +28,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private IReadOnlyList<byte[]> _keysRead = [];
     private Timestamp? _age;
     private RetryAdmission? _admission;
+    private long? _unavailableSince;
 
     /// <summary>Whether the first attempt begins with <see cref="StoreClient.BeginAtLastKnown"/>.</summary>
     public bool StartsAtLastKnown { get; init; }
@@ -86,12 +90,18 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     // A SQL statement (IsPatient) reports a lack of memory at once, since the transactions that hold it may stay open for minutes.
     private bool IsFinal(ShardForgeException error) =>
         (options.FailsOnFullDisk && error is OverloadedException { Reason: OverloadReason.DiskFull })
-        || (options.IsPatient && error is OverloadedException { Reason: OverloadReason.Memory });
+        || (options.IsPatient && error is OverloadedException { Reason: OverloadReason.Memory })
+        || (error is ShardUnavailableException && IsOutageLasting());
+
+    // The failed attempt has already waited for a leader until its deadline (R116).
+    private bool IsOutageLasting() => context.Router.Majority is { } majority && (majority.CutOff.IsCancellationRequested
+        || (_unavailableSince is { } since && context.TimeProvider.GetElapsedTime(since) >= OutageTimeouts * majority.OperationTimeout));
 
     private async ValueTask PauseAsync(ShardForgeException error, ClientTransaction? failed, int attempt,
         CancellationToken cancellationToken)
     {
         context.Instruments.Retried();
+        _unavailableSince = error is ShardUnavailableException ? _unavailableSince ?? context.TimeProvider.GetTimestamp() : null;
 
         // Exponential backoff with jitter, so that conflicting transactions drift apart instead of colliding again.
         TimeSpan pause = s_backoff.After(attempt) * context.NextRandom();

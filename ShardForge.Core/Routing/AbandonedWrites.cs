@@ -1,0 +1,163 @@
+using System.Diagnostics;
+using ShardForge.Common;
+using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
+
+namespace ShardForge.Routing;
+
+/// <summary>The blind writes that this node has given up while a request of theirs may still be on its way to a leader (R115).</summary>
+/// <remarks>
+/// put(k, 1) is held up in the network, and its caller times out. put(k, 2) takes another way and is acknowledged. If the first request
+/// arrived now, it would overwrite the second. So this node first writes an abort marker for the abandoned write (R17), which either finds
+/// that it has happened or refuses it for good. That is tried once in the background, and otherwise by the next write of the key.
+/// Thread-safe.
+/// </remarks>
+internal sealed class AbandonedWrites(Router router)
+{
+    /// <summary>With more abandoned keys than this, each new write first settles the oldest abandoned write.</summary>
+    private const int KeysMax = 65_536;
+
+    // A link that delivers nothing is closed after seconds, so only a paused process could hold a request this long.
+    private static readonly TimeSpan s_kept = TimeSpan.FromMinutes(10), s_backgroundLimit = TimeSpan.FromSeconds(5);
+
+    private readonly Lock _gate = new();
+    private readonly LinkedList<Abandoned> _byAge = [];
+    private readonly Dictionary<ulong, List<Abandoned>> _byKeyHash = [];
+    private volatile bool _hasAny;
+
+    public bool IsEmpty => !_hasAny;
+
+    /// <summary>Creates the abort marker of a write. All keys of a request are in one log entry, so the first is enough.</summary>
+    public static WriteRequest MarkerOf(WriteRequest write) => new()
+    {
+        Step = WriteStep.Mark,
+        Id = write.Id,
+        Age = write.KnownTimestamp,
+        KnownTimestamp = write.KnownTimestamp,
+        IsRetry = true,
+        Writes = [new KeyWrite(write.Writes[0].Key.ToArray(), null)],
+    };
+
+    /// <summary>Records a write before its caller is told that it has failed.</summary>
+    public void Add(WriteRequest write, CancellationToken stopping)
+    {
+        Abandoned abandoned = new(MarkerOf(write), Array.ConvertAll(write.Writes, static each => each.KeyArray()));
+        lock (_gate)
+        {
+            _byAge.AddLast(abandoned.Place);
+            foreach (byte[] key in abandoned.Keys)
+            {
+                ulong hash = KeyComparer.Hash(key);
+                if (!_byKeyHash.TryGetValue(hash, out List<Abandoned>? onKey))
+                    _byKeyHash[hash] = onKey = [];
+                onKey.Add(abandoned);
+            }
+
+            _hasAny = true;
+        }
+
+        _ = SettleInBackgroundAsync(abandoned, stopping);         // ends with its deadline or the node, and never fails
+    }
+
+    /// <summary>Completes when no abandoned write can still change a key of a later write.</summary>
+    /// <exception cref="ShardUnavailableException">That could not be ensured within the deadline.</exception>
+    public Task SettleAsync(WriteRequest later, Deadline deadline)
+    {
+        HashSet<Abandoned> earlier = [];
+        lock (_gate)
+        {
+            ForgetOldLocked();
+            if (_byKeyHash.Count > KeysMax)
+                earlier.Add(_byAge.First!.Value);
+            foreach (KeyWrite write in later.Writes)
+            {
+                if (_byKeyHash.TryGetValue(KeyComparer.Hash(write.Key.Span), out List<Abandoned>? onKey))
+                    earlier.UnionWith(onKey);
+            }
+        }
+
+        return SettleAllAsync(earlier, deadline);
+    }
+
+    /// <summary>Completes when no abandoned write can still change a key of a range.</summary>
+    /// <exception cref="ShardUnavailableException">That could not be ensured within the deadline.</exception>
+    public Task SettleAsync(KeyRange range, Deadline deadline)
+    {
+        Abandoned[] all;
+        lock (_gate)
+        {
+            ForgetOldLocked();
+            all = [.. _byAge];
+        }
+
+        return SettleAllAsync(all.Where(each => Array.Exists(each.Keys, key => range.ContainsOfNamespace(key))), deadline);
+    }
+
+    private Task SettleAllAsync(IEnumerable<Abandoned> earlier, Deadline deadline) =>
+        Task.WhenAll(earlier.Select(each => SettleAsync(each, deadline)));
+
+    private async Task SettleInBackgroundAsync(Abandoned abandoned, CancellationToken stopping)
+    {
+        RoundTripCounter.Leave();
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        using Deadline deadline = new(s_backgroundLimit, TimeProvider.System, CancellationToken.None, stopping);
+        Task settling = SettleAsync(abandoned, deadline);
+        await settling.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _ = settling.Exception;
+    }
+
+    private async Task SettleAsync(Abandoned abandoned, Deadline deadline)
+    {
+        try
+        {
+            await router.MarkAsync(abandoned.Marker, deadline).ConfigureAwait(false);
+        }
+        catch (OutcomeUnknownException error) when (!error.IsForgotten)
+        {
+            deadline.ThrowIfOwnerStopped();
+            throw new ShardUnavailableException(
+                $"An earlier write of key {ByteOrder.Show(abandoned.Keys[0])} was given up, and no leader has confirmed that it cannot "
+                + $"overwrite this one.{router.Problems} Nothing was written.", error);
+        }
+        catch (OutcomeUnknownException)
+        {
+            // The write is older than the horizon, so it would be refused too (R18).
+        }
+
+        lock (_gate)
+            RemoveLocked(abandoned);
+    }
+
+    private void ForgetOldLocked()
+    {
+        while (_byAge.First?.Value is { } oldest && Stopwatch.GetElapsedTime(oldest.At) > s_kept)
+            RemoveLocked(oldest);
+    }
+
+    private void RemoveLocked(Abandoned abandoned)
+    {
+        if (abandoned.Place.List is null)
+            return;
+        _byAge.Remove(abandoned.Place);
+        foreach (byte[] key in abandoned.Keys)
+        {
+            ulong hash = KeyComparer.Hash(key);
+            List<Abandoned> onKey = _byKeyHash[hash];
+            if (onKey.Remove(abandoned) && onKey.Count == 0)
+                _byKeyHash.Remove(hash);
+        }
+
+        _hasAny = _byAge.Count > 0;
+    }
+
+    private sealed class Abandoned(WriteRequest marker, byte[][] keys)
+    {
+        public WriteRequest Marker => marker;
+
+        public byte[][] Keys => keys;
+
+        public long At { get; } = Stopwatch.GetTimestamp();
+
+        public LinkedListNode<Abandoned> Place => field ??= new(this);
+    }
+}
