@@ -110,6 +110,25 @@ public sealed class LimitTests
     }
 
     [Test]
+    public async Task The_java_client_scans_more_than_fits_into_one_answer()
+    {
+        string[] keys = [.. Enumerable.Range(10, 30).Select(static number => $"k{number}")];
+        foreach (string key in keys)
+            await _connection.Store.RawPutAsync(new() { Key = Bytes(key), Value = Zeros(MiB / 2) });
+        using RawClient client = await ConnectAsync(Language.Java, _host.Url);
+
+        foreach ((int from, int limit) in new[] { (0, 10_240), (3, 20), (0, 10_240) })
+        {
+            string[] found = await client.ScanAsync(keys[from], "", limit);
+            Assert.That(found.Select(static pair => pair[..3]), Is.EqualTo(keys.Skip(from).Take(limit)));
+        }
+
+        // The client may still know a region of another node, or of this node's previous run.
+        RawScanRequest stale = new() { Context = new() { RegionId = (1UL << 62) + 1 }, Limit = 1 };
+        Assert.That((await _connection.Store.RawScanAsync(stale)).RegionError?.NotLeader, Is.Not.Null);
+    }
+
+    [Test]
     public async Task A_stream_runs_a_limited_number_of_commands_and_the_others_wait()
     {
         await using ShardForgeTransaction blocker = await _host.Node.BeginTransactionAsync(new() { Timeout = TimeSpan.FromMinutes(5) });

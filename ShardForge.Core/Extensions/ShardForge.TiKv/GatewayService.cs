@@ -22,7 +22,7 @@ internal sealed class GatewayService(PlacementDriver driver, CommandRunner runne
         IAsyncStreamReader<BatchCommandsRequest> requests, IServerStreamWriter<BatchCommandsResponse> responses, ServerCallContext call)
     {
         streams.Add(call);
-        return new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests), responses);
+        return new CommandStream(runner, options, call, MemoryOf(call)).RunAsync(ReadAllAsync(requests, call), responses);
     }
 
     /// <summary>Serves a stream whose requests are answered one at a time.</summary>
@@ -30,14 +30,25 @@ internal sealed class GatewayService(PlacementDriver driver, CommandRunner runne
         ServerCallContext call, Func<TRequest, Task<TResponse>> answer)
     {
         streams.Add(call);
-        await foreach (TRequest request in ReadAllAsync(requests).ConfigureAwait(false))
-            await responses.WriteAsync(await answer(request).ConfigureAwait(false), CancellationToken.None).ConfigureAwait(false);
+        await foreach (TRequest request in ReadAllAsync(requests, call).ConfigureAwait(false))
+        {
+            TResponse response = await answer(request).ConfigureAwait(false);
+            try
+            {
+                await responses.WriteAsync(response, CancellationToken.None).ConfigureAwait(false);
+            }
+            catch (InvalidOperationException error)
+            {
+                await ClientReset.ThrowIfCauseAsync(error, call.GetHttpContext()).ConfigureAwait(false);
+                throw;
+            }
+        }
     }
 
     private static CallMemory MemoryOf(ServerCallContext call) => call.GetHttpContext().Features.GetRequiredFeature<CallMemory>();
 
     /// <summary>Reads a stream until the application stops. Clients never close their streams, and the server would wait for it.</summary>
-    private async IAsyncEnumerable<T> ReadAllAsync<T>(IAsyncStreamReader<T> requests)
+    private async IAsyncEnumerable<T> ReadAllAsync<T>(IAsyncStreamReader<T> requests, ServerCallContext call)
     {
         CancellationToken stopping = streams.Stopping;
         while (true)
@@ -50,6 +61,12 @@ internal sealed class GatewayService(PlacementDriver driver, CommandRunner runne
             catch (OperationCanceledException) when (stopping.IsCancellationRequested)
             {
                 throw new RpcException(new Status(StatusCode.Unavailable, "The node is stopping. Unanswered requests were not started."));
+            }
+            catch (InvalidOperationException error)
+            {
+                // gRPC refuses to read from a request that was reset.
+                await ClientReset.ThrowIfCauseAsync(error, call.GetHttpContext()).ConfigureAwait(false);
+                throw;
             }
 
             yield return requests.Current;

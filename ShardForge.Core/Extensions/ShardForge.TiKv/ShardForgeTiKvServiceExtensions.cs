@@ -36,7 +36,7 @@ public static class ShardForgeTiKvServiceExtensions
             .AddSingleton<GatewayMemory>().AddSingleton<GatewayMetrics>().AddSingleton<GatewayDirectory>().AddSingleton<PlacementDriver>()
             .AddSingleton<RawStore>().AddSingleton<CommandRunner>().AddSingleton<GatewayService>().AddSingleton<GatewayMethods>()
             .AddSingleton<IServiceMethodProvider<GatewayService>>(static provider => provider.GetRequiredService<GatewayMethods>())
-            .AddSingleton<CallDeadline>().AddSingleton<OpenStreams>().AddHostedService<GatewayRegistration>();
+            .AddSingleton<ScanSplits>().AddSingleton<CallDeadline>().AddSingleton<OpenStreams>().AddHostedService<GatewayRegistration>();
     }
 
     /// <summary>

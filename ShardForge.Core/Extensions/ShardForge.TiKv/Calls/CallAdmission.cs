@@ -31,7 +31,7 @@ internal static class CallAdmission
             body.MaxRequestBodySize = null;
         deadline.NoteArrival(context);
         using CallMemory memory = new(gateway);
-        context.Features.Set<IRequestBodyPipeFeature>(new CountingReader(context.Request.BodyReader, memory));
+        context.Features.Set<IRequestBodyPipeFeature>(new CountingReader(context, context.Request.BodyReader, memory));
         context.Features.Set(memory);
         await next(context).ConfigureAwait(false);
     }

@@ -1,13 +1,14 @@
 using System.Buffers;
 using System.IO.Pipelines;
 using Grpc.Core;
+using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 
 namespace ShardForge.TiKv.Calls;
 
 /// <summary>Charges a call for the bytes of its body that have arrived and are not parsed yet.</summary>
 /// <remarks>gRPC buffers a whole message before parsing it, so without this each caller could hold one of the maximum size.</remarks>
-internal sealed class CountingReader(PipeReader body, CallMemory memory) : PipeReader, IRequestBodyPipeFeature
+internal sealed class CountingReader(HttpContext context, PipeReader body, CallMemory memory) : PipeReader, IRequestBodyPipeFeature
 {
     private ReadOnlySequence<byte> _buffer;
     private long _charged;
@@ -16,7 +17,16 @@ internal sealed class CountingReader(PipeReader body, CallMemory memory) : PipeR
 
     public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default)
     {
-        ValueTask<ReadResult> read = body.ReadAsync(cancellationToken);
+        ValueTask<ReadResult> read;
+        try
+        {
+            read = body.ReadAsync(cancellationToken);
+        }
+        catch (Exception error) when (ClientReset.MayCause(error))
+        {
+            read = ValueTask.FromException<ReadResult>(error);
+        }
+
         return read.IsCompletedSuccessfully ? new(Charge(read.Result)) : ChargeAsync(read);
     }
 
@@ -41,7 +51,18 @@ internal sealed class CountingReader(PipeReader body, CallMemory memory) : PipeR
 
     public override void Complete(Exception? exception = null) => body.Complete(exception);
 
-    private async ValueTask<ReadResult> ChargeAsync(ValueTask<ReadResult> read) => Charge(await read.ConfigureAwait(false));
+    private async ValueTask<ReadResult> ChargeAsync(ValueTask<ReadResult> read)
+    {
+        try
+        {
+            return Charge(await read.ConfigureAwait(false));
+        }
+        catch (Exception error) when (ClientReset.MayCause(error))
+        {
+            await ClientReset.ThrowIfCauseAsync(error, context).ConfigureAwait(false);
+            throw;
+        }
+    }
 
     private ReadResult Charge(ReadResult result)
     {

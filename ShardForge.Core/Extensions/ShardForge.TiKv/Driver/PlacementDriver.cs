@@ -8,7 +8,7 @@ namespace ShardForge.TiKv.Driver;
 
 /// <summary>Answers the calls with which a client finds the members, stores and regions of a cluster, and checks their health.</summary>
 internal sealed class PlacementDriver(
-    ShardForgeCluster node, GatewayDirectory directory, ShardForgeTiKvOptions options, CallDeadline deadline)
+    ShardForgeCluster node, GatewayDirectory directory, ShardForgeTiKvOptions options, CallDeadline deadline, ScanSplits splits)
 {
     /// <summary>Clients choose features by the version. TiKV had TTL and compare-and-swap in this one, and got API V2 later.</summary>
     private const string StoreVersion = "5.4.0";
@@ -153,7 +153,7 @@ internal sealed class PlacementDriver(
         NodeStatus own = status?.Nodes.FirstOrDefault(static member => member.IsLocal) ?? throw Unavailable();
         NodeStatus[] gateways = [own, .. GatewayDirectory.OthersOf(status)];
         Region[] regions = Regions.List(call.GetHttpContext().Request.Headers.UserAgent.ToString(),
-            Array.ConvertAll(gateways, GatewayDirectory.PeerOf));
+            Array.ConvertAll(gateways, GatewayDirectory.PeerOf), splits);
         return new View(answer, status, gateways, regions, GatewayDirectory.PeerOf(directory.FindRedirect(status) ?? own));
     }
 

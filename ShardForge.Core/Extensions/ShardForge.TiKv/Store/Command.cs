@@ -1,5 +1,6 @@
 using Grpc.Core;
 using ShardForge.TiKv.Calls;
+using ShardForge.TiKv.Driver;
 
 namespace ShardForge.TiKv.Store;
 
@@ -17,6 +18,8 @@ internal sealed class Command(ServerCallContext call, CallMemory memory, int ans
     public ServerCallContext Call => call;
 
     public CancellationToken Token => call.CancellationToken;
+
+    public bool IsFromJava => Regions.IsJava(call.GetHttpContext().Request.Headers.UserAgent.ToString());
 
     public long Bytes { get; private set; }
 

@@ -54,7 +54,7 @@ internal sealed partial class CommandRunner(
             if (failure == Failure.Invalid && !isBatched)
                 throw new RpcException(new Status(StatusCode.InvalidArgument, error.Message));
             TResponse response = new();
-            Describe(response, failure, error.Message, request.Context?.RegionId ?? 0, command.Call);
+            Describe(response, failure, error.Message, request.Context?.RegionId ?? 0, command.IsFromJava);
             return response;
         }
     }
@@ -96,7 +96,7 @@ internal sealed partial class CommandRunner(
             throw new ShardUnavailableException($"This node does not belong to cluster {context.ClusterId}. Nothing was written.");
     }
 
-    private void Describe(IRawResponse response, Failure failure, string message, ulong regionId, ServerCallContext call)
+    private void Describe(IRawResponse response, Failure failure, string message, ulong regionId, bool isJava)
     {
         if (failure == Failure.Busy)
         {
@@ -112,12 +112,9 @@ internal sealed partial class CommandRunner(
             string text = failure == Failure.OutcomeUnknown ? $"The outcome is unknown. {message}" : message;
             if (response is IResponseWithError withError)
                 withError.Error = text;
-            if (response is not IResponseWithError || IsJava(call))
+            if (response is not IResponseWithError || isJava)
                 response.RegionError = new() { Message = text, RaftEntryTooLarge = new() { RegionId = regionId } };
         }
-
-        static bool IsJava(ServerCallContext call) =>
-            call.GetHttpContext().Request.Headers.UserAgent.ToString().Contains("grpc-java", StringComparison.Ordinal);
     }
 
     /// <summary>The names are the values of the metric's tag <c>error.type</c>.</summary>

@@ -6,7 +6,7 @@ using ShardForge.TiKv.Protocol;
 namespace ShardForge.TiKv.Store;
 
 /// <summary>Carries out RawKV commands on the cluster's keys. <see cref="CommandRunner"/> turns the exceptions into answers.</summary>
-internal sealed class RawStore(ShardForgeCluster node, CallDeadline deadline)
+internal sealed class RawStore(ShardForgeCluster node, CallDeadline deadline, ScanSplits splits)
 {
     private const ulong TtlSecondsMax = 36_500UL * 24 * 60 * 60;
     private const int FirstPageKeys = 16, PageKeysMax = 1024, PageBytes = 4 * 1024 * 1024;
@@ -66,9 +66,19 @@ internal sealed class RawStore(ShardForgeCluster node, CallDeadline deadline)
     public async ValueTask<PairsResponse> ScanAsync(RawScanRequest request, Command command)
     {
         PairsResponse response = new();
-        KeyRange range = Regions.Clip(ToRange(request.StartKey, request.EndKey, request.Reverse), request.Context?.RegionId ?? 0);
-        await ReadAsync(node, range, ToOptions(request.Limit, request.Reverse), request.KeyOnly, response, command).ConfigureAwait(false);
-        return response;
+        KeyRange range = Regions.Clip(ToRange(request.StartKey, request.EndKey, request.Reverse), request.Context?.RegionId ?? 0, splits);
+        try
+        {
+            ScanOptions options = ToOptions(request.Limit, request.Reverse);
+            await ReadAsync(node, range, options, request.KeyOnly, response, command).ConfigureAwait(false);
+            return response;
+        }
+        catch (LimitExceededException error) when (response.Pairs.Count > 0 && !request.Reverse && command.IsFromJava)
+        {
+            // A quarter of the answer stays free for keys that are added later.
+            splits.SplitAfter(response.Pairs[3 * (response.Pairs.Count - 1) / 4].Key);
+            throw new ShardUnavailableException("The region was split, because it does not fit into one answer.", error);
+        }
     }
 
     /// <summary>Scans several ranges at one snapshot. A range without an end key ends where the next one starts.</summary>
