@@ -35,6 +35,12 @@ internal static class FeatureLevels
     /// <summary>Locks are held under leases that the metadata group stores, and a commit fails if its lease has ended (R100).</summary>
     public const int LockLeases = Release04;
 
+    /// <summary>The messages in which nodes tell each other how much of a table has changed.</summary>
+    public const int AutoAnalyze = Release04;
+
+    /// <summary>Stored statistics of the key expressions of indexes.</summary>
+    public const int ExpressionStatistics = Release04;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release04;
 

@@ -50,6 +50,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
             : setting == ClusterSetting.MaxShardBytes ? ClusterSetting.MaxShardBytes.Show(config.MaxShardBytes)
             : setting == ClusterSetting.MoveBytesPerSecond ? ClusterSetting.MoveBytesPerSecond.Show(config.MoveBytesPerSecond)
             : setting == ClusterSetting.HoldAge ? ClusterSetting.HoldAge.Show(HoldList.DefaultAge)
+            : setting == ClusterSetting.AutoAnalyze ? ClusterSetting.AutoAnalyze.Show(value: true)
             : BackupSchedule.DefaultOf(setting) is { } text ? text
             : setting is ClusterSetting<string> or ClusterSetting<TimeSpan?> ? SettingText.None
             : throw new InvalidOperationException($"No default for {setting.Name}.");

@@ -125,6 +125,10 @@ public abstract class ClusterSetting
     public static ClusterSetting<bool> BackupArchive { get; } = new("backup.archive", "on or off",
         "Whether changes are archived continuously.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off", static _ => true);
 
+    /// <summary><c>sql.auto-analyze</c>: whether tables are analyzed in the background when they have changed. Default on.</summary>
+    public static ClusterSetting<bool> AutoAnalyze { get; } = new("sql.auto-analyze", "on or off",
+        "Whether tables are analyzed in the background.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off", static _ => true);
+
     /// <summary>
     /// <c>sql.log-min-duration</c>: SQL statements that take at least this long are logged, in sessions that have not set
     /// <c>log_min_duration_statement</c>.
@@ -140,7 +144,7 @@ public abstract class ClusterSetting
         [
             BackupArchive, BackupChain, BackupFullInterval, BackupInterval, BackupRetention, BackupStore,
             HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, ReplaceAfter, OperationTimeout, ForbiddenLabels,
-            RequiredLabels, ReplicationFactor, MaxShardBytes, LogMinDuration,
+            RequiredLabels, ReplicationFactor, MaxShardBytes, AutoAnalyze, LogMinDuration,
         ];
 
     /// <summary>The setting's name, such as <c>history.window</c>.</summary>

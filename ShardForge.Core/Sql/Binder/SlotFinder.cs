@@ -59,6 +59,10 @@ internal static class SlotFinder
             ArrayComparisonValue comparison => comparison.With(operands[0], operands[1]),
             LogicValue logic => new LogicValue(logic.IsAnd, operands),
             NotValue => new NotValue(operands[0]),
+            BooleanTestValue test => test.With(operands[0]),
+            DistinctTestValue test => new DistinctTestValue(operands[0], operands[1], operands[2], test.IsNegated),
+            CaseValue => new CaseValue(expression.DeclaredType, expression.Modifier, operands),
+            CoalesceValue => new CoalesceValue(expression.DeclaredType, expression.Modifier, operands),
             NullTestValue test => new NullTestValue(operands[0], test.IsNegated),
             _ => null,
         };

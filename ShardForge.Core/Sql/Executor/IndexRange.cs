@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor;
@@ -15,6 +16,9 @@ internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, Bound
     public static KeyCondition Null { get; } = new([], null) { IsNull = true };
 
     public bool IsNull { get; private init; }
+
+    /// <summary>Stands for the first column of a skip scan, whose values are read from the index.</summary>
+    public static KeyCondition Skipped { get; } = new([], null);
 
     /// <summary>
     /// Whether each value goes only with the value at the same position of the previous column, as in <c>(a, b) in ((1, 2), (3, 4))</c>.
@@ -39,6 +43,12 @@ internal sealed record KeyCondition(IReadOnlyList<BoundExpression> Values, Bound
 /// <summary>A lower or upper bound on the first index column that has no <see cref="KeyCondition"/>.</summary>
 internal sealed record KeyBound(BoundExpression Value, bool IsInclusive);
 
+/// <summary>The keys with given values in the next columns, and with optional bounds on the column after those.</summary>
+internal sealed record KeySpan(BoundExpression[] Equal, KeyBound? Low, KeyBound? High)
+{
+    public IEnumerable<BoundExpression?> Reads => [.. Equal, Low?.Value, High?.Value];
+}
+
 /// <summary>
 /// The part of an index that a scan reads. The conditions are evaluated on the scan's seed row, so a nested loop can supply outer values.
 /// </summary>
@@ -48,12 +58,24 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
     private static ArrayBufferWriter<byte>? s_prefix;
 
     /// <summary>Whether every index column has an equality condition, so that the scan looks up complete keys.</summary>
-    public bool IsExact => Conditions.Count == Index.Columns.Count && !HasNull;
+    public bool IsExact => Conditions.Count == Index.Columns.Count && !HasNull && !SkipsFirstColumn;
 
     public bool HasNull { get; } = Conditions.Any(static condition => condition.IsNull);
 
     /// <summary>Whether the column after the equalities must not be NULL. A bound implies that.</summary>
     public bool SkipsNulls { get; init; }
+
+    public bool SkipsFirstColumn { get; } = Conditions.Count > 0 && ReferenceEquals(Conditions[0], KeyCondition.Skipped);
+
+    /// <summary>
+    /// Further limits on the columns after the equalities. The scan stays between the first and the last key of each list of spans. A
+    /// second bound is one span, and <c>(a, b) &gt; (1, 2)</c> is two: <c>a = 1 and b &gt; 2</c>, and <c>a &gt; 1</c>.
+    /// </summary>
+    public IReadOnlyList<KeySpan[]> Limits { get; init; } = [];
+
+    /// <summary>The values of all bounds.</summary>
+    public IEnumerable<BoundExpression> Bounds => Limits.SelectMany(static spans => spans).SelectMany(static span => span.Reads)
+        .Append(Low?.Value).Append(High?.Value).OfType<BoundExpression>();
 
     /// <summary>Whether each equality condition has exactly one value.</summary>
     public bool IsSingle
@@ -88,7 +110,8 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
     }
 
     /// <summary>Encodes a key prefix for each distinct combination of the equality values, in index order.</summary>
-    public List<byte[]> BuildPrefixes(TableStorage storage, SqlValue[] seed, StatementRun run)
+    /// <remarks>For a skip scan, <paramref name="skipped"/> has the encoded values of the first column.</remarks>
+    public List<byte[]> BuildPrefixes(TableStorage storage, SqlValue[] seed, StatementRun run, List<byte[]>? skipped = null)
     {
         KeyColumn[] columns = storage.KeyColumnsOf(Index);
         if (IsSingle)
@@ -98,7 +121,7 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         {
             while (end < Conditions.Count && Conditions[end].IsPaired)
                 end++;
-            List<byte[]> parts = EncodeValues(columns, first, end, seed, run);
+            List<byte[]> parts = first == 0 && SkipsFirstColumn ? skipped! : EncodeValues(columns, first, end, seed, run);
             prefixes = first == 0 ? parts : [.. prefixes.SelectMany(_ => parts, static (prefix, part) => (byte[])[.. prefix, .. part])];
         }
 
@@ -140,20 +163,78 @@ internal sealed record IndexRange(TableIndex Index, IReadOnlyList<KeyCondition> 
         if (Low is null && High is null && !SkipsNulls)
             return whole;
 
+        KeyRange? range = Bound(whole, ColumnAt(storage, Conditions.Count), Low, High, seed, run);
+        for (int i = 0; i < Limits.Count && range is { } wide; i++)
+        {
+            range = Cover(Limits[i], storage, whole, seed, run) is { } limit
+                ? Between(Later(wide.Start, limit.Start), Earlier(wide.End, limit.End)) : null;
+        }
+
+        return range;
+    }
+
+    // The entries of an index that is not unique end with the primary key.
+    private KeyColumn ColumnAt(TableStorage storage, int position) => position < Index.Columns.Count
+        ? storage.KeyColumnsOf(Index)[position] : storage.KeyColumnsOf(storage.Table.PrimaryKey)[position - Index.Columns.Count];
+
+    /// <summary>Returns the smallest range that contains all the spans, or null if they are empty.</summary>
+    private KeyRange? Cover(KeySpan[] spans, TableStorage storage, KeyRange whole, SqlValue[] seed, StatementRun run)
+    {
+        KeyRange? all = null;
+        try
+        {
+            foreach (KeySpan span in spans)
+            {
+                if (RangeOf(span, storage, whole, seed, run) is { } part)
+                    all = all is { } some ? Between(Earlier(some.Start, part.Start), Later(some.End, part.End)) : part;
+            }
+
+            return all;
+        }
+        catch (SqlException) when (spans.Length > 1)
+        {
+            // The OR stays in the filter, which raises the error if a row gets to that branch.
+            return whole;
+        }
+    }
+
+    private KeyRange? RangeOf(KeySpan span, TableStorage storage, KeyRange whole, SqlValue[] seed, StatementRun run)
+    {
+        int position = Conditions.Count;
+        foreach (BoundExpression equal in span.Equal)
+        {
+            if (equal.Evaluate(seed, run) is not { IsNull: false } value)
+                return null;
+            whole = KeyRange.Prefix(Encode(whole.Start.Span, ColumnAt(storage, position++), value));
+        }
+
+        return (span.Low ?? span.High) is null ? whole : Bound(whole, ColumnAt(storage, position), span.Low, span.High, seed, run);
+    }
+
+    private static KeyRange? Bound(KeyRange whole, KeyColumn column, KeyBound? from, KeyBound? to, SqlValue[] seed, StatementRun run)
+    {
         ReadOnlySpan<byte> head = whole.Start.Span;
-        KeyColumn column = storage.KeyColumnsOf(Index)[Conditions.Count];
-        if (Encode(Low, column, head, seed, run) is not { } low || Encode(High, column, head, seed, run) is not { } high)
+        if (Encode(from, column, head, seed, run) is not { } low || Encode(to, column, head, seed, run) is not { } high)
             return null;
 
         // In a descending index the greater values come first.
         (KeyBound? first, byte[] firstKey, KeyBound? last, byte[] lastKey) =
-            column.IsDescending ? (High, high, Low, low) : (Low, low, High, high);
+            column.IsDescending ? (to, high, from, low) : (from, low, to, high);
         ReadOnlyMemory<byte> start = first is null ? StartWithoutNulls(column, whole)
             : first.IsInclusive ? firstKey : KeyRange.Prefix(firstKey).End;
         ReadOnlyMemory<byte> end = last is null ? EndWithoutNulls(column, whole)
             : last.IsInclusive ? KeyRange.Prefix(lastKey).End : lastKey;
-        return start.Span.SequenceCompareTo(end.Span) < 0 ? KeyRange.Between(start, end) : null;
+        return Between(start, end);
     }
+
+    private static KeyRange? Between(ReadOnlyMemory<byte> start, ReadOnlyMemory<byte> end) =>
+        start.Span.SequenceCompareTo(end.Span) < 0 ? KeyRange.Between(start, end) : null;
+
+    private static ReadOnlyMemory<byte> Earlier(ReadOnlyMemory<byte> left, ReadOnlyMemory<byte> right) =>
+        left.Span.SequenceCompareTo(right.Span) <= 0 ? left : right;
+
+    private static ReadOnlyMemory<byte> Later(ReadOnlyMemory<byte> left, ReadOnlyMemory<byte> right) =>
+        left.Span.SequenceCompareTo(right.Span) >= 0 ? left : right;
 
     /// <summary>Returns the start of an open range without the leading NULLs, which satisfy no comparison.</summary>
     private static ReadOnlyMemory<byte> StartWithoutNulls(KeyColumn column, KeyRange whole) =>

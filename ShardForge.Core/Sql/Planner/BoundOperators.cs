@@ -24,8 +24,9 @@ internal static class BoundOperators
     public static PlanNode Apply(this PinnedKeys keys, PlanNode node) =>
         keys.Values.Count == 0 ? node : new ProjectNode(node, keys.Values, [.. keys.Slots.Select(static slot => slot.Slot)]);
 
-    public static PlanNode Apply(this WindowList windows, PlanNode node) =>
-        windows.Calls.Aggregate(windows.Pinned.Apply(node), static (input, call) => new WindowNode(input, call));
+    /// <remarks>With <paramref name="isSorted"/>, the rows come in an order that serves all windows.</remarks>
+    public static PlanNode Apply(this WindowList windows, PlanNode node, bool isSorted) =>
+        windows.Calls.Aggregate(windows.Pinned.Apply(node), (input, call) => new WindowNode(input, call, isSorted));
 
     public static PlanNode Apply(this SetReturningCallList functions, PlanNode node, SubquerySet pending)
     {

@@ -38,7 +38,8 @@ internal static class FastPathPlanner
 
     /// <summary><c>short_scan</c>: the fast path for <c>select ... from t where a = $1 limit 10</c> at READ COMMITTED.</summary>
     /// <remarks>
-    /// <para>Applies when: the plan reads one range of one index with pure expressions, and is reused from the cache.</para>
+    /// <para>Applies when: the plan reads one range of one index with pure expressions, is right for all parameter values, and is
+    /// reused from the cache.</para>
     /// <para>Saves: the registered snapshot and the batches. The rows are read from the local engines on the caller's thread.</para>
     /// <para>Correct because: all rows and the catalog version are read at one fresh timestamp, before the call returns.</para>
     /// <para>Falls back when: another node leads one of the shards or issues the timestamps and the table is not leased, the range has more
@@ -51,6 +52,7 @@ internal static class FastPathPlanner
         PlanNode node = plan.Rows.Node is LimitNode { Inputs: [TableScanNode { PushedLimit: (not null, null) } limited] }
             ? limited : plan.Rows.Node;
         return plan is { IsReusable: true, Writes: false, CallsVolatileRoutine: false } && node is TableScanNode { IsPureRange: true } scan
+            && !Array.Exists(plan.Assumptions, static each => each.IsFact)
             && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value)) ? scan : null;
     }
 

@@ -37,6 +37,8 @@ internal sealed class PlanContext : BindContext
         init;
     }
 
+    public KnownValues Values { get; init; } = KnownValues.OnlyConstants;
+
     /// <summary>Whether a subquery has become a semi-join or an anti-join, which may leave columns of its select list unread.</summary>
     public bool HasSemiJoins { get; set; }
 

@@ -122,7 +122,7 @@ internal sealed class PlanVerifier
                 return VisitJoin(node, join, seed);
             case SubqueryNode subqueries:
                 return subqueries.Queries.Aggregate(Visit(inputs[0], seed), (row, query) => VisitSubquery(node, query, row));
-            case SubqueryScanNode:
+            case SubqueryScanNode { IsMerged: false }:
                 return Assign(node, Visit(inputs[0], seed), seed);
             case RecursiveUnionNode union:
                 SqlType?[] first = _workingRows[union.Working] = Visit(inputs[0], seed);
@@ -144,7 +144,7 @@ internal sealed class PlanVerifier
             default:
                 // Every input of a union has to fill the slots that are read above it.
                 SqlType?[] input = inputs.Count == 0 ? seed : inputs.Select(each => Visit(each, seed)).Aggregate(Intersect);
-                if (node is ProjectNode)
+                if (node is ProjectNode or SubqueryScanNode)
                     return Assign(node, input, input);
                 if (node is OrderedAggregateNode groups)
                     Require(PlanOrder.AreAdjacent(inputs[0], groups.Keys), node, "needs an order that its input does not promise");

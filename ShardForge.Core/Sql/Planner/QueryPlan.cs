@@ -20,7 +20,7 @@ internal sealed record QueryPlan(PlanNode Node, IReadOnlyList<OutputColumn> Colu
 
     // Pushed through layers of "select a + a as a", a condition doubles with each layer. It is not pushed down if it would grow by more
     // than this many nodes.
-    private const int PushedGrowthMax = 1_000;
+    public const int PushedGrowthMax = 1_000;
 
     public QueryPlan(QuerySource source, IReadOnlyList<OutputColumn> columns, bool isCorrelated)
         : this(source.Whole.Node, columns, isCorrelated) => Source = source;

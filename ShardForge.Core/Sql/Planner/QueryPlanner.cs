@@ -188,7 +188,8 @@ internal sealed class QueryPlanner(PlanContext plan)
             return null;
         Scope scope = new(around);
         BoundExpression? offset = BindCount(syntax.Offset, scope);
-        return new RowLimit(BindCount(syntax.Limit, scope), offset, syntax.WithTies, scope.Subqueries);
+        BoundExpression? limit = BindCount(syntax.Limit, scope);
+        return new RowLimit(limit, offset, syntax.WithTies, scope.Subqueries) { Rows = RowLimit.EstimateRows(plan.Values, limit, offset) };
     }
 
     private BoundExpression? BindCount(Expression? count, Scope scope)

@@ -75,6 +75,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         Subquery[] shownQueries = [.. scope.Subqueries];
         scope.Subqueries.Clear();
         DerivedItem.DropUnread(plan, items);
+        new KnownBranches(plan).Apply(items, conditions);
         new Unnesting(plan, items, conditions, locksRows: !locks.IsEmpty).Apply(scope);
         SelectSource source = new(plan, items, conditions, output, shownQueries)
         {

@@ -67,6 +67,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     public bool FiresTriggers { get; private init; }
 
+    private bool MayChangeSettings => ChangesSettings || CallsVolatileRoutine || FiresTriggers || Rows.Node is RewrittenNode;
+
     /// <summary>
     /// Whether the statement needs a view of its own, because the statements of its triggers move the transaction's snapshot and write. A
     /// single row that is locked before its trigger runs needs none.
@@ -88,14 +90,31 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     public Estimates Estimates { get; private init; } = new(cache: null);
 
+    /// <summary>What the plan assumes about the values of an execution. Empty for a generic plan.</summary>
+    public Assumption[] Assumptions { get; private init; } = [];
+
     /// <summary>Whether the plan may be cached for later executions.</summary>
     public bool IsReusable { get; private init; }
 
     /// <summary>See <see cref="BindContext.Targets"/>.</summary>
     public IReadOnlyList<long> Targets { get; private init; } = [];
 
+    /// <summary>Returns whether the plan is right, and about as good as a new one, for the values of an execution.</summary>
+    public bool Fits(StatementValues values)
+    {
+        foreach (Assumption assumption in Assumptions)
+        {
+            if (!assumption.HoldsFor(values))
+                return false;
+        }
+
+        return true;
+    }
+
     /// <summary>Plans a query or a data-modifying statement. Other statements have no plan.</summary>
-    public static StatementPlan Create(Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+    /// <remarks>The plan may be run only with <paramref name="values"/>, or with others that it <see cref="Fits"/>.</remarks>
+    public static StatementPlan Create(
+        Statement statement, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters, StatementValues? values = null)
     {
         StatementPlan first;
         try
@@ -124,7 +143,13 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             }
         }
 
-        StatementPlan Plan(ParameterTable table) => CreateToRun(statement, new PlanContext(catalog, evaluation, table));
+        StatementPlan Plan(ParameterTable table, bool trustsSettings = true)
+        {
+            StackGuard.Check();
+            KnownValues known = table.IsTrial ? KnownValues.OnlyConstants : new(table, values) { TrustsSettings = trustsSettings };
+            StatementPlan planned = CreateToRun(statement, new PlanContext(catalog, evaluation, table) { Values = known });
+            return known.HasFactsOnSettings && planned.MayChangeSettings ? Plan(table, trustsSettings: false) : planned;
+        }
     }
 
     public static StatementPlan CreateToRun(Statement statement, PlanContext plan)
@@ -182,8 +207,10 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         // must not fail a statement.
         ConstantFoldingEffects inside = new(plan.Layout.Count, types.Length) { LooksInside = true };
         int[] modifiers = query.FindModifiers(inside);
+        plan.Estimates.AffectPlan |= plan.Values.HasFacts;
         StatementPlan planned = new(tag, query, plan.Layout.Count, types, plan.Catalog)
         {
+            Assumptions = plan.Estimates.AffectPlan ? [.. plan.Values.Assumptions] : [],
             Modifiers = modifiers,
             ConstantError = constants.Error,
             ReturnsTid = query.Columns.Any(static column => (column.Value.Type.Element ?? column.Value.Type) == SqlTypes.Tid),
@@ -226,6 +253,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         return new(TagOf(statement), new QueryPlan(node, columns, IsCorrelated: false), columns.Length, TypesOf(plan.Parameters),
             plan.Catalog)
         {
+            Assumptions = [.. plan.Values.Assumptions],
             Modifiers = node.Main?.Modifiers ?? [],
             ConstantError = node.Main?.ConstantError,
             ReturnsTid = node.Main?.ReturnsTid == true,

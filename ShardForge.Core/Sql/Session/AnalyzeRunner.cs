@@ -5,6 +5,7 @@ using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -98,7 +99,11 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         if (columns.Length > 0 && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)
             throw denial;
         found = found with { AnalyzedAt = now };
-        StoredStatistics.Write(store, table, found, columns);
+        RowServices engine = store.Session!.Engine;
+        foreach ((byte[] key, byte[] value) in StoredStatistics.Encode(table, found, columns, engine.Client.Context.Features))
+            store.Put(key, value);
+        if (columns.Length > 0)
+            engine.Monitor.Changes.NoteAnalyzed(table);
         _server.SessionAs<IPlannerSession>().Statistics.Get(table).Set(found, now);
     }
 

@@ -7,7 +7,9 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Joins;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Syntax;
@@ -89,10 +91,11 @@ internal sealed class ExplainRunner
     {
         long begun = Stopwatch.GetTimestamp();
         ParameterTable parameters = new([.. script.Parameters.Select(static parameter => parameter.Type)], script.Text.ParameterNames);
-        StatementPlan plan = StatementPlan.Create(_statement, catalog, evaluation, parameters);
+        StatementValues values = StatementParameter.ToValues(script.Parameters, evaluation);
+        StatementPlan plan = StatementPlan.Create(_statement, catalog, evaluation, parameters, values);
         plan.Estimates.AffectPlan = true;
         if (await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
-            plan = StatementPlan.Create(_statement, catalog, evaluation, script.CreateParameters());
+            plan = StatementPlan.Create(_statement, catalog, evaluation, script.CreateParameters(), values);
         TimeSpan planning = Stopwatch.GetElapsedTime(begun);
         begun = Stopwatch.GetTimestamp();
         if (_isAnalyze)
@@ -170,7 +173,7 @@ internal sealed class ExplainRunner
     }
 
     /// <summary>
-    /// Returns the inputs to show. The hashed input of an adaptive lookup is shown only if the lookup switched to hashing.
+    /// Returns the inputs to show. The fallback of an adaptive lookup or a skip scan is shown only if it has run.
     /// </summary>
     /// <remarks>
     /// In a chain of CTEs that each read the previous one twice, the output would double with each level. A large plan therefore shows the
@@ -182,7 +185,9 @@ internal sealed class ExplainRunner
             throw StackGuard.TooDeep();
         _shownCount++;
         return !_expanded.Add(node) && _shownCount > RepeatedStepsMax ? []
-            : node.Inputs.Where((input, i) => i == 0 || node is not AdaptiveLookupNode || _profile?.Find(input) is not null);
+            : node.Inputs.Where((input, i) => !IsFallback(i) || _profile?.Find(input) is not null);
+
+        bool IsFallback(int input) => node is SkipScanNode || (node is AdaptiveLookupNode && input > 0);
     }
 
     private string Describe(PlanNode node)

@@ -44,7 +44,10 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public required StatementCache Statements { get => _statements; init => _statements = value; }
 
-    public StatisticsCache Statistics { get; } = new(client.Context.Tasks);
+    public StatisticsCache Statistics =>
+        field ?? LazyInitializer.EnsureInitialized(ref field, () => new StatisticsCache(Client.Context.Tasks, Monitor.Changes));
+
+    public AutoAnalyze AutoAnalyze => field ?? LazyInitializer.EnsureInitialized(ref field, () => new AutoAnalyze(this, _broadcast));
 
     public RecentStart RecentStart { get; } = new(client.Context.TimeProvider);
 
@@ -62,6 +65,8 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     {
         if (database == Database && name == DatabaseName)
             return this;
+        // The copy shares the statistics, so they have to exist by now.
+        _ = Statistics;
         SqlEngine engine = (SqlEngine)CopyFor(database, name);
         engine._statements = _statements.For(database);
         return engine;
@@ -73,9 +78,10 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
     public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this, _broadcast).RunAsync());
 
-    /// <summary>Finishes schema changes, rebuilds outdated indexes and trims the event history, until the node stops.</summary>
+    /// <summary>Finishes schema changes, rebuilds outdated indexes, analyzes tables and trims the event history, until the node stops.</summary>
     public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(
         SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()),
+        Client.Context.Tasks.Watch(AutoAnalyze.TaskName, AutoAnalyze.RunAsync()),
         Client.Events.RunAsync(), MissingLanguages.ReportAsync(this, logger));
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId.Value) & (ClusterClients.FirstProcessId - 1);

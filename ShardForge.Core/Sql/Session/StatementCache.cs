@@ -11,14 +11,10 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A parsed SQL text, with the most recent plan of each of its statements.</summary>
+/// <summary>A parsed SQL text, with the most recent plans of each of its statements.</summary>
 internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IReadOnlyDictionary<string, int>? parameterNames)
 {
-    private readonly StatementPlan?[] _plans = new StatementPlan?[statements.Count];
-    private readonly SqlType[][] _givenTypes = new SqlType[statements.Count][];
-    private readonly string?[] _settings = new string?[statements.Count];
-    private readonly (CatalogDependencies Lookups, IReadOnlyList<string> Path)[] _dependencies =
-        new (CatalogDependencies, IReadOnlyList<string>)[statements.Count];
+    private readonly PlanVariants[] _plans = [.. statements.Select(static _ => new PlanVariants())];
 
     private readonly StatementShape?[] _shapes = new StatementShape?[statements.Count];
 
@@ -42,50 +38,33 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     public StatementShape ShapeOf(int index) => _shapes[index] ??= new StatementShape(Statements[index], ParameterNames);
 
     /// <summary>
-    /// Returns a statement's cached plan, or plans it again if the settings, parameter types, statistics or the catalog objects that it
-    /// depends on have changed.
+    /// Returns a cached plan of a statement, or plans it again if none has these settings and parameter types, fits these values, and has
+    /// current statistics and catalog objects.
     /// </summary>
     public StatementPlan GetPlan(
-        int index, CatalogImage catalog, StatementParameter[] parameters, EvaluationContext evaluation, string settings)
-    {
-        lock (_plans)
-        {
-            if (_plans[index] is { } kept && _settings[index] == settings && !kept.Estimates.AreOutdated
-                && HasTypes(_givenTypes[index], parameters))
-            {
-                if (kept.Catalog == catalog)
-                    return kept;
-                if (_dependencies[index].Path.SequenceEqual(evaluation.SearchPath, StringComparer.Ordinal)
-                    && _dependencies[index].Lookups.AreSameIn(kept.Catalog, catalog))
-                {
-                    return _plans[index] = kept with { Catalog = catalog };
-                }
-            }
-        }
+        int index, CatalogImage catalog, StatementParameter[] parameters, EvaluationContext evaluation, string settings) =>
+        GetPlan(index, new PlanRequest(catalog, parameters, evaluation, settings));
 
-        SqlType[] types = new SqlType[parameters.Length];
-        for (int i = 0; i < types.Length; i++)
-            types[i] = parameters[i].Type;
+    public StatementPlan GetPlan(int index, in PlanRequest request)
+    {
+        if (_plans[index].Find(request) is { } kept)
+            return kept;
+        SqlType[] types = Array.ConvertAll(request.Parameters, static parameter => parameter.Type);
         CatalogDependencies lookups = new();
         StatementPlan plan;
         using (CatalogDependencies.Record(lookups))
-            plan = CreatePlan(index, catalog, evaluation, new ParameterTable(types, ParameterNames) { AreUnchecked = true });
-        if (!plan.IsReusable || evaluation.OnlyDescribes)
-            return plan;
-        lock (_plans)
-        {
-            (_plans[index], _givenTypes[index], _settings[index]) = (plan, types, settings);
-            _dependencies[index] = (lookups, evaluation.SearchPath);
-        }
-
+            plan = CreatePlan(index, request, new ParameterTable(types, ParameterNames) { AreUnchecked = true });
+        if (plan.IsReusable && !request.Evaluation.OnlyDescribes)
+            _plans[index].Add(plan, request, types, lookups);
         return plan;
     }
 
-    private StatementPlan CreatePlan(int index, CatalogImage catalog, EvaluationContext evaluation, ParameterTable parameters)
+    private StatementPlan CreatePlan(int index, in PlanRequest request, ParameterTable parameters)
     {
+        CatalogImage catalog = request.Catalog;
         try
         {
-            return StatementPlan.Create(Statements[index].Statement, catalog, evaluation, parameters);
+            return StatementPlan.Create(Statements[index].Statement, catalog, request.Evaluation, parameters, request.ReadValues());
         }
         catch (SqlException error) when (catalog.Snapshot is not null && error.SqlState == SqlState.UndefinedTable)
         {
@@ -98,7 +77,7 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     }
 
     /// <summary>Returns a statement's most recent plan, which may be out of date.</summary>
-    public StatementPlan? FindPlan(int index) => Volatile.Read(ref _plans[index]);
+    public StatementPlan? FindPlan(int index) => _plans[index].Latest;
 
     public static bool HasTypes(SqlType[] types, StatementParameter[] parameters)
     {

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
@@ -19,6 +20,9 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
     /// </summary>
     public static StatementParameter OfBytes(SqlType type, ReadOnlySpan<byte> bytes, ClientEncoding? encoding) =>
         new(type, new SqlValue(encoding?.Id ?? 0, bytes.ToArray())) { IsBinary = true };
+
+    public static StatementValues ToValues(StatementParameter[] given, EvaluationContext context) =>
+        new(given.Length, (index, type) => given[index].ConvertTo(type, context), context);
 
     /// <summary>Converts the values to the parameter types of a plan.</summary>
     public static SqlValue[] ConvertAll(StatementParameter[] given, SqlType[] types, EvaluationContext context)

@@ -100,6 +100,8 @@ internal sealed class BooleanTestValue(BoundExpression operand, bool? expected, 
     /// <summary>The operand value that IS TRUE or IS FALSE accepts. Null for IS UNKNOWN and for the negated forms.</summary>
     public bool? Only => _isNegated ? null : _expected;
 
+    public BooleanTestValue With(BoundExpression other) => new(other, _expected, _isNegated);
+
     public string Words => $"IS {(_isNegated ? "NOT " : "")}{_expected switch { true => "TRUE", false => "FALSE", null => "UNKNOWN" }}";
 
     protected override IReadOnlyList<BoundExpression> Children => field ??= [operand];

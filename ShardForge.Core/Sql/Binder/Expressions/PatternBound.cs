@@ -14,6 +14,8 @@ internal sealed class PatternBound(string symbol, BoundExpression pattern, bool 
 
     protected override IReadOnlyList<BoundExpression> Children { get; } = [pattern];
 
+    private (string Symbol, bool IsEnd) Kind => (symbol, isEnd);
+
     public static bool IsMatch(string symbol) => symbol is "~~" or "~" or "^@" or "starts_with";
 
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
@@ -40,5 +42,5 @@ internal sealed class PatternBound(string symbol, BoundExpression pattern, bool 
         var end => expression[..(expression[end] is '*' or '?' or '{' ? Math.Max(end - 1, 0) : end)],
     };
 
-    protected override bool HasSameData(BoundExpression other) => other == this;
+    protected override bool HasSameData(BoundExpression other) => ((PatternBound)other).Kind == Kind;
 }

@@ -12,6 +12,9 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    /// <summary>Whether the input is a join into which the subquery was merged, so that its rows keep their other slots.</summary>
+    public bool IsMerged { get; init; }
+
     // Computed lazily, because the used columns are known only after the whole statement is planned.
     private int[] Slots =>
         field ??= [.. names.Columns.Take(Values.Count()).Select(static column => column.FilledSlot).Where(static slot => slot >= 0)];
@@ -25,7 +28,7 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
     public override IEnumerable<(int Slot, BoundExpression Value)> Assignments =>
         Values.Select((value, i) => (Slot: names.Columns[i].UsedSlot, value)).Where(static each => each.Slot >= 0);
 
-    public override string Describe() => $"Subquery Scan on {names.Name}";
+    public override string Describe() => IsMerged ? "Project" : $"Subquery Scan on {names.Name}";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
@@ -36,7 +39,7 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
             foreach (SqlValue[] row in rows)
             {
                 // Use a new row, because another reference to the same CTE may share the subquery's row.
-                SqlValue[] copy = Copy(seed);
+                SqlValue[] copy = IsMerged ? row : Copy(seed);
                 for (int i = 0; i < slots.Length; i++)
                     copy[slots[i]] = used[i].Evaluate(row, run);
                 outer.Add(copy);
@@ -48,7 +51,7 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         (_isSteady ??= PureExpressions.AreStable(Used))
-            ? input.ReadThroughAsync(new ProjectStage(Used, Slots, seed, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
+            ? input.ReadThroughAsync(new ProjectStage(Used, Slots, IsMerged ? null : seed, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
 }
 
 /// <summary>Concatenates its inputs, as UNION ALL does. All inputs store their values in the same slots.</summary>

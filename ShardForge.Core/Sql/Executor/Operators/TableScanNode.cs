@@ -141,7 +141,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>The expressions that are evaluated before any row is read, and so cannot use the table's columns.</summary>
     public IEnumerable<BoundExpression?> RangeReads =>
     [
-        PushedLimit.Limit, PushedLimit.Offset, _range.Low?.Value, _range.High?.Value,
+        PushedLimit.Limit, PushedLimit.Offset, .. _range.Bounds,
         .. _range.Conditions.SelectMany(static condition => condition.Values.Append(condition.ArrayOfValues)),
     ];
 
@@ -157,7 +157,8 @@ internal sealed class TableScanNode : PlanNode
         ("Index Name", _range.Index.IsPrimary ? null : _range.Index.Name), ("Relation Name", _table.Name), ("Alias", _names.Name),
     ];
 
-    private string Method => !_range.Index.IsPrimary ? IsIndexOnly ? "Index Only Scan" : "Index Scan"
+    private string Method => _range.SkipsFirstColumn ? "Index Skip Scan"
+        : !_range.Index.IsPrimary ? IsIndexOnly ? "Index Only Scan" : "Index Scan"
         : _range.IsExact ? KeyLookup
         : _range.Conditions.Count == 0 && _range.Low is null && _range.High is null ? "Seq Scan" : "Key Range Scan";
 
@@ -202,6 +203,10 @@ internal sealed class TableScanNode : PlanNode
             : LooksUpKeys ? LookUpAsync(prefixes, run, seed) : ScanAsync(prefixes, run, seed);
         return OrderCheck.Apply(rows, Order, run);
     }
+
+    /// <summary>Runs the scan of a <see cref="SkipScanNode"/>, which has read the encoded values of the first column.</summary>
+    public IAsyncEnumerable<List<SqlValue[]>> RunWithinAsync(List<byte[]> firstValues, StatementRun run, SqlValue[] seed) =>
+        ScanAsync(_range.BuildPrefixes(_table.Storage, seed, run, firstValues), run, seed);
 
     /// <summary>Returns the rows whose keys the transaction has reused, or null. Only <see cref="RunAsync"/> can show them.</summary>
     public SortedMap? FindOldRows(StatementRun run) => (run.Store as StoreView)?.FindOldRows(_table, _range.Index);
@@ -314,7 +319,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Whether the scan reads a single range, and evaluates only <see cref="PureExpressions"/>.</summary>
     public bool IsPureRange => IsFilterPure && _range.IsSingle && PureExpressions.AreAll(_range.Conditions
         .SelectMany(static condition => condition.Values)
-        .Concat(new[] { _range.Low?.Value, _range.High?.Value, PushedLimit.Limit, PushedLimit.Offset }.OfType<BoundExpression>()));
+        .Concat(_range.Bounds).Concat(new[] { PushedLimit.Limit, PushedLimit.Offset }.OfType<BoundExpression>()));
 
     /// <summary>
     /// Returns the projected result row for a stored row, or null if the filter rejects it. Requires a scan from

@@ -7,9 +7,14 @@ using ShardForge.Sql.Types.Overloads;
 namespace ShardForge.Sql.Executor.Windows;
 
 /// <summary>Computes one window function for all rows, partition by partition. One partition is in memory at a time.</summary>
-internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
+/// <remarks>
+/// If the input <paramref name="isSorted"/> already, the consumer may stop early. So whenever a partition has doubled, the rows whose
+/// results no later row can change are returned.
+/// </remarks>
+internal sealed class WindowNode(PlanNode input, WindowCall call, bool isSorted) : PlanNode
 {
-    private readonly PlanNode _sorted = KeysOf(call) is [_, ..] keys && (input as WindowNode)?.IsInOrderOf(keys) != true
+    private readonly PlanNode _sorted =
+        !isSorted && KeysOf(call) is [_, ..] keys && (input as WindowNode)?.IsInOrderOf(keys) != true
         ? new SortNode(input, keys) : input;
 
     public override IReadOnlyList<PlanNode> Inputs => [_sorted];
@@ -28,6 +33,7 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
         using StatementMemory.Share memory = run.Memory.Open();
         RowComparer comparer = new(call.PartitionBy.Select(static value => value.Type));
         List<SqlValue[]> partition = [], done = [];
+        (bool streams, int returned, int tried) = (isSorted && WindowPartition.CanStream(call), 0, 0);
         SqlValue[] current = new SqlValue[call.PartitionBy.Count], key = new SqlValue[current.Length];
         await foreach (List<SqlValue[]> rows in _sorted.ReadAsync(run, seed).ConfigureAwait(false))
         {
@@ -42,6 +48,9 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
                 partition.Add(row);
             }
 
+            if (streams && partition.Count > 2 * tried)
+                ReturnFinal();
+
             foreach (List<SqlValue[]> batch in InBatches(done, run))
                 yield return batch;
             done.Clear();
@@ -52,16 +61,27 @@ internal sealed class WindowNode(PlanNode input, WindowCall call) : PlanNode
         foreach (List<SqlValue[]> batch in InBatches(done, run))
             yield return batch;
 
+        // The consumer owns the rows that it gets, and later results still need these.
+        void ReturnFinal()
+        {
+            WindowPartition known = new(call, partition, run);
+            int end = known.CountFinal(returned);
+            known.Compute(returned, end);
+            done.AddRange(partition[returned..end].Select(Copy));
+            (returned, tried) = (end, partition.Count);
+        }
+
         void Finish()
         {
-            new WindowPartition(call, partition, run).Compute();
-            done.AddRange(partition);
+            new WindowPartition(call, partition, run).Compute(returned, partition.Count);
+            done.AddRange(partition.Skip(returned));
+            (returned, tried) = (0, 0);
             partition.Clear();
             memory.Clear();
         }
     }
 
-    private static SortKey[] KeysOf(WindowCall call) => [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy];
+    public static SortKey[] KeysOf(WindowCall call) => [.. call.PartitionBy.Select(SortKey.Ascending), .. call.OrderBy];
 
     private bool IsInOrderOf(SortKey[] keys) =>
         KeysOf(call) is var own && own.Length >= keys.Length && keys.Zip(own).All(static pair => pair.First.Matches(pair.Second));

@@ -1,6 +1,8 @@
 using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -24,25 +26,54 @@ internal sealed class WindowPartition
         _frames = new WindowFrameReader(call, _peers, run);
     }
 
-    public void Compute()
+    /// <summary>Returns whether a call can have results before the end of its partition is known.</summary>
+    public static bool CanStream(WindowCall call) => call.Function.Schema is null
+        && PureExpressions.AreStable(
+            call.Arguments.Concat([call.Filter, call.Frame.StartOffset, call.Frame.EndOffset]).OfType<BoundExpression>())
+        && call.Function.Name switch
+        {
+            "row_number" or "rank" or "dense_rank" or "lag" or "lead" => true,
+            "percent_rank" or "cume_dist" or "ntile" => false,
+            _ => call.Frame.End != FrameBoundKind.UnboundedFollowing,
+        };
+
+    /// <summary>In the first rows of a partition, finds the first from <paramref name="start"/> on that needs later rows.</summary>
+    public int CountFinal(int start)
+    {
+        while (start < _rows.Count && IsFinal(start))
+            start++;
+        return start;
+    }
+
+    private bool IsFinal(int index) => _call.Function.Name switch
+    {
+        "row_number" or "rank" or "dense_rank" => true,
+        "lag" or "lead" => index + ((_call.Function.Name == "lag" ? -1 : 1) * Distance(index).Integer) < _rows.Count,
+        _ => _frames.FrameOf(index).End < _rows.Count,
+    };
+
+    /// <summary>Computes the results of the rows from <paramref name="start"/> to before <paramref name="end"/>.</summary>
+    public void Compute(int start, int end)
     {
         // Store the results only at the end, because evaluating another row may still read the slot.
-        SqlValue[] results = _call.Create is { } create ? Aggregate(create) : [.. Enumerable.Range(0, _rows.Count).Select(ComputeOne)];
+        SqlValue[] results =
+            _call.Create is { } create ? Aggregate(create, start, end) : [.. Enumerable.Range(start, end - start).Select(ComputeOne)];
         for (int i = 0; i < results.Length; i++)
-            _rows[i][_call.Slot] = results[i];
+            _rows[start + i][_call.Slot] = results[i];
     }
 
     // ---- aggregates over the frame
 
-    private SqlValue[] Aggregate(Func<Accumulator> create)
+    private SqlValue[] Aggregate(Func<Accumulator> create, int start, int stop)
     {
-        SqlValue[] results = new SqlValue[_rows.Count];
+        SqlValue[] results = new SqlValue[stop - start];
         FrameAggregate moving = new(create, (accumulator, row) => Add(accumulator, _rows[row]));
-        for (int i = 0; i < results.Length; i++)
+        for (int i = start; i < stop; i++)
         {
             _run.Cancellation.ThrowIfCancellationRequested();
             (int first, int end) = _frames.FrameOf(i);
-            results[i] = _frames.HasExclusion ? AggregateIncluded(create(), i, first, end) : moving.Over(first, end, _run.Context);
+            results[i - start] =
+                _frames.HasExclusion ? AggregateIncluded(create(), i, first, end) : moving.Over(first, end, _run.Context);
         }
 
         return results;
@@ -110,9 +141,11 @@ internal sealed class WindowPartition
         return SqlValue.From(index < inLarger ? (index / (size + 1)) + 1 : largerCount + ((index - inLarger) / Math.Max(size, 1)) + 1);
     }
 
+    private SqlValue Distance(int index) => _call.Arguments.Count > 1 ? Argument(1, index) : SqlValue.From(1L);
+
     private SqlValue Shifted(int index, int direction)
     {
-        SqlValue distance = _call.Arguments.Count > 1 ? Argument(1, index) : SqlValue.From(1L);
+        SqlValue distance = Distance(index);
         if (distance.IsNull)
             return SqlValue.Null;
         long row = index + (direction * distance.Integer);

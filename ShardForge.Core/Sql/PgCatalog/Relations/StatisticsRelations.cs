@@ -3,7 +3,9 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgCatalog.Relations;
@@ -38,7 +40,12 @@ internal static class StatisticsRelations
     {
         Dictionary<long, TableStatistics?> found = server.Loaded.Statistics ??= [];
         foreach (Table table in tables.Where(table => !found.ContainsKey(table.Id)))
-            found[table.Id] = await StoredStatistics.ReadAsync(table, run.Store.ScanAsync, run.Cancellation).ConfigureAwait(false);
+        {
+            // A serializable transaction must not fail because the table is analyzed in the background.
+            bool isOwn = (run.Store as StoreView)?.Owner.Transaction.Writes.TryGet(StoredStatistics.KeyOf(table), out _) == true;
+            TableSampler.Scanner scan = isOwn ? run.Store.ScanAsync : Estimates.ScanWithoutValidation(run.Store, server);
+            found[table.Id] = await StoredStatistics.ReadAsync(table, scan, run.Cancellation).ConfigureAwait(false);
+        }
     }
 
     public static SqlValue CountRows(RelationEntry relation, EvaluationContext context) =>

@@ -121,6 +121,8 @@ internal sealed class ModifyPlanner(PlanContext plan)
         // SET and RETURNING are bound after the join is planned, and may read a whole row of its nullable side or a partition's tableoid.
         foreach (ScopeTable table in scope.Tables.Skip(1).Where(static each => each.IsNullable || each.NeverNull is { IsSystem: true }))
             Array.ForEach(table.RequestNeverNull(plan.Layout), static marker => _ = marker.Column.Slot);
+        plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
+        new KnownBranches(plan).Apply(items, conditions);
         new Unnesting(plan, items, conditions, locksRows: true).Apply(scope);
         return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
     }

@@ -7,4 +7,7 @@ namespace ShardForge.Sql.Planner.Costs;
 internal sealed record ColumnEstimate(double Distinct, double TableRows, ColumnStatistics? Statistics = null)
 {
     public const double DistinctDefault = 200;
+
+    /// <summary>The fraction of the rows that may have been added since the sample, with greater values than it has.</summary>
+    public double Unseen { get; init; }
 }

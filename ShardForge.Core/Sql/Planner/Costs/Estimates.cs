@@ -57,6 +57,13 @@ internal sealed class Estimates(StatisticsCache? cache, ShardLocality? locality 
         return false;
     }
 
+    /// <summary>A serializable transaction's reads are validated at commit. This reads outside it, and so causes no conflicts.</summary>
+    public static TableSampler.Scanner ScanWithoutValidation(IRowStore store, ServerView server) =>
+        server.SessionAs<IPlannerSession>() is { Transaction: { Level: SqlIsolationLevel.Serializable, Store: { } open } } session
+            ? (range, options, token) =>
+                session.Engine.Client.ScanAsync(range, options with { AtTimestamp = open.Transaction.Start }, token)
+            : ((store as StoreView)?.WithoutFreedKeys() ?? store).ScanAsync;
+
     /// <summary>Samples the tables whose statistics are due for a refresh.</summary>
     /// <returns>Whether the statement should be planned again.</returns>
     public async ValueTask<bool> RefreshAsync(IRowStore store, EvaluationContext evaluation, CancellationToken cancellationToken)
@@ -64,12 +71,7 @@ internal sealed class Estimates(StatisticsCache? cache, ShardLocality? locality 
         if (!AreDue(evaluation.StatementStart))
             return AreOutdated;
 
-        // A serializable transaction's reads are validated at commit. Sample outside the transaction, so that sampling causes no conflicts.
-        IPlannerSession session = evaluation.Server!.SessionAs<IPlannerSession>();
-        TableSampler.Scanner scan = session.Transaction is { Level: SqlIsolationLevel.Serializable, Store: { } open }
-            ? (range, options, token) =>
-                session.Engine.Client.ScanAsync(range, options with { AtTimestamp = open.Transaction.Start }, token)
-            : ((store as StoreView)?.WithoutFreedKeys() ?? store).ScanAsync;
+        TableSampler.Scanner scan = ScanWithoutValidation(store, evaluation.Server!);
         foreach ((Table table, StatisticsCache.Entry entry, _) in _tables)
         {
             if (entry.IsDue(evaluation.StatementStart))

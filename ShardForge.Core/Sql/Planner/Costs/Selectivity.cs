@@ -1,10 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Planner.Joins;
-using ShardForge.Sql.Planner.Statistics;
-using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Planner.Costs;
 
@@ -20,8 +17,8 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     // Two columns of a row, such as a commit date and a receipt date, are in one order far more often than a column is beyond a bound.
     private const double ColumnOrder = 0.4;
 
-    // The two bounds of a range are written close together. Searching further back would make a long conjunction quadratic.
-    private const int UnpairedBoundsMax = 16;
+    // The bounds of a range are written close together. Searching further back would make a long conjunction quadratic.
+    private const int OpenRangesMax = 16;
 
     private const int SampledAlternativesMax = 200;
 
@@ -33,10 +30,21 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
 
     public ColumnEstimate? Describe(BoundExpression value)
     {
-        while (value is CastValue cast)
-            value = cast.Operand;
-        return value is SlotValue slot ? items.FirstOrDefault(item => item.Owns(slot.Slot))?.Describe(plan, slot.Slot) : null;
+        if (value is SlotValue slot)
+            return OwnerOf(slot)?.Describe(plan, slot.Slot);
+        ColumnEstimate? indexed = SlotFinder.Leaves(value).FirstOrDefault() is { } leaf ? OwnerOf(leaf)?.Describe(plan, value) : null;
+        return indexed ?? (value is CastValue ? Describe(value.Operands[0]) : null);
     }
+
+    private JoinItem? OwnerOf(SlotValue column) => items.FirstOrDefault(item => item.Owns(column.Slot));
+
+    /// <summary>Returns whether the estimate of a condition rests on its values, as opposed to values that change from row to row.</summary>
+    public bool KnowsValuesOf(BoundExpression condition) => condition switch
+    {
+        LogicValue => condition.Operands.All(KnowsValuesOf),
+        ArrayComparisonValue { Operands: [_, var array] } => plan.Values.Include(array),
+        _ => condition is NullTestValue || (AsComparison(condition) is { } comparison && plan.Values.Include(comparison.Value)),
+    };
 
     /// <summary>Estimates the number of distinct combinations of <paramref name="values"/> among <paramref name="rows"/> rows.</summary>
     public double CountGroups(IEnumerable<BoundExpression> values, double rows) => values.Aggregate(1.0,
@@ -45,27 +53,18 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     public double Of(IEnumerable<BoundExpression> conditions)
     {
         double fraction = 1;
-        List<Comparison> bounds = [];
+        List<List<Comparison>> ranges = [];
         foreach (BoundExpression condition in conditions)
         {
             if (AsComparison(condition) is not { Symbol: "<" or "<=" or ">" or ">=" } bound)
-            {
                 fraction *= Math.Min(Of(condition) / (_applied?.GetValueOrDefault(condition, 1) ?? 1), 1);
-            }
-            else if (bounds.TakeLast(UnpairedBoundsMax)
-                .FirstOrDefault(other => other.Symbol[0] != bound.Symbol[0] && other.Column.Matches(bound.Column)) is { } opposite)
-            {
-                bounds.Remove(opposite);
-                double? within = OfBound(bound) + OfBound(opposite) - 1 + Describe(bound.Column)?.Statistics?.NullFraction;
-                fraction *= within is { } known ? Math.Max(known, ClosedRange / 100) : ClosedRange;
-            }
+            else if (ranges.TakeLast(OpenRangesMax).FirstOrDefault(range => range[0].Column.Matches(bound.Column)) is { } same)
+                same.Add(bound);
             else
-            {
-                bounds.Add(bound);
-            }
+                ranges.Add([bound]);
         }
 
-        return Math.Max(bounds.Aggregate(fraction, (product, bound) => product * OfOpenRange(bound)), Least);
+        return Math.Max(ranges.Aggregate(fraction, (product, range) => product * OfRange(range)), Least);
     }
 
     public double Of(BoundExpression condition) => Math.Clamp(condition switch
@@ -73,19 +72,24 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
         ConstantValue constant => constant.Value.Boolean ? 1 : 0,
         LogicValue { IsAnd: true } => Of(condition.Operands),
         LogicValue => OfAny(condition.Operands),
+        NotValue { Operands: [SlotValue flag] } when OfFlag(flag, value: false) is { } fraction => fraction,
         NotValue => 1 - Of(condition.Operands[0]),
         NullTestValue test => Math.Abs((test.IsNegated ? 1 : 0) - (Describe(test.Operands[0])?.Statistics?.NullFraction ?? Pattern)),
-        ArrayComparisonValue { IsMembership: true, Operands: [var column, var array] } => OfEquality(column, array)
-            * (array is ConstantValue { Value.IsNull: false } list ? list.Value.Array.Elements.Length
-                : array is ArrayValue ? array.Operands.Count : ArrayLengthDefault),
-        SlotValue when Describe(condition)?.Statistics is not null =>
-            OfEquality(condition, new ConstantValue(SqlTypes.Boolean, SqlValue.From(true))),
+        ArrayComparisonValue { IsMembership: true, Operands: [var column, var array] } => OfArray(column, array),
+        ArrayComparisonValue { IsAll: true, Comparison.Name: "<>", Operands: [var column, var array] } =>
+            NotNullShare(column) - OfArray(column, array),
+        DistinctTestValue { IsNegated: true, Operands: [_, _, var equality] } => Of(equality),
+        DistinctTestValue { Operands: [_, _, var equality] } => 1 - Of(equality),
+        BooleanTestValue { Only: { } only, Operands: [SlotValue flag] } => OfFlag(flag, only) ?? Unknown,
+        SlotValue => OfFlag(condition, value: true) ?? Unknown,
         _ => AsComparison(condition) switch
         {
             { Symbol: "=" } equal => OfEquality(equal.Column, equal.Value),
-            { Symbol: "<>" } unequal => 1 - OfEquality(unequal.Column, unequal.Value),
-            { Symbol: "<" or "<=" or ">" or ">=" } bound => OfOpenRange(bound),
+            { Symbol: "<>" } unequal => NotNullShare(unequal.Column) - OfEquality(unequal.Column, unequal.Value),
+            { Symbol: "<" or "<=" or ">" or ">=" } bound => OfRange([bound]),
             { Symbol: ['!', ..] } => 1 - Pattern,
+            { } match when PatternBound.IsMatch(match.Symbol) && Describe(match.Column) is { } column =>
+                ValueSelectivity.OfPattern(plan.Values, column, match, Pattern) ?? Pattern,
             null => Unknown,
             _ => Pattern,
         },
@@ -94,6 +98,8 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     // A long list, as of IN, is estimated from an even sample of its alternatives.
     private double OfAny(IReadOnlyList<BoundExpression> alternatives)
     {
+        if (OfList(alternatives) is { } listed)
+            return listed;
         int count = Math.Min(alternatives.Count, SampledAlternativesMax);
         double none = 1;
         for (long i = 0; i < count; i++)
@@ -103,49 +109,46 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
 
     private Comparison? AsComparison(BoundExpression condition) => Comparison.Of(condition, slot => items.Any(item => item.Owns(slot)));
 
-    private double OfEquality(BoundExpression column, BoundExpression value)
+    private double? OfList(IReadOnlyList<BoundExpression> alternatives)
     {
-        (ColumnEstimate? left, ColumnEstimate? right) = (Describe(column), Describe(value));
-        if (left is null && right is null)
-            return 1 / ColumnEstimate.DistinctDefault;
-        if (left?.Statistics is not { } statistics || ConstantOf(value, statistics) is not { } constant)
-            return (1 - Math.Min(left?.Statistics?.NullFraction ?? 0, 0.99)) / Math.Max(left?.Distinct ?? 1, right?.Distinct ?? 1);
-        int common = Array.FindIndex(statistics.CommonValues, each => statistics.Type.Format.Compare(each, constant) == 0);
-        return common >= 0 ? statistics.CommonFractions[common]
-            : statistics.OtherFraction / Math.Max(left.Distinct - statistics.CommonValues.Length, 1);
-    }
-
-    private double OfOpenRange(Comparison bound) => OfBound(bound) ?? (Describe(bound.Value) is null ? OpenRange : ColumnOrder);
-
-    /// <summary>Returns the selectivity of an inequality, or null if the bound is not a constant or the column has no statistics.</summary>
-    private double? OfBound(Comparison bound)
-    {
-        if (Describe(bound.Column)?.Statistics is not { } statistics || ConstantOf(bound.Value, statistics) is not { } constant
-            || statistics.Bounds.Length + statistics.CommonValues.Length == 0)
+        if (AsComparison(alternatives[0]) is not { Symbol: "=" } first || Describe(first.Column) is not { } column)
             return null;
-        double common = statistics.CommonFractions.Where((_, i) => Passes(statistics.CommonValues[i])).Sum();
-        (int passed, int count) = (statistics.Bounds.Count(Passes), statistics.Bounds.Length);
-        bool isLinear = statistics.Type.Format is IntegerFormat
-            || statistics.Type == SqlTypes.Date || statistics.Type == SqlTypes.Timestamp || statistics.Type == SqlTypes.TimestampTz;
-        if (!isLinear || passed == 0 || passed == count)
-            return common + (statistics.OtherFraction * (passed + 0.1) / (count + 0.2));
-
-        // The values are assumed to be spread evenly over the bucket that contains the constant.
-        (int inside, int outside) = bound.Symbol[0] == '<' ? (passed - 1, passed) : (count - passed, count - passed - 1);
-        double from = statistics.Bounds[inside].Integer, width = statistics.Bounds[outside].Integer - from;
-        double part = width == 0 ? 0 : (constant.Integer - from) / width;
-        return common + (statistics.OtherFraction * (passed - 1 + part) / (count - 1));
-
-        bool Passes(SqlValue value) => statistics.Type.Format.Compare(value, constant) is var order
-            && (order == 0 ? bound.Symbol.Length == 2 : order < 0 == (bound.Symbol[0] == '<'));
+        BoundExpression[] values = [.. alternatives.Select(AsComparison)
+            .TakeWhile(each => each is { Symbol: "=" } && each.Column.Matches(first.Column)).Select(static each => each!.Value)];
+        return values.Length == alternatives.Count ? ValueSelectivity.OfList(plan.Values, column, values) : null;
     }
 
-    private static SqlValue? ConstantOf(BoundExpression value, ColumnStatistics statistics) => value switch
+    private double OfArray(BoundExpression value, BoundExpression array)
     {
-        not ConstantValue { Value.IsNull: false } => null,
-        ConstantValue constant when KeyTypes.HaveSameKeys(statistics.Type, value.Type) => constant.Value,
-        ConstantValue time when statistics.Type == SqlTypes.Date && value.Type == SqlTypes.Timestamp =>
-            SqlValue.From(time.Value.Integer / TimeSpan.MicrosecondsPerDay),
-        _ => null,
-    };
+        ColumnEstimate? column = Describe(value);
+        double average = Average(column, Describe(array));
+        return (column is null ? null : ValueSelectivity.OfArray(plan.Values, column, array, average))
+            ?? average * (array is ConstantValue { Value.IsNull: false } list ? list.Value.Array.Elements.Length
+                : array is ArrayValue ? array.Operands.Count : ArrayLengthDefault);
+    }
+
+    private double? OfFlag(BoundExpression flag, bool value) =>
+        Describe(flag)?.Statistics is null ? null : OfEquality(flag, new ConstantValue(SqlTypes.Boolean, SqlValue.From(value)));
+
+    private double OfEquality(BoundExpression column, BoundExpression value) =>
+        (Describe(column) is { } left ? ValueSelectivity.OfList(plan.Values, left, [value]) : null)
+            ?? Average(Describe(column), Describe(value));
+
+    private static double Average(ColumnEstimate? left, ColumnEstimate? right) => left is null && right is null
+        ? 1 / ColumnEstimate.DistinctDefault
+        : (1 - Math.Min(left?.Statistics?.NullFraction ?? 0, 0.99)) / Math.Max(left?.Distinct ?? 1, right?.Distinct ?? 1);
+
+    private double NotNullShare(BoundExpression column) => 1 - (Describe(column)?.Statistics?.NullFraction ?? 0);
+
+    /// <summary>Estimates all inequalities on one column together.</summary>
+    private double OfRange(List<Comparison> bounds)
+    {
+        ColumnEstimate? column = Describe(bounds[0].Column);
+        Comparison[] known = column is null ? [] : [.. bounds.Where(bound => ValueSelectivity.CanEstimate(plan.Values, column, bound.Value))];
+        double? measured = known.Length == 0 ? null : ValueSelectivity.OfRange(plan.Values, column!, known);
+        Comparison[] others = [.. measured is null ? bounds : bounds.Except(known)];
+        if (bounds.Exists(bound => bound.Symbol[0] != bounds[0].Symbol[0]))
+            return Math.Clamp(measured ?? 1, ClosedRange / 100, others.Length == 0 ? 1 : ClosedRange);
+        return others.Aggregate(measured ?? 1, (product, bound) => product * (Describe(bound.Value) is null ? OpenRange : ColumnOrder));
+    }
 }

@@ -9,6 +9,7 @@ using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Joins;
 
@@ -23,6 +24,8 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     // Up to this many scans of an OR exclude the rows of the earlier ones by testing their conditions, which takes quadratic time.
     private const int ExcludedScansMax = 16;
 
+    private const int SkippedValuesMax = 4_096;
+
     private readonly Selectivity _selectivity = new(plan, [item]);
     private readonly double _rows = item.CountRows(plan);
 
@@ -36,17 +39,23 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         if (always.Node is TableScanNode { IsKeyLookup: true } || conditions.Any(VolatilityCheck.IsVolatile))
             return always;
 
-        // Some paths are usable only for certain parameter values. They are tried at run time, cheapest first. The estimates remain those
-        // of the unconditional path.
+        // Some paths are usable only for certain parameter values. They are tried at run time, cheapest first. The estimates are those of
+        // the path that this execution takes.
+        AccessPath expected = always;
         PlanNode node = always.Node;
         foreach ((BoundExpression unless, AccessPath way) in FindOptionalWays(conditions, always, order)
             .Where(each => each.Way.Cost < always.Cost).OrderByDescending(static each => each.Way.Cost))
         {
             node = new ChoiceNode(unless, node, way.Node);
+            if (plan.Values.Estimate(_rows, [unless], CountRowsUnless(_rows)) == 0)
+                expected = always with { Cost = way.Cost };
         }
 
-        return node == always.Node ? always : always.Then(node);
+        return node == always.Node ? always : expected.Then(node);
     }
+
+    private static Func<SqlValue[], double> CountRowsUnless(double rows) =>
+        values => values[0] is { IsNull: false, Boolean: true } ? rows : 0;
 
     private IEnumerable<(BoundExpression Unless, AccessPath Way)> FindOptionalWays(
         IReadOnlyList<BoundExpression> conditions, AccessPath always, IReadOnlyList<SortKey> order)
@@ -78,8 +87,10 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
 
     private AccessPath ChooseIndex(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, out List<BoundExpression> used)
     {
+        KnownValues? values = item.Table.Indexes.Any(static index => index.Condition is not null) && !item.IsOneRow(conditions)
+            ? plan.Values : null;
         IndexMatch[] matches = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
-            .Select(index => new IndexMatch(item, index))
+            .Select(index => new IndexMatch(item, index, values))
             .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false }
                 && (match.Layout.Refusal is null || match.Layout.Index.IsPrimary) && match.HoldsAllRowsOf(conditions))];
         IndexPath[] paths = FindPaths(matches, conditions, order);
@@ -87,13 +98,48 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         plan.Estimates.AffectPlan |= paths.Length > 1 && !best.IsOneRow;
         used = best.Used;
         AccessPath ordinary = Scan(best, conditions, order);
-        return best.IsOneRow || Array.TrueForAll(matches, static match => match.Layout.Inverted is null) ? ordinary
-            : TrySearch(matches, conditions, order, best, ordinary) ?? ordinary;
+        if (best.IsOneRow)
+            return ordinary;
+        return (Array.Exists(matches, static match => match.Layout.Inverted is not null)
+            ? TrySearch(matches, conditions, order, best, ordinary) : null)
+            ?? (order.Count == 0 ? TrySkipScan(matches, conditions, ordinary) : null) ?? ordinary;
     }
+
+    /// <summary>Returns the best scan of an index without its first column, or null unless it halves the cost.</summary>
+    private AccessPath? TrySkipScan(IndexMatch[] matches, IReadOnlyList<BoundExpression> conditions, AccessPath ordinary)
+    {
+        AccessPath? best = null;
+        foreach (IndexMatch match in matches.Where(static each => each.Layout is { Inverted: null, Ordinals: [>= 0, _, ..] }))
+        {
+            if (conditions.Any(condition => ColumnCondition.Find(item, match, 0, condition)?.Equal is not null))
+                continue;
+            IndexPath path = new(item, match, WithImplied(conditions), [], skipsFirst: true);
+            if (path.Used.TrueForAll(match.Guarantees))
+                continue;
+            plan.Estimates.AffectPlan = true;
+            if (_rows < TableSampler.QuickRowsMax
+                || plan.Estimates.Of(item.Table).Find(item.Table.Columns[match.Layout.Ordinals[0]]) is not { Distinct: not 0 } first)
+                continue;
+
+            // Each value is first found, with a request to every shard, and then scanned.
+            double values = first.CountDistinct(_rows) + 1;
+            double perValue = CostModel.ScanOfAllShards + (plan.Estimates.Shards.Remote * CostModel.RemoteRequest);
+            AccessPath scan = Scan(path, conditions, []);
+            double cost = scan.Cost + (values * (perValue + (path.PrefixCount * CostModel.ScanOfAllShards)));
+            int valuesMax = (int)Math.Min(ordinary.Cost / perValue, SkippedValuesMax);
+            if (cost < (best?.Cost ?? ordinary.Cost / 2) && values <= valuesMax)
+                best = new(new SkipScanNode((TableScanNode)scan.Node, ordinary.Node, valuesMax), scan.Rows, cost);
+        }
+
+        return best;
+    }
+
+    private BoundExpression[] WithImplied(IReadOnlyList<BoundExpression> conditions) =>
+        [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
 
     private IndexPath[] FindPaths(IndexMatch[] matches, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
-        BoundExpression[] known = [.. conditions, .. conditions.SelectMany(new ImpliedBounds(plan, item).Of)];
+        BoundExpression[] known = WithImplied(conditions);
         return [.. matches.Where(static match => match.Layout.Inverted is null)
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
     }
@@ -167,9 +213,10 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         double perRow = 1 + (shards.RemoteShare * CostModel.RemoteRow);
         if (path.Range.IsExact && index.IsUnique)
             return perRow * Math.Min(path.PrefixCount * CostModel.KeyRead * (index.IsPrimary ? 1 : 2), rows);
-        double fraction = _selectivity.Of(path.Used);
-        bool isCertain = _rows >= TableSampler.QuickRowsMax && plan.Estimates.Of(item.Table).AnalyzedAt > 0 && index.Condition is null
-            && path.Used.TrueForAll(static condition => condition is NullTestValue || condition.Operands is [_, ConstantValue]);
+        BoundExpression[] narrowing = [.. path.Used.Where(each => !path.Match.Guarantees(each)), .. path.Match.RestatePredicate()];
+        double fraction = _selectivity.Of(narrowing);
+        bool isCertain = _rows >= TableSampler.QuickRowsMax && plan.Estimates.Of(item.Table).AnalyzedAt > 0
+            && index.Condition is null && path.Used.TrueForAll(_selectivity.KnowsValuesOf);
 
         // A column's NULL fraction does not depend on any parameter, and NULLs are often most of the rows, so the estimate is trusted.
         bool isOfNulls = (path.Range.HasNull || path.Range.SkipsNulls)

@@ -30,6 +30,13 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     /// <summary>Whether this is a recursive CTE's reference to itself (the working table).</summary>
     public bool IsRecursion => Query.Node is WorkTableScanNode;
 
+    /// <summary>The query if an enclosing one can merge it into its own join, and otherwise null.</summary>
+    public SelectSource? Flattenable =>
+        Query is { HasSideEffects: false, Source: SelectSource { CanBeFlattened: true } select } && LateralSlots.Count == 0 ? select : null;
+
+    /// <summary>The expressions of the columns, in the subquery's own slots.</summary>
+    public BoundExpression[] Values => [.. Query.Columns.Select(static column => column.Value)];
+
     public bool FiltersOneTable => Query.Source?.FiltersOneTable == true;
 
     public override IReadOnlyList<ScopeTable> Tables { get; } = [names];
@@ -76,14 +83,16 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
         if (goal.IsAll && _planned.Find(each => AreSame(each.Conditions, conditions)).Access is { } known)
             return known;
         (AccessPath inner, List<BoundExpression> rest) =
-            Query.PushDown(plan, conditions, goal, slot => Query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value);
-        BoundExpression[] values = [.. Query.Columns.Select(static column => column.Value)];
-        AccessPath access = inner.Then(new SubqueryScanNode(inner.Node, values, names), inner.Rows * CostModel.OutputRow)
+            Query.PushDown(plan, conditions, goal, ValueOf);
+        AccessPath access = inner.Then(new SubqueryScanNode(inner.Node, Values, names), inner.Rows * CostModel.OutputRow)
             .Filter(rest, new Selectivity(plan, [this]).Of(rest));
         if (goal.IsAll)
             _planned.Add((conditions, access));
         return access;
     }
+
+    /// <summary>Returns the expression of the column that has a slot, or null for any other slot.</summary>
+    public BoundExpression? ValueOf(int slot) => Query.Columns.ElementAtOrDefault(names.FindSlot(slot))?.Value;
 
     private static bool AreSame(IReadOnlyList<BoundExpression> left, IReadOnlyList<BoundExpression> right) =>
         left.Count == right.Count && left.Zip(right).All(static pair => pair.First.Matches(pair.Second));

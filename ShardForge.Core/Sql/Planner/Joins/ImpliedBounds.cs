@@ -21,7 +21,7 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
         BooleanTestValue { Only: { } only, Operands: [SlotValue column] } => [IsEqual(column, only)],
         FunctionValue { Function.Name: "=", Operands: [FunctionValue test, ConstantValue { Value: { IsNull: false, Boolean: true } }] }
             when test.Type == SqlTypes.Boolean => [test, .. Of(test)],
-        LogicValue { IsAnd: false, Operands: [var beyond, LogicValue { IsAnd: true, Operands: [var tie, ..] }] } => OfKeyset(beyond, tie),
+        LogicValue { IsAnd: false } choice when choice.Operands.Any(static each => each is LogicValue) => OfKeyset(choice.Operands),
         _ => SystemColumns.FindKeyConditions(plan, condition, item.Owns) ?? Comparison.Of(condition, item.Owns) switch
         {
             { Value: ConstantValue } match when IsMatch(match) => OfPrefix(match),
@@ -70,9 +70,10 @@ internal sealed class ImpliedBounds(PlanContext plan, TableItem item)
     /// Derives <c>a &gt;= x</c> from <c>a &gt; x or (a = x and …)</c>, which is how the keyset pagination condition <c>(a, b) &gt; (x,
     /// y)</c> is bound.
     /// </summary>
-    private IEnumerable<BoundExpression> OfKeyset(BoundExpression beyond, BoundExpression tie) =>
-        Comparison.Of(beyond, item.Owns) is { Symbol: "<" or ">" } bound && Comparison.Of(tie, item.Owns) is { Symbol: "=" } equal
-        && bound.Column.Matches(equal.Column) && bound.Value.Matches(equal.Value)
+    private IEnumerable<BoundExpression> OfKeyset(IReadOnlyList<BoundExpression> branches) =>
+        branches.Select(branch => Comparison.Of(branch, item.Owns)).FirstOrDefault(static each => each?.Symbol is "<" or ">") is { } bound
+        && branches.All(branch => Conjunction.Split(branch).Exists(part => Comparison.Of(part, item.Owns) is { } own
+            && (own.Symbol == "=" || own.Symbol == bound.Symbol) && bound.Column.Matches(own.Column) && bound.Value.Matches(own.Value)))
             ? [Operate(bound.Column, bound.Symbol + "=", bound.Value)] : [];
 
     private bool IsMatch(Comparison match) =>

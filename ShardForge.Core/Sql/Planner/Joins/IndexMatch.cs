@@ -1,13 +1,16 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Joins;
 
 /// <summary>Matches a statement's expressions against the key columns of an index, and against the predicate of a partial index.</summary>
-internal sealed class IndexMatch(TableItem item, TableIndex index)
+/// <remarks>With <paramref name="values"/>, the proof of a predicate may rest on the values of parameters.</remarks>
+internal sealed class IndexMatch(TableItem item, TableIndex index, KnownValues? values = null)
 {
     private const int ExpandedElementsMax = 100;
 
@@ -37,6 +40,12 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
     public bool Guarantees(BoundExpression condition) =>
         Layout.Condition is { } own && Conjunction.Split(ValueOf(own)).Any(part => IsSame(part, condition));
 
+    /// <summary>Returns the conjuncts of the predicate in the statement's slots, as far as they can be restated.</summary>
+    public IEnumerable<BoundExpression> RestatePredicate() => Layout.Condition is not { } own ? [] : Conjunction.Split(ValueOf(own))
+        .Where(part => !SlotFinder.Any(part, ordinal => SlotOf(ordinal) < 0))
+        .Select(part => SlotFinder.Replace(part, ordinal => item.Names.Columns[ordinal].Read(table: null, isStored: true)))
+        .OfType<BoundExpression>();
+
     private static BoundExpression ValueOf(RowExpression expression) => ((BoundRowExpression)expression).Value;
 
     private bool Implies(BoundExpression known, BoundExpression wanted) => (known, wanted) switch
@@ -46,6 +55,7 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         (_, LogicValue { IsAnd: true }) => wanted.Operands.All(part => Implies(known, part)),
         (LogicValue { IsAnd: false }, _) => known.Operands.All(part => Implies(part, wanted)),
         (LogicValue, _) when known.Operands.Any(part => Implies(part, wanted)) => true,
+        (not LogicValue, _) when ImpliesByValue(known, wanted) == true => true,
         (_, LogicValue) => wanted.Operands.Any(part => Implies(known, part)),
         (FunctionValue { Function.IsStrict: true }, NullTestValue { IsNegated: true, Operands: [var value] }) =>
             !value.Type.IsRow && known.Operands.Any(operand => IsSame(value, operand)),
@@ -80,13 +90,57 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         && constant.Type == SqlTypes.Boolean ? constant.Value.Boolean ? value : new NotValue(value) : condition;
 
     /// <summary>Returns whether one comparison with a constant implies another, as <c>a &gt; 5</c> implies <c>a &gt;= 0</c>.</summary>
-    private bool IsNarrower(BoundExpression known, BoundExpression wanted)
+    private bool IsNarrower(BoundExpression known, BoundExpression wanted) =>
+        AsComparison(known) is var (value, symbol, bound) && TestOf(value, symbol, bound.Type, wanted)?.Invoke(bound.Value) == true;
+
+    /// <summary>
+    /// Returns whether <c>a = $1</c>, <c>a &gt; now()</c> or <c>a = any ($1)</c> implies a condition for this execution's value. Returns
+    /// null if the value does not tell.
+    /// </summary>
+    private bool? ImpliesByValue(BoundExpression known, BoundExpression wanted)
     {
-        if (AsComparison(known) is not var (value, have, bound) || AsComparison(wanted) is not var (same, need, limit)
-            || bound.Type != limit.Type || !Collation.HaveSameOrder(bound.Type.Collation, limit.Type.Collation)
-            || !bound.Type.Format.HasOrder || !IsSame(same, value))
-            return false;
-        int order = bound.Type.Format.Compare(bound.Value, limit.Value);
+        if (values is null)
+            return null;
+        if (known is ArrayComparisonValue { IsMembership: true, Operands: [var column, var array] }
+            && TestOf(column, "=", array.Type.Element!, wanted) is { } each)
+        {
+            return values.Test(Ask(column, "any", wanted), array,
+                list => !list.IsNull && Array.TrueForAll(list.Array.Elements, element => element.IsNull || each(element)));
+        }
+
+        return Comparison.Of(known, item.Owns) is { Value: not ConstantValue } comparison
+            && TestOf(comparison.Column, comparison.Symbol, comparison.Value.Type, wanted) is { } test
+            ? values.Test(Ask(comparison.Column, comparison.Symbol, wanted), comparison.Value, value => !value.IsNull && test(value))
+            : null;
+    }
+
+    private Question Ask(BoundExpression column, string symbol, BoundExpression wanted) =>
+        new(column, $"{symbol} {string.Join(' ', SlotFinder.All([wanted]).Select(SlotOf))}", wanted);
+
+    /// <summary>Returns a test for the values with which a comparison of a column implies a condition, or null if none does.</summary>
+    private Func<SqlValue, bool>? TestOf(BoundExpression column, string symbol, SqlType type, BoundExpression wanted)
+    {
+        if ((wanted as LogicValue ?? Expand(wanted)) is { } logic)
+        {
+            Func<SqlValue, bool>[] tests =
+                [.. logic.Operands.Select(part => TestOf(column, symbol, type, part)).OfType<Func<SqlValue, bool>>()];
+            return tests.Length == 0 || (logic.IsAnd && tests.Length < logic.Operands.Count) ? null : Combine(tests, logic.IsAnd);
+        }
+
+        return (AsComparison(wanted) ?? AsFlag(wanted)) is var (same, need, limit) && symbol is "=" or "<>" or "<" or "<=" or ">" or ">="
+            && KeyTypes.HaveSameKeys(type, limit.Type) && type.Format.HasOrder && IsSame(same, column) ? Compare(symbol, need, limit) : null;
+    }
+
+    private static (BoundExpression Value, string Symbol, ConstantValue Limit)? AsFlag(BoundExpression condition) =>
+        (condition is NotValue ? condition.Operands[0] : condition) is SlotValue flag
+            ? (flag, "=", new ConstantValue(SqlTypes.Boolean, SqlValue.From(flag == condition))) : null;
+
+    private static Func<SqlValue, bool> Combine(Func<SqlValue, bool>[] tests, bool isAnd) =>
+        value => isAnd ? Array.TrueForAll(tests, test => test(value)) : Array.Exists(tests, test => test(value));
+
+    private static Func<SqlValue, bool> Compare(string have, string need, ConstantValue limit) => value =>
+    {
+        int order = limit.Type.Format.Compare(value, limit.Value);
         return (have, need) switch
         {
             ("=", "=") or ("<>", "<>") => order == 0,
@@ -97,7 +151,7 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
             ("=" or "<=", "<=") or ("<", "<" or "<=" or "<>") => order <= 0,
             _ => false,
         };
-    }
+    };
 
     private bool IsSame(BoundExpression ofIndex, BoundExpression ofStatement) =>
         WithoutRelabelling(ofIndex).Matches(WithoutRelabelling(ofStatement), SlotOf);
@@ -109,5 +163,13 @@ internal sealed class IndexMatch(TableItem item, TableIndex index)
         while (expression is CastValue { KeepsValue: true } cast)
             expression = cast.Operand;
         return expression;
+    }
+
+    /// <summary>Identifies an implication. <paramref name="Form"/> has the operator, and the slots of the predicate's columns.</summary>
+    private sealed record Question(BoundExpression Column, string Form, BoundExpression Wanted)
+    {
+        public bool Equals(Question? other) => Form == other?.Form && Column.Matches(other.Column) && Wanted.Matches(other.Wanted);
+
+        public override int GetHashCode() => StringComparer.Ordinal.GetHashCode(Form);
     }
 }

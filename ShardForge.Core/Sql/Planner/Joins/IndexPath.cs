@@ -1,8 +1,10 @@
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Planner.Joins;
 
@@ -11,6 +13,9 @@ internal sealed class IndexPath
 {
     private const double ArrayLengthDefault = 3;
 
+    // Further bounds on one column, and an OR with more branches, are left to the filter.
+    private const int BoundsMax = 16;
+
     // Lists on two columns give a key for each combination. Beyond this many, the second list is left to the filter.
     private const double CombinationsMax = 4_096;
 
@@ -18,14 +23,17 @@ internal sealed class IndexPath
     private readonly IndexMatch _match;
     private readonly List<KeyCondition> _equal = [];
 
-    public IndexPath(TableItem item, IndexMatch match, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    /// <remarks>With <paramref name="skipsFirst"/>, the conditions begin with the second column (a skip scan).</remarks>
+    public IndexPath(
+        TableItem item, IndexMatch match, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, bool skipsFirst = false)
     {
         _item = item;
         _match = match;
         TableIndex index = match.Layout.Index;
         Covered = [.. conditions.Where(match.Guarantees)];
         List<BoundExpression> tupleLists = [];
-        ColumnCondition? from = null, to = null, notNull = null;
+        if (skipsFirst)
+            _equal.Add(KeyCondition.Skipped);
         while (_equal.Count < index.Columns.Count)
         {
             List<ColumnCondition> usable =
@@ -44,20 +52,18 @@ internal sealed class IndexPath
             }
             else
             {
-                (from, to) = (usable.Find(static each => each.Low is not null), usable.Find(static each => each.High is not null));
-                notNull = (from ?? to) is not null ? null
-                    : usable.Find(each => each is { Equal: null, Low: null, High: null } && !Covered.Contains(each.Source));
                 break;
             }
         }
 
-        Covered.AddRange(new[] { from, to, notNull }.OfType<ColumnCondition>().Select(static bound => bound.Source));
+        Range = FindRange(conditions);
         Used = [.. Covered, .. tupleLists];
-        Range = new IndexRange(index, _equal, from?.Low, to?.High) { SkipsNulls = notNull is not null };
         if (order.Count > 0 && !IsOneRow && FindDirection(order) is { } isReverse)
             (IsOrdered, IsReverse) = (true, isReverse);
         IsOrdered |= order.Count > 0 && IsOneRow;
     }
+
+    public IndexMatch Match => _match;
 
     public IndexRange Range { get; }
 
@@ -82,12 +88,58 @@ internal sealed class IndexPath
     public bool IsUseful => Range.Index.IsHash ? Range.IsExact
         : Range.Index.IsPrimary || Used.Count > 0 || IsOrdered || Range.Index.Condition is not null;
 
+    /// <summary>The columns of an entry's key. Entries that are not unique end with the primary key.</summary>
+    private List<(IndexMatch Match, int At)> KeyColumns(bool withPrimaryKey) =>
+        [.. ColumnsOf(_match), .. withPrimaryKey ? ColumnsOf(new IndexMatch(_item, _item.Table.PrimaryKey)) : []];
+
+    /// <summary>Adds all bounds on the column after the equalities, and the row comparisons that begin with it.</summary>
+    private IndexRange FindRange(IReadOnlyList<BoundExpression> conditions)
+    {
+        TableIndex index = _match.Layout.Index;
+        (IndexMatch Match, int At)[] rest = [.. KeyColumns(index is { IsUnique: false, IsHash: false }).Skip(_equal.Count)];
+        List<ColumnCondition> usable = rest is not [var (match, at), ..] ? []
+            : [.. conditions.Select(condition => ColumnCondition.Find(_item, match, at, condition)).OfType<ColumnCondition>()];
+        List<ColumnCondition> bounds = [.. usable.Where(static each => (each.Low ?? each.High) is not null).Take(BoundsMax)];
+        ColumnCondition? from = bounds.Find(static each => each.Low is not null), to = bounds.Find(static each => each.High is not null);
+        ColumnCondition? notNull = bounds.Count > 0 ? null : usable.Find(each => each.Equal is null && !Covered.Contains(each.Source));
+        Covered.AddRange(bounds.Append(notNull).OfType<ColumnCondition>().Select(static bound => bound.Source));
+        return new IndexRange(index, _equal, from?.Low, to?.High)
+        {
+            SkipsNulls = notNull is not null,
+            Limits = bounds.Count == 0 ? [] :
+            [
+                .. bounds.Where(each => each != from && each != to).Select(static each => new[] { new KeySpan([], each.Low, each.High) }),
+                .. conditions.Where(static each => each is LogicValue { IsAnd: false }).Select(choice => FindSpans([choice], [], rest))
+                    .Where(static spans => spans.Length > 1 && Array.Exists(spans, static span => span.Equal.Length > 0)),
+            ],
+        };
+    }
+
+    /// <summary>Returns spans that contain all entries for which the conditions are true, among those that begin with the values.</summary>
+    private KeySpan[] FindSpans(IReadOnlyList<BoundExpression> conditions, BoundExpression[] equal, (IndexMatch Match, int At)[] columns)
+    {
+        StackGuard.Check();
+        if (equal.Length == columns.Length)
+            return [new KeySpan(equal, Low: null, High: null)];
+        (IndexMatch match, int at) = columns[equal.Length];
+        List<ColumnCondition> usable =
+            [.. conditions.Select(each => ColumnCondition.Find(_item, match, at, each)).OfType<ColumnCondition>()];
+        if (usable.Find(static each => each.Equal is { Values.Count: 1, ArrayOfValues: null }) is { } same)
+            return FindSpans(conditions, [.. equal, same.Equal!.Values[0]], columns);
+        KeySpan own = new(
+            equal, usable.Find(static each => each.Low is not null)?.Low, usable.Find(static each => each.High is not null)?.High);
+        return (own.Low ?? own.High) is null
+            && conditions.FirstOrDefault(static each => each is LogicValue { IsAnd: false, Operands.Count: <= BoundsMax }) is { } choice
+            ? [.. choice.Operands.SelectMany(branch => FindSpans(Conjunction.Split(branch), equal, columns))] : [own];
+    }
+
     private bool CanCombine(KeyCondition next) =>
         PrefixCount * CountOf(next) <= Math.Max(CombinationsMax, ArrayLengthDefault * Math.Max(PrefixCount, CountOf(next)));
 
     private static bool IsSingle(KeyCondition condition) => condition is { IsNull: true } or { Values.Count: 1, ArrayOfValues: null };
 
-    private static double CountOf(KeyCondition condition) => condition.IsNull ? 1 : condition.ArrayOfValues is null ? condition.Values.Count
+    private static double CountOf(KeyCondition condition) =>
+        condition.IsNull || ReferenceEquals(condition, KeyCondition.Skipped) ? 1 : condition.ArrayOfValues is null ? condition.Values.Count
         : condition.ArrayOfValues is ArrayValue list ? list.Operands.Count : ArrayLengthDefault;
 
     /// <summary>
@@ -96,9 +148,7 @@ internal sealed class IndexPath
     /// <returns>True for a backward scan, false for a forward scan, or null if neither gives the order.</returns>
     private bool? FindDirection(IReadOnlyList<SortKey> order)
     {
-        List<(IndexMatch Match, int At)> columns = [.. ColumnsOf(_match)];
-        if (!Range.Index.IsUnique || Range.HasNull)
-            columns.AddRange(ColumnsOf(new IndexMatch(_item, _item.Table.PrimaryKey)));
+        List<(IndexMatch Match, int At)> columns = KeyColumns(withPrimaryKey: !Range.Index.IsUnique || Range.HasNull);
         bool? isReverse = null;
         int next = 0;
         foreach (SortKey key in order)
@@ -123,7 +173,7 @@ internal sealed class IndexPath
         return isReverse ?? false;
     }
 
-    private static IEnumerable<(IndexMatch, int)> ColumnsOf(IndexMatch match) => match.Layout.Columns.Select((_, at) => (match, at));
+    private static IEnumerable<(IndexMatch Match, int At)> ColumnsOf(IndexMatch match) => match.Layout.Columns.Select((_, at) => (match, at));
 
     private static bool IsKey((IndexMatch Match, int At) column, SortKey key) => column.Match.IsColumn(column.At, key.Value)
         && KeyTypes.HaveSameKeys(column.Match.Layout.Columns[column.At].Type, key.Value.Type);

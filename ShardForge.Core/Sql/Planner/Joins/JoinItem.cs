@@ -38,6 +38,10 @@ internal abstract class JoinItem
     public virtual ColumnEstimate? Describe(PlanContext plan, int slot) =>
         Parts.FirstOrDefault(part => part.Owns(slot))?.Describe(plan, slot);
 
+    /// <summary>Returns estimates for an expression over the item's columns, if an index has it.</summary>
+    public virtual ColumnEstimate? Describe(PlanContext plan, BoundExpression value) =>
+        Parts.FirstOrDefault(part => part.IsOwn(value))?.Describe(plan, value);
+
     /// <summary>See <see cref="QuerySource.IsKnownEmpty"/>.</summary>
     public virtual bool IsKnownEmpty(ConstantFoldingEffects constants) => false;
 

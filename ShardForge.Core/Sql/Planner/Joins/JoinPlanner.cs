@@ -102,7 +102,10 @@ internal sealed class JoinPlanner
         bool isAlone = _graph.Relations.Count == 1;
         foreach (JoinRelation relation in firsts.Where(relation => goal.Order.All(key => relation.Item!.IsOwn(key.Value))))
         {
-            JoinOrder start = Start(relation, isAlone ? goal : new RowGoal(goal.Order));
+            // A subquery that stays one has a cheap way to its first rows only if it knows how many are read.
+            double needed = isAlone || goal.Order.Count == 0 || relation.Item is not DerivedItem ? double.PositiveInfinity
+                : Math.Max(Start(relation, RowGoal.All).Access.Rows * goal.Rows / whole.Rows, 1);
+            JoinOrder start = Start(relation, isAlone ? goal : new RowGoal(goal.Order, needed));
             AccessPath first = start.Access;
             if (goal.Order.Count > 0 && !first.IsOrdered)
                 continue;
@@ -117,7 +120,8 @@ internal sealed class JoinPlanner
             _plan.Estimates.AffectPlan |= first.Cost > whole.Cost;
 
             // Matching rows are seldom spread evenly, so assume that twice the proportional share must be read.
-            double share = first.IsOrdered || relation.Item is TableItem ? Math.Min(2 * goal.Rows / (isAlone ? first : whole).Rows, 1) : 1;
+            double wanted = double.IsFinite(needed) ? needed / first.Rows : goal.Rows / (isAlone ? first : whole).Rows;
+            double share = first.IsOrdered || relation.Item is TableItem ? Math.Min(2 * wanted, 1) : 1;
             double cost = Math.Min(first.Cost, CostModel.ScanOfAllShards + (first.Cost * share));
             starts.Add(start with { Access = first with { Rows = Math.Max(first.Rows * share, 1), Cost = cost } });
         }

@@ -33,6 +33,9 @@ internal sealed class SemiJoinItem(JoinItem inner, IReadOnlyList<BoundExpression
     public ScopeTable Compared => field ??= new ScopeTable(
         "", [.. Tables.SelectMany(static table => table.Columns).IntersectBy(SlotFinder.All(on), static column => column.UsedSlot)]);
 
+    public SemiJoinItem With(IReadOnlyList<BoundExpression> conditions) =>
+        new(inner, conditions, keys) { IsAnti = IsAnti, IsEquijoin = IsEquijoin };
+
     public override bool IsKnownEmpty(ConstantFoldingEffects constants) =>
         !IsAnti && (Inner.IsKnownEmpty(constants) || on.Any(constants.NeverHolds));
 

@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Joins;
@@ -100,6 +101,25 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
         ColumnStatistics? statistics = Partitions is null ? plan.Estimates.Of(Table).Find(column) : Partitions.Describe(column);
         double distinct = Table.Indexes.Any(index => index.Columns is [var only] && only.ColumnId == column.Id && index.IsKey) ? rows
             : statistics is { Distinct: not 0 } ? statistics.CountDistinct(rows) : ColumnEstimate.DistinctDefault;
-        return new ColumnEstimate(Math.Clamp(distinct, 1, rows), rows, statistics);
+        return new ColumnEstimate(Math.Clamp(distinct, 1, rows), rows, statistics) { Unseen = plan.Estimates.Of(Table).Unseen };
     }
+
+    public override ColumnEstimate? Describe(PlanContext plan, BoundExpression value)
+    {
+        foreach ((int id, IndexLayout layout, int position) in TableStatistics.ExpressionsOf(Table))
+        {
+            TableStatistics all = plan.Estimates.Of(Table);
+            if (all.Find(id, layout.Columns[position].Type) is not { Distinct: not 0 } statistics
+                || !new IndexMatch(this, layout.Index).IsColumn(position, value))
+                continue;
+            double rows = CountRows(plan);
+            return new ColumnEstimate(Math.Clamp(statistics.CountDistinct(rows), 1, rows), rows, statistics) { Unseen = all.Unseen };
+        }
+
+        return null;
+    }
+
+    /// <summary>Returns whether the conditions give one value to each column of a unique key.</summary>
+    public bool IsOneRow(IReadOnlyList<BoundExpression> conditions) =>
+        Table.Indexes.Any(index => index.IsKey && new IndexPath(this, new IndexMatch(this, index), conditions, []).IsOneRow);
 }

@@ -79,6 +79,7 @@ internal sealed class Rewriter(PlanContext plan)
         PlanContext own = new(plan.Catalog, plan.Evaluation, plan.Parameters)
         {
             Estimates = plan.Estimates,
+            Values = plan.Values,
             ReadsWhileWriting = query.Table is not null,
         };
         StatementPlan planned = query.Plan(own);

@@ -28,6 +28,13 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public IReadOnlyList<BoundExpression> Conditions => conditions;
 
+    /// <summary>The FROM and WHERE clauses as they are planned, with simple subqueries merged in.</summary>
+    public FlatJoin Join => field ??= new(plan, items, conditions);
+
+    /// <summary>Whether the query only joins, filters and computes columns, so that an enclosing query can do that itself.</summary>
+    public bool CanBeFlattened => CanBePulledUp && !IsVolatile && Locks?.IsEmpty != false && _pinned.Count == 0
+        && new SubquerySet(queries).NeededBy(Outputs).Count == 0 && !queries.Any(static query => query.HasSideEffects);
+
     public bool IsDistinct { get; init; }
 
     public LockingClauses? Locks { get; init; }
@@ -134,26 +141,34 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         RowGoal wanted = !output.Streams || order.Any(key => SlotFinder.Any(key.Value, IsPinned)) ? RowGoal.All
             : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
         ILookup<bool, BoundExpression> having = (output.Having is null ? [] : Conjunction.Split(output.Having)).ToLookup(AppliesToRows);
-        BoundExpression[] all = [.. conditions, .. pushed, .. having[true]];
-        AccessPath access = JoinPlanner.Plan(plan, items, all, wanted);
-        access = TryFirstRows(all, access, order, Limit?.Rows ?? goal.Rows) ?? access;
+        BoundExpression[] added = [.. pushed, .. having[true]];
+        AccessPath access = Join.Plan(added, wanted);
+        FastStart? start = TryFastStart(added, access, order, Limit?.Rows ?? goal.Rows);
+        int presorted = start?.Presorted ?? (access.IsOrdered ? order.Count : 0);
+        access = start?.Access ?? access;
         SubquerySet pending = new(queries);
         if (output.IsGrouped)
-            access = Group(TryMinMaxIndexScan(all, access) ?? access, pending);
+            access = Group(TryMinMaxIndexScan(added, access) ?? access, pending);
         access = access.Compute(pending.Take(having[false])).Filter([.. having[false]], Selectivity.Unknown);
         access = access.Compute(pending.Take(output.Windows.Values.Concat(WindowClauses)));
-        access = access.Then(output.Windows.Apply(access.Node), output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
+        access = access.Then(output.Windows.Apply(access.Node, isSorted: start is not null),
+            output.Windows.Calls.Count * CostModel.Sort(access.Rows, access.Rows));
         if (!GivesRowsLast)
             access = access.Then(output.Functions.Apply(access.Node, pending));
-        AccessPath finished = Finish(access, all, pending, isReadWhole: Limit is null && goal.IsAll);
-        return finished with { IsOrdered = access.IsOrdered && output.Order.Count == 0 };
+        AccessPath finished = Finish(access with { IsOrdered = presorted > 0 && presorted == order.Count }, [.. conditions, .. added],
+            pending, (order, presorted), isReadWhole: Limit is null && goal.IsAll);
+        return finished with { IsOrdered = presorted > 0 && output.Order.Count == 0 };
     }
 
     /// <summary>Returns whether a condition of HAVING reads only grouping columns, so that it can be applied before grouping.</summary>
     private bool AppliesToRows(BoundExpression condition) =>
         output.Groups is { Sets: null } && !VolatilityCheck.IsVolatile(condition) && SlotFinder.All([condition]).All(IsOwned);
 
-    private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending, bool isReadWhole)
+    /// <remarks>
+    /// The rows come sorted by the first keys of <paramref name="input"/>, which are those of ORDER BY, or else those of the consumer.
+    /// </remarks>
+    private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending,
+        (IReadOnlyList<SortKey> Order, int Presorted) input, bool isReadWhole)
     {
         List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
         BoundExpression[] keys = [.. Outputs.Where(PrecedesSort), .. distinct, .. output.Order.Select(static key => key.Value)];
@@ -163,7 +178,9 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         // Plain DISTINCT runs before the sort, which leaves less to sort. DISTINCT ON depends on the order, so it runs after.
         if (IsDistinct && output.DistinctOn.Count == 0)
             access = Deduplicate(access, distinct, isReadWhole);
-        if (output.Order.Count > 0 && !access.IsOrdered)
+        if (input.Presorted > 0 && !access.IsOrdered)
+            access = access.Then(new IncrementalSortNode(access.Node, input.Order, input.Presorted), CostModel.Sort(access.Rows, 0));
+        else if (output.Order.Count > 0 && !access.IsOrdered)
             access = access.Then(new SortNode(access.Node, output.Order), CostModel.Sort(access.Rows, Limit?.Rows ?? access.Rows));
         else if (output.Order.Count > 0)
             PlanVerifier.Verify(plan.Layout, access, output.Order);
@@ -232,36 +249,29 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         : [.. SlotFinder.All([.. output.Values, .. _pinned.Select(static each => each.Value), .. WindowClauses,
             .. queries.SelectMany(static query => query.Inputs)]).Except(output.Aggregates.Calls.Select(static call => call.Slot))];
 
-    private AccessPath? TryFirstRows(BoundExpression[] all, AccessPath whole, IReadOnlyList<SortKey> order, double wanted)
+    private FastStart? TryFastStart(BoundExpression[] added, AccessPath whole, IReadOnlyList<SortKey> order, double wanted)
     {
-        if (whole.IsOrdered || order.Count == 0 || IsVolatile || output.Windows.Calls.Count > 0 || !output.Functions.IsEmpty
-            || !_groupedFunctions.IsEmpty)
-        {
+        if (whole.IsOrdered || double.IsInfinity(wanted) || IsVolatile || !output.Functions.IsEmpty || !_groupedFunctions.IsEmpty)
             return null;
-        }
-
-        FastStartPlanner first = new(plan, items, all, whole);
-        if (output.IsGrouped)
+        FastStartPlanner first = new(plan, _selectivity, goal => Join.Plan(added, goal), whole);
+        return (output.IsGrouped, output.Windows.Calls, IsDistinct) switch
         {
-            // The rows of each group must be adjacent, so every sort key must be a grouping expression.
-            if (output.Groups is not { Sets: null, Values: var values } || IsDistinct || !order.All(key => values.Any(key.Value.Matches)))
-                return null;
-            IEnumerable<BoundExpression> others = values.Where(value => !order.Any(key => key.Value.Matches(value)));
-            return first.OfGroups([.. order, .. others.Select(SortKey.Ascending)], values, wanted);
-        }
-
-        // With a locking clause a candidate row may be skipped later, so the limit cannot be applied early.
-        return IsDistinct ? first.OfGroups(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Outputs, wanted)
-            : Limit is { IsFixed: true } && Locks?.IsEmpty != false && output.Order.Count > 0 ? first.Candidates(order, Limit) : null;
+            (false, [], false) => first.OfRows(order, wanted),
+            (false, [], true) => first.OfDistinct(order, output.DistinctOn.Count > 0 ? output.DistinctOn : Outputs, wanted),
+            (false, var windows, false) => first.OfWindows(order, windows, wanted),
+            (true, [], false) when output.Groups is { Sets: null, Values: var values } => first.OfGroups(order, values, wanted),
+            _ => null,
+        };
     }
 
     /// <summary>
     /// Plans a query whose aggregates are all min or max as index scans that each read one row. Returns null if that is not possible or not
     /// cheaper.
     /// </summary>
-    private AccessPath? TryMinMaxIndexScan(BoundExpression[] all, AccessPath whole)
+    private AccessPath? TryMinMaxIndexScan(BoundExpression[] added, AccessPath whole)
     {
-        if (items is not [TableItem table] || output.Groups is not null || output.Aggregates.Calls.Count == 0 || IsVolatile)
+        if (Join.Items is not ([TableItem] or [DerivedItem { HasSideEffects: false }]) || output.Groups is not null
+            || output.Aggregates.Calls.Count == 0 || IsVolatile)
             return null;
         List<AccessPath> ends = [];
         foreach (AggregateCall call in output.Aggregates.Calls)
@@ -269,10 +279,10 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
             if (call is not { Function.Name: "min" or "max", Filter: null, Arguments: [var value] })
                 return null;
             bool isMax = call.Function.Name == "max";
-            BoundExpression[] wanted = value is SlotValue slot && table.FindColumn(slot.Slot) is { IsNotNull: true }
-                ? all : [.. all, new NullTestValue(value, isNegated: true)];
+            bool isNotNull = items is [TableItem table] && value is SlotValue slot && table.FindColumn(slot.Slot) is { IsNotNull: true };
+            BoundExpression[] wanted = isNotNull ? added : [.. added, new NullTestValue(value, isNegated: true)];
             AccessPath? end = new[] { isMax, !isMax }
-                .Select(isNullsFirst => JoinPlanner.Plan(plan, items, wanted, new RowGoal([new SortKey(value, isMax, isNullsFirst)], 1)))
+                .Select(isNullsFirst => Join.Plan(wanted, new RowGoal([new SortKey(value, isMax, isNullsFirst)], 1)))
                 .FirstOrDefault(static access => access.IsOrdered);
             if (end is null)
                 return null;

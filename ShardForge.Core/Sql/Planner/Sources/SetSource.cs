@@ -16,7 +16,7 @@ namespace ShardForge.Sql.Planner.Sources;
 /// </remarks>
 internal sealed class SetSource(PlanContext plan, SetOperation operation, List<QueryPlan> sides, SlotValue[] columns) : QuerySource
 {
-    // A side with at most this many rows is sorted for a merge, so that the other sides need not be read to their end.
+    // A side with at most this many rows, or half of all, is sorted for a merge, so that the others need not be read to their end.
     private const double SortedRowsMax = 1_000;
 
     private readonly int[] _slots = Array.ConvertAll(columns, static column => column.Slot);
@@ -52,8 +52,8 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, List<Q
 
     public override AccessPath PushDown(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
-        if (operation is { Kind: SetOperationKind.Union, IsAll: true } && TryMerge(conditions, goal) is { } merged)
-            return merged;
+        if (operation.Kind == SetOperationKind.Union && TryMerge(conditions, goal) is { } merged)
+            return operation.IsAll ? merged : merged.Then(new DistinctNode(merged.Node, columns), merged.Rows * CostModel.HashProbe);
         List<AccessPath> parts = sides.ConvertAll(side => PlanSide(side, conditions, RowGoal.All));
         List<PlanNode> nodes = parts.ConvertAll(static part => part.Node);
         PlanNode node = (operation.Kind, operation.IsAll) switch
@@ -67,14 +67,15 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, List<Q
     }
 
     /// <summary>
-    /// Plans UNION ALL as a merge of ordered inputs, for a consumer that wants only the first rows in an order that indexes provide.
+    /// Plans a union as a merge of ordered inputs, for a consumer that wants only the first rows in an order that indexes provide.
     /// </summary>
     private AccessPath? TryMerge(IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         if (goal.Order.Count == 0 || double.IsInfinity(goal.Rows) || sides.Exists(static side => side.HasSideEffects))
             return null;
         List<AccessPath> parts = sides.ConvertAll(side => PlanSide(side, conditions, goal));
-        if (!parts.Exists(static part => part.IsOrdered) || parts.Exists(static part => !part.IsOrdered && part.Rows > SortedRowsMax))
+        double sortedRowsMax = Math.Max(SortedRowsMax, sides.Sum(static side => side.Access.Rows) / 2);
+        if (!parts.Exists(static part => part.IsOrdered) || parts.Exists(part => !part.IsOrdered && part.Rows > sortedRowsMax))
             return null;
 
         // The merges form a balanced tree, so that a row passes few of them.

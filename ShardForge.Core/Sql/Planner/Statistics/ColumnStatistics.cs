@@ -23,6 +23,8 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
     /// <summary>The fraction of rows that are neither NULL nor one of the most common values.</summary>
     public double OtherFraction => Math.Max(1 - NullFraction - CommonFractions.Sum(), 0);
 
+    public Distribution Distribution => field ??= new(this);
+
     public double CountDistinct(double rows) => Distinct < 0 ? -Distinct * rows : Distinct;
 
     /// <summary>Computes statistics from a uniform sample of a table that has <paramref name="rows"/> rows.</summary>

@@ -2,19 +2,20 @@ using System.Collections.Concurrent;
 using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
 
 namespace ShardForge.Sql.Planner.Statistics;
 
 /// <summary>A node's cache of the table statistics that the planner uses. Safe for concurrent use.</summary>
 /// <remarks><code>
-/// AnalyzeRunner ─► TableSampler ─► StoredStatistics ─┐
-///                  TableSampler (quick sample) ──────┴► StatisticsCache ─► Estimates (of one plan)
+/// AnalyzeRunner, AutoAnalyze ─► TableSampler ─► StoredStatistics ─┐
+///                               TableSampler (quick sample) ──────┴► StatisticsCache ─► Estimates (of one plan)
 /// </code>
 /// Planning does no I/O. A plan records the entries that it used. The session then refreshes the entries that are due, and plans again if
 /// one has changed. Statistics only choose between correct plans, so it does not matter which snapshot they come from.
 /// </remarks>
-internal sealed class StatisticsCache(BackgroundTasks tasks)
+internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges changes)
 {
     public const string TaskName = "index sampling";
 
@@ -22,6 +23,7 @@ internal sealed class StatisticsCache(BackgroundTasks tasks)
 
     private readonly ConcurrentDictionary<long, Entry> _entries = new();
     private readonly BackgroundTasks _tasks = tasks;
+    private readonly TableChanges _changes = changes;
 
     /// <summary>The most memory for the token samples of all tables. Without a sample, every token counts as rare.</summary>
     public long TokenBytesMax { get; set; } = 16 * 1024 * 1024;
@@ -35,6 +37,9 @@ internal sealed class StatisticsCache(BackgroundTasks tasks)
         return _entries.GetOrAdd(table.StorageId, new Entry(this));
     }
 
+    /// <summary>Makes the next plan that uses a table read its stored statistics again.</summary>
+    public void Expire(long storageId) => _entries.GetValueOrDefault(storageId)?.Expire();
+
     internal sealed class Entry(StatisticsCache cache)
     {
         // A small table is cheap to sample and can double quickly, so it is refreshed more often.
@@ -42,6 +47,7 @@ internal sealed class StatisticsCache(BackgroundTasks tasks)
         private const double ToleratedGrowth = 1.3;
 
         private long _readAt;
+        private int _lastAskedId;
         private volatile bool _wantsTokens, _retriesTokens, _hasFailed;
 
         public TableStatistics Current { get; private set; } = TableStatistics.Unknown;
@@ -58,6 +64,8 @@ internal sealed class StatisticsCache(BackgroundTasks tasks)
                 Volatile.Write(ref _readAt, 0);
         }
 
+        public void Expire() => Volatile.Write(ref _readAt, 0);
+
         public void Set(TableStatistics statistics, long now)
         {
             Current = statistics;
@@ -70,10 +78,8 @@ internal sealed class StatisticsCache(BackgroundTasks tasks)
             Volatile.Write(ref _readAt, now);
             TableSampler sampler = new(table, scan, cancellationToken);
             TableStatistics found = await sampler.SampleAsync().ConfigureAwait(false);
-            if (found.Rows >= TableSampler.QuickRowsMax
-                && await StoredStatistics.ReadAsync(table, scan, cancellationToken).ConfigureAwait(false) is { } stored
-                && stored.Rows >= TableSampler.QuickRowsMax)
-                found = stored with { Rows = stored.Rows * found.Rows / stored.SampledRows };
+            if (found.Rows >= TableSampler.QuickRowsMax)
+                found = Combine(table, found, await StoredStatistics.ReadAsync(table, scan, cancellationToken).ConfigureAwait(false));
 
             // Replacing the statistics invalidates every plan that used them, so small changes are ignored.
             double growth = (found.Rows + 1) / (Current.Rows + 1);
@@ -85,6 +91,20 @@ internal sealed class StatisticsCache(BackgroundTasks tasks)
                 Current = found;
 
             static int CountSamples(TableStatistics statistics) => statistics.Tokens.Values.Sum(static samples => samples.Length);
+        }
+
+        /// <summary>Scales the stored statistics to a quick sample, and asks for new ones if they are missing or far off.</summary>
+        /// <remarks>The counts of changed rows would miss a table that was filled before a restart, restored or rewritten.</remarks>
+        private TableStatistics Combine(Table table, TableStatistics quick, TableStatistics? stored)
+        {
+            double growth = quick.Rows / stored?.SampledRows ?? double.PositiveInfinity;
+            int lacking = TableStatistics.ExpressionsOf(table).Where(each => stored?.Columns.ContainsKey(each.Id) != true)
+                .Select(static each => each.Id).DefaultIfEmpty().Min();
+            if (growth is > ToleratedGrowth or < 1 / ToleratedGrowth || stored!.Columns.Count == 0 || lacking < _lastAskedId)
+                cache._changes.AskForAnalysis(table);
+            _lastAskedId = Math.Min(lacking, _lastAskedId);
+            return stored is not { SampledRows: >= TableSampler.QuickRowsMax } ? quick
+                : stored with { Rows = stored.Rows * growth, Growth = Math.Max(1 - (1 / growth), 0) };
         }
 
         /// <summary>Gives an index no samples if they cannot be computed or kept. The next refresh then tries again.</summary>

@@ -1,9 +1,11 @@
 using System.Buffers;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Planner.Statistics;
 
@@ -12,6 +14,7 @@ namespace ShardForge.Sql.Planner.Statistics;
 /// storage id | 0 | 0 | slot           rows, bytes, rows by the quick sample, time
 /// storage id | 0 | column id | slot   type, null fraction, width, distinct, common values, their fractions, bounds
 /// </code>
+/// An index expression has a negative id in place of a column's (<see cref="FeatureLevels.ExpressionStatistics"/>).
 /// Each value is a row (<see cref="RowEncoding"/>) with these fields as columns 1, 2 and so on. The common values and bounds are stored as
 /// text.
 /// </remarks>
@@ -39,19 +42,21 @@ internal static class StoredStatistics
         return prefix;
     }
 
-    public static void Write(IRowStore store, Table table, TableStatistics statistics, IEnumerable<Column> columns)
+    /// <summary>Returns the entries that store a table's row count, and the statistics of some columns.</summary>
+    public static IEnumerable<(byte[] Key, byte[] Value)> Encode(
+        Table table, TableStatistics statistics, IReadOnlyList<Column> columns, ClusterFeatures features)
     {
-        store.Put(KeyOf(table), Encode(s_tableFields, SqlValue.From(statistics.Rows), SqlValue.From(statistics.Bytes),
+        yield return (KeyOf(table), Encode(s_tableFields, SqlValue.From(statistics.Rows), SqlValue.From(statistics.Bytes),
             SqlValue.From(statistics.SampledRows), SqlValue.From(statistics.AnalyzedAt)));
-        foreach (Column column in columns)
+        bool withExpressions = columns.Count > 0 && features.IsAgreed(FeatureLevels.ExpressionStatistics);
+        foreach ((int id, SqlType type) in TableStatistics.PartsOf(table, columns, withExpressions))
         {
-            if (statistics.Find(column) is not { } found)
+            if (statistics.Find(id, type) is not { } found)
                 continue;
-            store.Put(KeyOf(table, column.Id), Encode(s_columnFields, SqlValue.From((long)column.Type.Oid),
-                SqlValue.From(found.NullFraction), SqlValue.From(found.Width), SqlValue.From(found.Distinct),
-                ToTexts(column.Type, found.CommonValues),
+            yield return (KeyOf(table, id), Encode(s_columnFields, SqlValue.From((long)type.Oid), SqlValue.From(found.NullFraction),
+                SqlValue.From(found.Width), SqlValue.From(found.Distinct), ToTexts(type, found.CommonValues),
                 SqlValue.From(SqlArray.Of(SqlTypes.Float8, Array.ConvertAll(found.CommonFractions, SqlValue.From))),
-                ToTexts(column.Type, found.Bounds)));
+                ToTexts(type, found.Bounds)));
         }
     }
 
@@ -69,8 +74,9 @@ internal static class StoredStatistics
             long id = KeyEncoding.ReadInteger(ref rest);
             if (id == WholeTable)
                 statistics = ReadTable(Decode(s_tableFields, value), columns);
-            else if (table.Columns.FirstOrDefault(each => each.Id == id) is { } column && ReadColumn(column.Type, value) is { } found)
-                columns[column.Id] = found;
+            else if (TableStatistics.PartsOf(table, table.Columns, withExpressions: id < 0).FirstOrDefault(each => each.Id == id)
+                is (_, { } type) && ReadColumn(type, value) is { } found)
+                columns[(int)id] = found;
         }
 
         return statistics;

@@ -31,7 +31,9 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     {
         List<KeyValuePair<byte[], byte[]>> sample = [];
         (long count, long bytes, long sampleBytes, int capacity) = (0, 0, 0, SampleRowsMax);
-        await foreach (KeyValuePair<byte[], byte[]> entry in scan(_rows, new ScanOptions(), cancellationToken).ConfigureAwait(false))
+        // As for a change of many rows, the scan does not fill the block cache.
+        ScanOptions options = new() { IsForChange = true };
+        await foreach (KeyValuePair<byte[], byte[]> entry in scan(_rows, options, cancellationToken).ConfigureAwait(false))
         {
             count++;
             bytes += SizeOf(entry);
@@ -45,8 +47,9 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
                 Evict();
         }
 
-        TableStatistics found = Describe(sample, count, isUniform: true);
-        return found with { Bytes = bytes, SampledRows = count < QuickRowsMax ? count : (await SampleAsync().ConfigureAwait(false)).Rows };
+        TableStatistics found = Describe(sample, count, isUniform: true, withExpressions: true);
+        bool isSmall = count < QuickRowsMax && bytes < QuickBytesMax;
+        return found with { Bytes = bytes, SampledRows = isSmall ? count : (await SampleAsync().ConfigureAwait(false)).Rows };
 
         void Evict()
         {
@@ -153,7 +156,8 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         return table.Storage.Read(entry.Key, entry.Value);
     }
 
-    private TableStatistics Describe(List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform)
+    private TableStatistics Describe(
+        List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform, bool withExpressions = false)
     {
         List<SqlValue[]> rows = sample.ConvertAll(Decode);
         Dictionary<int, ColumnStatistics> columns = [];
@@ -167,6 +171,36 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
                 : ColumnStatistics.Extrapolate(column.Type, values, count);
         }
 
+        foreach ((int id, IndexLayout layout, int position) in withExpressions ? TableStatistics.ExpressionsOf(table) : [])
+        {
+            if (rows.Count > 0 && TryEvaluate(layout, position, rows) is { } values)
+                columns[id] = ColumnStatistics.Compute(layout.Columns[position].Type, values, count, cancellationToken);
+        }
+
         return new TableStatistics(count, columns);
+    }
+
+    /// <returns>The values of a key expression, or null if it fails or they take too much memory.</returns>
+    private List<SqlValue>? TryEvaluate(IndexLayout layout, int position, List<SqlValue[]> rows)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
+        List<SqlValue> values = new(rows.Count);
+        try
+        {
+            for (long bytes = 0; values.Count < rows.Count; bytes += values[^1].HeapBytes)
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                if (bytes > 2 * SampleBytesMax)
+                    return null;
+                values.Add(layout.ValueOf(position, rows[values.Count]));
+            }
+
+            return values;
+        }
+        catch (SqlException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            return null;
+        }
     }
 }

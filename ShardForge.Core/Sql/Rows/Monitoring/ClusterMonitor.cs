@@ -45,6 +45,12 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
             return sums;
         }, cancellationToken);
 
+    /// <summary>Tells the other nodes which tables this one has changed or analyzed, if any.</summary>
+    public Task ShareChangesAsync() => local.Changes.Collect() is not [_, ..] news ? Task.CompletedTask : peers.AskAsync(
+        PeerService.SqlMonitor,
+        JsonSerializer.SerializeToUtf8Bytes(new MonitorRequest(MonitorQuestion.TableNews, News: news), MonitorJson.Default.MonitorRequest),
+        static level => level >= FeatureLevels.AutoAnalyze);
+
     /// <summary>Has one replica of each shard measured. All nodes choose the same replicas, so that they share their surveys.</summary>
     /// <returns>Null if some shard could not be measured.</returns>
     public async Task<RelationSizes?> GetSizesAsync(CancellationToken cancellationToken)

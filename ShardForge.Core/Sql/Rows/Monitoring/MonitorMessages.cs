@@ -13,11 +13,12 @@ internal enum MonitorQuestion
     Usage = 4,
     Sizes = 5,
     Events = 6,
+    TableNews = 7,
 }
 
-/// <summary>A question with its arguments: the statements to reset, or the shards to measure.</summary>
+/// <summary>A question with its arguments: the statements to reset, the shards to measure, or news of tables.</summary>
 internal sealed record MonitorRequest(
-    MonitorQuestion Question, uint UserOid = 0, long QueryId = 0, int[]? Shards = null, uint DatabaseOid = 0);
+    MonitorQuestion Question, uint UserOid = 0, long QueryId = 0, int[]? Shards = null, uint DatabaseOid = 0, List<TableNews>? News = null);
 
 /// <summary>A node's answer. Only the members that belong to the question are set.</summary>
 internal sealed record MonitorAnswer

@@ -10,6 +10,7 @@ internal sealed class NodeUsage(TimeProvider time)
     private const int RelationsMax = 65_536;
 
     private readonly ConcurrentDictionary<UsageKey, RelationUsage> _totals = new();
+    private readonly ConcurrentDictionary<UsageKey, RelationUsage> _changed = new();
     private readonly Lock _gate = new();
     private int _count;
 
@@ -19,8 +20,32 @@ internal sealed class NodeUsage(TimeProvider time)
             usage.LastScanAt = Timestamps.ToMicroseconds(time.GetUtcNow());
         if (!_totals.TryGetValue(usage.Key, out RelationUsage? total))
             total = Create(usage.Key);
+        long changes = usage.Inserted + usage.Updated + usage.Deleted;
+        bool isFirstChange;
         lock (total)
+        {
             total.Add(usage);
+            isFirstChange = changes > 0 && total.NewChanges == 0;
+            total.NewChanges += changes;
+        }
+
+        if (isFirstChange)
+            _changed[usage.Key] = total;
+    }
+
+    /// <summary>Returns how many rows of each table have been written since the last call.</summary>
+    public List<TableNews> TakeChanges() => _changed.IsEmpty ? [] : [.. _changed.Keys.Select(key => new TableNews(key, TakeChanges(key)))];
+
+    public long TakeChanges(UsageKey table)
+    {
+        if (!_changed.TryRemove(table, out RelationUsage? total))
+            return 0;
+        lock (total)
+        {
+            long changes = total.NewChanges;
+            total.NewChanges = 0;
+            return changes;
+        }
     }
 
     public List<RelationUsage> Read()

@@ -30,6 +30,7 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
         (_client, NodeId) = (client, peers.NodeId);
         _sizes = new SizeSurvey(client.Context);
         Usage = new NodeUsage(client.Context.TimeProvider);
+        Changes = new TableChanges(Usage);
         Statements = new StatementTable(Usage, client.Context.TimeProvider);
         Cluster = new ClusterMonitor(this, client, peers);
         peers.Register(PeerService.SqlMonitor, this);
@@ -38,6 +39,8 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
     public string NodeId { get; }
 
     public NodeUsage Usage { get; }
+
+    public TableChanges Changes { get; }
 
     public StatementTable Statements { get; }
 
@@ -111,6 +114,9 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
             case MonitorQuestion.Sizes:
                 return await _sizes.GetAsync(request.Shards ?? [], cancellationToken).ConfigureAwait(false) is { } sizes
                     ? new MonitorAnswer { Sizes = sizes } : null;
+            case MonitorQuestion.TableNews:
+                Changes.Apply(request.News ?? []);
+                return new MonitorAnswer();
             case MonitorQuestion.Events:
                 return new MonitorAnswer { Events = _client.Events.GetNoted() };
             default:

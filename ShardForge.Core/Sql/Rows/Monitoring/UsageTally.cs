@@ -1,3 +1,4 @@
+using System.Text.Json.Serialization;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Types;
 
@@ -31,6 +32,10 @@ internal sealed class RelationUsage
 
     /// <summary>When the last scan was counted, in microseconds since 2000-01-01 UTC, or 0 if there was none.</summary>
     public long LastScanAt { get; set; }
+
+    /// <summary>In a node's totals, the written rows that <see cref="TableChanges"/> has not counted yet.</summary>
+    [JsonIgnore]
+    public long NewChanges { get; set; }
 
     public void Add(RelationUsage other)
     {

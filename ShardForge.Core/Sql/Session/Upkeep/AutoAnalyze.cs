@@ -1,0 +1,145 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Times;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.Session.Upkeep;
+
+/// <summary>Analyzes the tables of which enough has changed. Every node reports its changes, and the catalog's leader analyzes.</summary>
+/// <remarks>
+/// It takes no lock and uses no session, so no statement waits for it. If the table is dropped or rewritten meanwhile, or a user analyzes
+/// it, the result is discarded. Two nodes that both take themselves for the leader only do the work twice.
+/// </remarks>
+internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
+{
+    public const string TaskName = "automatic analyze";
+
+    // A table is due when this many rows have changed, plus a share of those that it had.
+    private const int ChangesMin = 500;
+    private const double ChangedShare = 0.1;
+
+    // A table is not analyzed again for this many rounds.
+    private const int PauseRounds = 6;
+
+    // Repeated analyses take at most this share of the time, after a burst. The debt is limited, so a huge table delays no other for long.
+    private const double TimeShare = 0.02, BurstSeconds = 5, DebtSecondsMax = 12;
+
+    private static readonly TransactionOptions s_writing = new() { MaxAttempts = 1 };
+
+    private readonly TransactionContext _context = engine.Client.Context;
+    private readonly TableChanges _changes = engine.Monitor.Changes;
+
+    // For the tables with changes: how many they need, and the first round in which to look at them again.
+    private Dictionary<UsageKey, (double Changes, long Round)> _waiting = [];
+    private double _secondsLeft = BurstSeconds;
+
+    /// <summary>The interval at which changes are reported, and tables are checked.</summary>
+    public TimeSpan Round { get; set; } = TimeSpan.FromSeconds(5);
+
+    private bool IsWanted => engine.SchemaChanges.LeadsCatalogShard && peers.State.ChangedSettings.Get(ClusterSetting.AutoAnalyze, true);
+
+    public async Task RunAsync()
+    {
+        _changes.OnAnalyzed = engine.Statistics.Expire;
+        Task analyzing = Task.CompletedTask;
+        for (long round = 0; !_context.Stopping.IsCancellationRequested; round++)
+        {
+            await Task.Delay(Round, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (_context.Stopping.IsCancellationRequested)
+                break;
+            await engine.Monitor.Cluster.ShareChangesAsync().ConfigureAwait(false);
+            if (!analyzing.IsCompleted)
+                continue;
+            _secondsLeft = Math.Min(_secondsLeft + (Round.TotalSeconds * TimeShare), BurstSeconds);
+            analyzing = IsWanted ? AnalyzeDueAsync(round) : analyzing;
+        }
+
+        await analyzing.ConfigureAwait(false);
+    }
+
+    private async Task AnalyzeDueAsync(long round)
+    {
+        List<KeyValuePair<UsageKey, long>> changed = _changes.Find(ChangesMin);
+        HashSet<UsageKey> keys = [.. changed.Select(static each => each.Key)];
+        _waiting = _waiting.Where(each => each.Value.Round > round || keys.Contains(each.Key)).ToDictionary();
+        foreach ((UsageKey key, long changes) in changed.OrderBy(each => _waiting.GetValueOrDefault(each.Key).Round).ToList())
+        {
+            (double needed, long first) = _waiting.GetValueOrDefault(key);
+            if (changes < needed || round < first || (_secondsLeft <= 0 && changes < TableChanges.Many) || !IsWanted)
+                continue;
+            long begun = _context.TimeProvider.GetTimestamp();
+            try
+            {
+                _waiting[key] = (0, round + PauseRounds);
+                if (await TryAnalyzeAsync(key, changes).ConfigureAwait(false) is { } threshold)
+                    _waiting[key] = (threshold, round);
+                _context.Tasks.NoteSuccess(TaskName);
+            }
+            catch (Exception error)
+            {
+                // The message of a SQL error could show a row's values to those who may see the tasks.
+                if (error is not TransactionConflictException && !_context.Stopping.IsCancellationRequested)
+                    _context.Tasks.NoteFailure(TaskName, error is SqlException sql ? $"SQLSTATE {sql.SqlState}" : error.Message);
+            }
+
+            _secondsLeft = Math.Max(_secondsLeft - _context.TimeProvider.GetElapsedTime(begun).TotalSeconds, -DebtSecondsMax);
+        }
+    }
+
+    /// <returns>The number of changes that the table needs if it is not due yet, and otherwise null.</returns>
+    private async Task<double?> TryAnalyzeAsync(UsageKey key, long changes)
+    {
+        CancellationToken stopping = _context.Stopping;
+        if (await FindTableAsync(key).ConfigureAwait(false) is not { } table || !IsAnalyzed(table))
+        {
+            _changes.Forget(key);
+            return null;
+        }
+
+        TableStatistics? before = await StoredStatistics.ReadAsync(table, engine.Client.ScanAsync, stopping).ConfigureAwait(false);
+        double threshold = ChangesMin + (ChangedShare * (before?.Rows ?? 0));
+        if (changes < threshold)
+            return threshold;
+        long now = Timestamps.ToMicroseconds(_context.TimeProvider.GetUtcNow());
+        TableStatistics found = await new TableSampler(table, engine.Client.ScanAsync, stopping)
+            .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
+        if (await FindTableAsync(key).ConfigureAwait(false) is not { } current || current.StorageId != table.StorageId)
+            return null;
+
+        // Nodes take newer statistics over by their time, which must therefore rise whatever this node's clock says.
+        found = found with { AnalyzedAt = Math.Max(now, (before?.AnalyzedAt ?? 0) + 1) };
+        await engine.Client.RunInTransactionAsync(
+            async (transaction, cancellation) =>
+            {
+                TableStatistics? latest =
+                    await StoredStatistics.ReadAsync(table, engine.Client.ScanAsync, cancellation).ConfigureAwait(false);
+                TransactionStore store = new(transaction, engine.Client);
+                foreach ((byte[] at, byte[] value) in latest?.AnalyzedAt != before?.AnalyzedAt ? []
+                    : StoredStatistics.Encode(table, found, table.Columns, _context.Features))
+                {
+                    store.Put(at, value);
+                }
+
+                return true;
+            },
+            s_writing, stopping).ConfigureAwait(false);
+        _changes.NoteAnalyzed(table, changes);
+        await engine.Monitor.Cluster.ShareChangesAsync().ConfigureAwait(false);
+        return null;
+    }
+
+    private async Task<Table?> FindTableAsync(UsageKey key)
+    {
+        CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
+        return catalog.Databases.Find(key.Database) is null ? null
+            : (key.Database.IsDefault ? catalog : engine.Catalogs.Of(catalog, key.Database)).FindTable(key.Table);
+    }
+
+    private static bool IsAnalyzed(Table table) => !table.IsPartitioned && !SchemaNames.IsTemporary(table.Schema) && !table.Options.Any(
+        static option => option.ToLowerInvariant().Split('=') is ["autovacuum_enabled", "false" or "off" or "no" or "0"]);
+}
