@@ -24,6 +24,10 @@ public sealed class GoldenFileTests
             node.Node.Sql.SchemaChanges.SmallTableRowsMax = 0;
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await file.CheckAsync(text => file.AnswerAsync(connection, text), $"{file}; SHARDFORGE_REWRITE=1 writes it anew");
+
+        // The files leave catalogs of every kind, in which the consistency check must find nothing. Problems of rows have examples.
+        Assert.That((await node.Admin.CheckAsync()).Problems.Where(static problem => problem.Examples.Count == 0)
+            .Select(static problem => $"{problem.Table} {problem.Name}: {problem.Description}"), Is.Empty);
     }
 
     private static void Rewrite(GoldenFile file)

@@ -1,5 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -14,7 +16,8 @@ namespace ShardForge.Admin;
 /// <summary>Compares the indexes of one table with its rows, and checks its constraints (like PostgreSQL's amcheck).</summary>
 /// <remarks>
 /// <code>
-/// each row          NOT NULL and CHECK; look up its entry in each index, and its parent for each foreign key
+/// each catalog      <see cref="CatalogCheck"/>; the indexes and constraints that it reports are left out below
+/// each row          NOT NULL, CHECK and domains; look up its entry in each index, and its parent for each foreign key
 /// each index entry  look up its row, and compute the entry again
 /// </code>
 /// The catalog, rows and entries are read at one snapshot and without locks. A commit is either whole at a snapshot or absent, and an index
@@ -26,9 +29,10 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private static readonly TransactionOptions s_reading = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
 
-    private readonly string _name =
-        (catalog.Database.IsDefault ? "" : $"{Identifiers.Quote(catalog.Databases.Find(catalog.Database)!.Name)}.")
-        + $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(table.Name)}";
+    private readonly string _name = NameOf(catalog, table.Schema, table.Name);
+    private readonly DomainConditions _domains = new(table);
+    private readonly int[] _ofDomains =
+        [.. Enumerable.Range(0, table.Columns.Count).Where(i => DomainConditions.AreIn(table.Columns[i].DeclaredType))];
 
     private readonly Dictionary<(string Name, string Description), ConsistencyProblem> _problems = [];
     private readonly List<string> _skipped = [];
@@ -42,25 +46,46 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private TableStorage Storage => table.Storage;
 
-    /// <summary>Checks the tables of all databases, except temporary ones.</summary>
+    /// <summary>The names of the table's parts that refer to something missing.</summary>
+    private string[] Broken { get; init; } = [];
+
+    /// <summary>Checks the catalogs and tables of all databases, except temporary ones.</summary>
     public static async Task<ConsistencyReport> RunAsync(SqlEngine engine, BackgroundJob job, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
         {
-            CatalogImage catalog = await engine.Catalogs.ReadAsync(new TransactionStore(reading, engine.Client), cancellationToken)
-                .ConfigureAwait(false);
+            TransactionStore store = new(reading, engine.Client);
+            CatalogImage catalog = await engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
             RowSnapshot snapshot = new(engine.Client.Context.Reads, reading.Start, OwnWrites.None);
             List<ConsistencyProblem> problems = [];
             List<string> skipped = [];
             ConsistencyReport report = new() { At = reading.Start.Time, Problems = problems, Skipped = skipped };
+            List<(DatabaseId Database, CatalogFault Fault)> faults = [];
+            foreach (CatalogImage each in engine.Catalogs.AllOf(catalog))
+            {
+                using SqlSession session = new(engine.For(catalog.Databases.Find(each.Database)!));
+                DdlContext context = new(store, each, session.CreateContext(each), cancellationToken);
+                foreach (CatalogFault fault in new CatalogCheck(context).Run())
+                {
+                    faults.Add((each.Database, fault));
+                    string name = NameOf(each, fault.Schema, fault.Name);
+                    problems.Add(new ConsistencyProblem { Table = name, Name = fault.Part, Description = fault.Description, Count = 1 });
+                }
+            }
+
+            ILookup<(DatabaseId, uint), string> broken =
+                faults.ToLookup(static each => (each.Database, each.Fault.Oid), static each => each.Fault.Part);
             Table[] tables = [.. engine.Catalogs.AllOf(catalog).SelectMany(static each => each.Tables
                 .Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
                 .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal))];
             job.ShowProgress("tables", () => (report.Tables, tables.Length));
             foreach (Table table in tables)
             {
-                ConsistencyCheck check = new(table.Catalog!, table, snapshot, cancellationToken);
+                ConsistencyCheck check = new(table.Catalog!, table, snapshot, cancellationToken)
+                {
+                    Broken = [.. broken[(table.Catalog!.Database, Oids.Of(table.Id))]],
+                };
                 await check.CheckTableAsync().ConfigureAwait(false);
                 problems.AddRange(check._problems.Values);
                 skipped.AddRange(check._skipped);
@@ -80,6 +105,10 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         }
     }
 
+    private static string NameOf(CatalogImage catalog, string? schema, string name) =>
+        (catalog.Database.IsDefault ? "" : $"{Identifiers.Quote(catalog.Databases.Find(catalog.Database)!.Name)}.")
+        + (schema is null ? "" : $"{Identifiers.Quote(schema)}.") + Identifiers.Quote(name);
+
     private async Task CheckTableAsync()
     {
         ChooseIndexes();
@@ -95,7 +124,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private void ChooseIndexes()
     {
-        foreach (TableIndex index in table.Indexes.Skip(1))
+        foreach (TableIndex index in table.Indexes.Skip(1).Where(index => !Broken.Contains(index.Name)))
         {
             if (Storage.IsOutdated(index) || Storage.LayoutOf(index).Refusal is not null)
                 Skip(index.Name, "it was built with other Unicode, collation or time zone data, and is waiting to be rebuilt");
@@ -109,7 +138,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     private void ChooseConstraints()
     {
         const string NotValid = "it is NOT VALID, so older rows need not satisfy it";
-        foreach (TableCheckConstraint check in table.Checks)
+        foreach (TableCheckConstraint check in table.Checks.Where(check => !Broken.Contains(check.Name)))
         {
             if (!check.IsValidated)
                 Skip(check.Name, NotValid);
@@ -119,7 +148,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
                 Skip(check.Name, "its condition is not immutable, so a row that was accepted need not satisfy it now");
         }
 
-        foreach (ForeignKey key in table.ForeignKeys)
+        foreach (ForeignKey key in table.ForeignKeys.Where(key => !Broken.Contains(key.Name)))
         {
             if (key.IsValidated)
                 _links.Add(new ForeignKeyLink(catalog, new Reference(table, key), catalog.GetTable(key.ReferencedTable)));
@@ -195,6 +224,12 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         {
             if (row[i].IsNull && table.Columns[i].IsNotNull)
                 Report(table.Columns[i].Name, "row violates NOT NULL", row);
+        }
+
+        foreach (int i in _ofDomains)
+        {
+            Column column = table.Columns[i];
+            Evaluate(column.Name, row, () => _domains.IsViolatedBy(row[i], column.DeclaredType) ? "value violates its domain" : null);
         }
 
         foreach ((string name, RowExpression condition) in _checks)

@@ -1,6 +1,6 @@
 namespace ShardForge.Admin;
 
-/// <summary>The result of comparing the indexes of all SQL tables with their rows, and of checking their constraints.</summary>
+/// <summary>The result of checking the SQL catalog, and of comparing all tables with their indexes and constraints.</summary>
 public sealed record ConsistencyReport
 {
     /// <summary>Whether no problem was found.</summary>
@@ -25,19 +25,19 @@ public sealed record ConsistencyReport
     public IReadOnlyList<string> Skipped { get; init; } = [];
 }
 
-/// <summary>One kind of problem with an index or a constraint.</summary>
+/// <summary>One kind of problem with an index, a constraint or another object of the catalog.</summary>
 public sealed record ConsistencyProblem
 {
-    /// <summary>The table, with its schema, and with its database unless that is the default one.</summary>
+    /// <summary>The table or other object, with its schema, and with its database unless that is the default one.</summary>
     public required string Table { get; init; }
 
-    /// <summary>The name of the index or constraint, or of the column for NOT NULL.</summary>
+    /// <summary>The name of the index, constraint, column, trigger, rule or policy, or else of the object itself.</summary>
     public required string Name { get; init; }
 
     /// <summary>What is wrong, such as <c>row has no index entry</c>.</summary>
     public required string Description { get; init; }
 
-    /// <summary>How many rows or index entries have this problem.</summary>
+    /// <summary>How many rows or index entries have this problem. It is 1 for a problem of the catalog.</summary>
     public long Count { get; init; }
 
     /// <summary>The primary keys of the first few rows, as in <c>(id)=(17)</c>. They are users' data.</summary>

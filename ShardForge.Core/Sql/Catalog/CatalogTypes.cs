@@ -22,6 +22,9 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     public SqlType Get(uint oid) => Find(oid) ?? throw new SqlException(SqlState.UndefinedObject, $"type with OID {oid} does not exist");
 
+    /// <summary>Names a type for a message. A missing one is <c>???</c>, as in <c>format_type</c>, so its users can be dropped.</summary>
+    public string NameOf(uint oid, EvaluationContext context) => Find(oid)?.NameIn(context) ?? "???";
+
     public SqlType? Find(uint oid)
     {
         if ((oid & RowBit) == 0)

@@ -107,5 +107,5 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 
     /// <summary>Formats the signature as <c>regprocedure</c> does: <c>add(integer,integer)</c>.</summary>
     public string Describe(CatalogImage catalog, EvaluationContext context) => SearchPaths.Qualify(Schema, Name, context)
-        + $"({string.Join(',', InputTypes.Select(type => catalog.Types.Get(type).NameIn(context)))})";
+        + $"({string.Join(',', InputTypes.Select(type => catalog.Types.NameOf(type, context)))})";
 }

@@ -23,7 +23,7 @@ internal static class CheckCommand
                 string[] columns = ["table", "name", "problem", "count", "examples"];
                 await session.Output.WriteRowsAsync(columns, found.Problems.Select(static problem => (string?[])
                 [
-                    Show(problem.Table), Show(problem.Name), problem.Description, Cell.Of(problem.Count),
+                    Show(problem.Table), Show(problem.Name), Show(problem.Description), Cell.Of(problem.Count),
                     Show(string.Join(' ', problem.Examples)),
                 ]));
             }

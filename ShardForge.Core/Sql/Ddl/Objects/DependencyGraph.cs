@@ -43,7 +43,7 @@ internal sealed class DependencyGraph(DdlContext context)
         }
 
         return [.. found.Where(each => each.Item.Removal is null || !gone.Contains(each.Item.Whole.Oid))
-            .DistinctBy(static each => each.Item.Description)];
+            .DistinctBy(static each => (each.Item.Whole.Oid, each.Item.Description))];
 
         // The dependents of an object's array type and row type are listed before those of the object itself.
         IEnumerable<(Dependent, string)> UsersOf(NamedObject source)
@@ -76,7 +76,7 @@ internal sealed class DependencyGraph(DdlContext context)
             .SelectMany(static part => part.Needs.Distinct(), static (part, needed) => (part, needed))];
 
     private IEnumerable<string> NameInputs(Routine routine) =>
-        routine.InputTypes.Select(type => _catalog.Types.Get(type).NameIn(context.Evaluation));
+        routine.InputTypes.Select(type => _catalog.Types.NameOf(type, context.Evaluation));
 
     public string Describe(NamedObject item) => item switch
     {

@@ -41,7 +41,7 @@ internal sealed class ObjectRunner(DdlContext context)
         string tag = await ApplyAsync(statement).ConfigureAwait(false);
         if (MayBreakIndexes(statement) && context.Catalog.Defined.Routines.Count > 0
             && context.Catalog.Links.With(CatalogMark.ComputedIndex).Any())
-            StoredTexts.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog);
+            StoredTexts.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog, context.Catalog);
         if (statement is CreateDomain or CreateRoutine { IsReplaced: true }
             or Alter { Kind: ObjectKind.Domain or ObjectKind.Function or ObjectKind.Routine })
         {

@@ -112,6 +112,14 @@ internal sealed class StoredTexts(DdlContext context, CatalogImage? earlier = nu
     /// </summary>
     private List<SqlException> Faults { get; } = [];
 
+    /// <summary>Returns the error of a call of one of the methods that bind a text, or null if the text binds.</summary>
+    public SqlException? FindFault(Action bind)
+    {
+        int known = Faults.Count;
+        bind();
+        return Faults.ElementAtOrDefault(known);
+    }
+
     /// <summary>The number of calls to each routine in the texts, by oid.</summary>
     private Dictionary<uint, int> Calls { get; } = [];
 
@@ -251,12 +259,27 @@ internal sealed class StoredTexts(DdlContext context, CatalogImage? earlier = nu
     /// Checks that all index expressions still bind, because their tables would otherwise be unusable. This is needed because the
     /// dependencies of a function's body are not tracked.
     /// </summary>
-    public static void VerifyIndexes(CatalogImage after)
+    /// <remarks>A table that was already broken in the catalog <paramref name="before"/> must not block other DDL.</remarks>
+    public static void VerifyIndexes(CatalogImage after, CatalogImage? before = null)
     {
         foreach (Table table in TextUsers.WithCallingIndexes(after))
         {
+            if (FindIndexFault(table) is { } error && (before?.FindTable(table.Id) is not { } old || FindIndexFault(old) is null))
+                throw error;
+        }
+    }
+
+    private static SqlException? FindIndexFault(Table table)
+    {
+        try
+        {
             foreach (string text in table.Indexes.SelectMany(static index => index.Expressions))
                 _ = RowExpression.Bind(table, text, isCondition: false);
+            return null;
+        }
+        catch (SqlException error)
+        {
+            return error;
         }
     }
 

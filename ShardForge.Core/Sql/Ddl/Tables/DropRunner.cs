@@ -200,7 +200,7 @@ internal sealed class DropRunner(DdlContext context)
         bool isNeeded = !index.IsUnique && current.ForeignKeys.Any(key => ForeignKeyLink.FindIndex(current, key.Columns) is not null
             && ForeignKeyLink.FindIndex(without, key.Columns) is null);
         if (!isNeeded)
-            context.Store.DroppedKeys.Add(table.Storage.PrefixOf(index));
+            context.Store.DroppedKeys.Add(IndexLayout.PrefixOf(table, index));
         TableIndex hidden = index with { Name = "(references)", Parent = 0, Marks = IndexMarks.None };
         context.Change.Replace(
             current, isNeeded ? current with { Indexes = [.. current.Indexes.Select(other => other == index ? hidden : other)] } : without);

@@ -62,13 +62,21 @@ internal sealed class CatalogBuilder
             Defined = defined,
             Tables = With(_old.Tables, tables, id => BuildTable(id, defined.Types)),
             Views = With(_old.Views, IdsIn(SystemTables.Views), id => RowsOf(SystemTables.Views, id).Select(View.FromRow).FirstOrDefault()),
-            Rules = With(_old.Rules, IdsIn(RowRuleTable.Table),
-                id => RowsOf(RowRuleTable.Table, id).Select(RowRuleTable.FromRow).FirstOrDefault()),
             Sequences = With(_old.Sequences, IdsIn(SystemTables.Sequences),
                 id => RowsOf(SystemTables.Sequences, id).Select(row => ToSequence(row, _old.Database)).FirstOrDefault()),
         };
+
+        // A trigger or policy that was committed beside the DROP of its relation, by a transaction that had lost its lock, is left out.
+        IEnumerable<long> dropped = IdsIn(SystemTables.Tables).Concat(IdsIn(SystemTables.Views)).Where(id => !HasRelation(id));
+        contents = contents with
+        {
+            Rules = With(_old.Rules, IdsIn(RowRuleTable.Table).Concat(dropped),
+                id => HasRelation(id) ? RowsOf(RowRuleTable.Table, id).Select(RowRuleTable.FromRow).FirstOrDefault() : null),
+        };
         return contents.Relink(
             _old, tables.Union(_changed.SelectMany(static keys => keys).Select(CatalogRows.FindObjectId).OfType<long>()));
+
+        bool HasRelation(long id) => contents.Tables.ContainsKey(id) || contents.Views.ContainsKey(id);
     }
 
     private static ImmutableSortedDictionary<long, T> With<T>(
