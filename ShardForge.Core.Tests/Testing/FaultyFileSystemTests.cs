@@ -393,10 +393,7 @@ public sealed class FaultyFileSystemTests(bool overRealFiles)
         _folders.Add(root);
         _folders.Add(root + "-lost");
         FaultyFileSystem files = overRealFiles ? new(PhysicalFileSystem.Instance, root + "-lost", flushInner: false) : new();
-        files.CreateDirectory(root);
-        files.FlushDirectory(Path.GetDirectoryName(root)!);
-        if (Path.GetDirectoryName(Path.GetDirectoryName(root)) is { } above)
-            files.FlushDirectory(above);
+        DurableDirectory.Create(files, root);
         return (files, root);
     }
 }
