@@ -222,7 +222,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
             () => Storage.KeyOf(row).AsSpan().SequenceEqual(key) ? null : "row is stored under a wrong key");
         for (int i = 0; i < row.Length; i++)
         {
-            if (row[i].IsNull && table.Columns[i].IsNotNull)
+            if (row[i].IsNull && table.Columns[i] is { IsNotNull: true, IsVirtual: false })
                 Report(table.Columns[i].Name, "row violates NOT NULL", row);
         }
 

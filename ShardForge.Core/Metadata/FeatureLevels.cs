@@ -41,6 +41,12 @@ internal static class FeatureLevels
     /// <summary>Stored statistics of the key expressions of indexes.</summary>
     public const int ExpressionStatistics = Release04;
 
+    /// <summary>Generated columns that are computed when they are read.</summary>
+    public const int VirtualColumns = Release04;
+
+    /// <summary>Stored definitions that call <c>uuidv7</c>.</summary>
+    public const int UuidVersion7 = Release04;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release04;
 

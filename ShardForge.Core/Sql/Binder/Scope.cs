@@ -178,7 +178,10 @@ internal sealed class ScopeColumn(RowLayout layout, string name, SqlType type, i
     /// <summary>
     /// The slot that a scan must fill, or -1 if the column was never referenced or was pruned. Valid once the statement is planned.
     /// </summary>
-    public int FilledSlot => layout.IsUnread(UsedSlot) ? -1 : UsedSlot;
+    public int FilledSlot => layout.IsUnread(UsedSlot) || (Original ?? this).IsOnlyOfNewRow ? -1 : UsedSlot;
+
+    /// <summary>Whether an UPDATE reads this virtual column only after the change. Its old value may fail, and is left out.</summary>
+    public bool IsOnlyOfNewRow { get; set; }
 
     public int Slot => Original is not null ? StackGuard.Descend(Original).Slot : _slot >= 0 ? _slot : _slot = Allocate();
 
@@ -241,6 +244,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
 
     public IReadOnlyList<ScopeColumn> Columns { get; private set; } = columns;
 
+    /// <summary>The virtual generated columns, each with its expression over the others. Null unless they have been bound.</summary>
+    public (ScopeColumn Column, BoundExpression Value)[]? Virtual { get; set; }
+
     /// <summary>The USING columns of the joins that start with this table. <c>*</c> lists them before the table's own columns.</summary>
     public List<ScopeColumn> Leading { get; } = [];
 
@@ -260,6 +266,16 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
     {
         Columns = [.. Columns, new ScopeColumn(layout, "", value.Type, TypeModifier.None) { IsHidden = true, InnerValue = value }];
         return Columns[^1];
+    }
+
+    /// <summary>Computes the <see cref="Virtual"/> columns that are read, after a stored row has been copied to the slots.</summary>
+    public void ComputeVirtual(SqlValue[] row)
+    {
+        foreach ((ScopeColumn column, BoundExpression value) in Virtual ?? [])
+        {
+            if (column.UsedSlot >= 0)
+                row[column.UsedSlot] = value.Evaluate(row, EvaluationRun.ForConstants);
+        }
     }
 
     public IEnumerable<BoundExpression> InnerValuesAfter(int count) =>

@@ -181,6 +181,9 @@ internal sealed record Column
     /// <summary>The text of the GENERATED ALWAYS AS expression, or null for an ordinary column.</summary>
     public string? Generated { get; init; }
 
+    /// <summary>Whether the generated column is computed when it is read. Its stored value is NULL.</summary>
+    public bool IsVirtual { get; init; }
+
     public IdentityKind Identity { get; init; }
 
     /// <summary>The id of the sequence of an identity or serial column, or null.</summary>

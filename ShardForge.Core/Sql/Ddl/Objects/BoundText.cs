@@ -5,6 +5,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Ddl.Objects;
@@ -192,6 +193,8 @@ internal sealed record BoundText(string Text, IReadOnlyList<UsedObject> Objects,
         if (at > 0 && tokens[at - 1].Is("::"))
             return plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { } type
                 && (type.IsUserDefined || CatalogTypes.YieldsToUserType(name.Name)) ? Join(type.Schema, name.Name) : null;
+        if (name.Name == UuidFunctions.Version7 && tokens[at + 1].Is("("))
+            return Join(plan.FindRoutines(name) is [var preferred, ..] ? preferred.Schema : SystemRelation.PgCatalog, name.Name);
         return tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count == 0
             && plan.FindRoutines(name) is [var first, ..] ? Join(first.Schema, name.Name) : null;
     }).ToString();

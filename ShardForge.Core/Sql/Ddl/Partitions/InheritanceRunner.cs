@@ -24,7 +24,8 @@ internal sealed class InheritanceRunner(DdlContext context)
     {
         Column other = parent.Columns[parent.FindColumn(column.Name)];
         RequireSameType(column, other, $"{NameOfType(column)} versus {NameOfType(other)}");
-        if ((column.Generated is null) != (other.Generated is null) || column.Settings.Storage != other.Settings.Storage)
+        if ((column.Generated is null, column.IsVirtual) != (other.Generated is null, other.IsVirtual)
+            || column.Settings.Storage != other.Settings.Storage)
             throw new SqlException(SqlState.DatatypeMismatch, $"inherited column \"{column.Name}\" has a generation or storage conflict");
         if (ValueOf(earlier, column) is { } first && ValueOf(parent, other) is { } second && first != second && !child.Columns.Any(
             own => own.Name == column.Name && own.Constraints.Any(static each => each is DefaultConstraint or GeneratedConstraint)))

@@ -135,6 +135,8 @@ internal sealed class PartitionAttachment(DdlContext context)
                 { IsNotNull: false } when column.IsNotNull => $"column \"{column.Name}\" in child table must be marked NOT NULL",
                 var own when own.Generated is null != column.Generated is null =>
                     $"column \"{column.Name}\" in child table must {(own.Generated is null ? "" : "not ")}be a generated column",
+                var own when own.IsVirtual != column.IsVirtual =>
+                    $"column \"{column.Name}\" inherits from generated column of different kind",
                 _ => null,
             };
             if (fault is not null)

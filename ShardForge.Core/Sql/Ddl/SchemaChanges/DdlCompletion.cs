@@ -6,7 +6,11 @@ using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -24,7 +28,10 @@ internal static class DdlCompletion
                 .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
         }
 
+        foreach (Table table in change.Tables)
+            VirtualColumnRules.Require(table);
         await NewerExpressions.RequireLevelAsync(context, change.Tables).ConfigureAwait(false);
+        await RequireLevelOfVersion18Async(context).ConfigureAwait(false);
         if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary))))
             await context.RequireNewestLevelAsync("Deferrable primary keys").ConfigureAwait(false);
         if (change.HasRowTypes || change.UsedObjects.Any(
@@ -69,6 +76,40 @@ internal static class DdlCompletion
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         if (work.Session.Transaction.Status != TransactionStatus.Idle)
             work.Job.Filled = null;
+    }
+
+    /// <summary>Raises the feature level for what comes from PostgreSQL 18.</summary>
+    private static async ValueTask RequireLevelOfVersion18Async(DdlContext context)
+    {
+        ClusterFeatures features = context.Store.Client.Context.Features;
+        if (context.Change.Tables.Any(static table => table.Columns.Any(static column => column.IsVirtual)))
+            await features.RequireAsync(FeatureLevels.VirtualColumns, context.Cancellation, "Virtual columns").ConfigureAwait(false);
+        if (features.IsAgreed(FeatureLevels.UuidVersion7))
+            return;
+
+        // A routine's body is stored as it was written, so there the name may mean a function of the user's.
+        bool hasOwn = context.Catalog.Defined.Routines.Values.Any(static routine => routine.Name == UuidFunctions.Version7);
+        if (context.Change.Texts.Exists(text => CallsBuiltIn(text, UuidFunctions.Version7, isHidden: false))
+            || context.Change.Bodies.Exists(text => CallsBuiltIn(text, UuidFunctions.Version7, hasOwn)))
+        {
+            await features.RequireAsync(FeatureLevels.UuidVersion7, context.Cancellation, "Stored calls of uuidv7").ConfigureAwait(false);
+        }
+    }
+
+    private static bool CallsBuiltIn(string text, string name, bool isHidden)
+    {
+        try
+        {
+            List<Token> tokens = text.Contains(name, StringComparison.OrdinalIgnoreCase) ? Lexer.Read(text, null, out _) : [];
+            return Enumerable.Range(0, Math.Max(tokens.Count - 1, 0)).Any(at => TokenReader.IsName(tokens[at]) && tokens[at].Text == name
+                && tokens[at + 1].Is("(")
+                && (at > 1 && tokens[at - 1].Is(".") ? tokens[at - 2].Text == SystemRelation.PgCatalog : !isHidden));
+        }
+        catch (SqlException)
+        {
+            // A body that was not checked may be invalid, and then no node can run it.
+            return false;
+        }
     }
 
     /// <summary>Fails the commit if a transaction that has lost its lock references a row of the old storage from now on.</summary>

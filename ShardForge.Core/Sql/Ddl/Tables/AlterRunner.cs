@@ -179,6 +179,14 @@ internal sealed class AlterRunner(DdlContext context)
     private Table DropGenerated(Table table, DropExpression drop)
     {
         int ordinal = Find(table, drop.Column, drop.Position);
+        if (table.Columns[ordinal].IsVirtual)
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "ALTER TABLE / DROP EXPRESSION is not supported for virtual columns")
+            {
+                Detail = $"Column \"{drop.Column}\" of relation \"{table.Name}\" is a virtual generated column.",
+            };
+        }
+
         if (table.Columns[ordinal].Generated is null && !drop.IfExists)
         {
             throw new SqlException(SqlState.NotInRequiredState,
@@ -256,7 +264,9 @@ internal sealed class AlterRunner(DdlContext context)
         {
             IsRepeatable = !differs,
         };
-        changed = column.Generated is not null || differs
+        if (column.IsVirtual)
+            TableBuilder.Verify(context, changed);
+        changed = column is { Generated: not null, IsVirtual: false } || differs
             ? await _change.RebuildAsync(table, IndexReadiness.AfterRewrite(changed), rewrite).ConfigureAwait(false)
             : column is { IsNotNull: true, Missing: null }
             ? await RebuildAsync(table, changed).ConfigureAwait(false) : Replace(table, changed);

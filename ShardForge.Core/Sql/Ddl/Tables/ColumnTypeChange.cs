@@ -27,6 +27,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         ScopeTable names = new(table.Name, [.. table.Columns.Select(
             each => new ScopeColumn(plan.Layout, each.Name, each.DeclaredType, each.Modifier) { IsHidden = each.IsHidden })]);
         Scope scope = new(outer: null) { Tables = { names } };
+        VirtualColumns.Bind(plan, table, names);
         Column[] columns = [.. table.Columns];
         Dictionary<int, BoundExpression> values = [];
         bool keepsRows = true, rewritesInPostgres = false;
@@ -109,6 +110,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
                     shown[slot] = row[i];
             }
 
+            names.ComputeVirtual(shown);
             if (calls is not null)
                 shown = (await calls.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0];
             foreach ((int ordinal, BoundExpression value) in values)

@@ -130,6 +130,7 @@ internal sealed class TableBuilder
         foreach (Column column in table.Columns)
             changes.BindDefault(column);
         RequirePlainSources(table);
+        VirtualColumnRules.Require(table);
         ScopeTable names = new(table.Name,
             [.. table.Columns.Select(column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier))]);
         changes.BindRules(table, names);
@@ -206,7 +207,9 @@ internal sealed class TableBuilder
         Column inherited = _columns[ordinal];
         _context.Notice($"merging column \"{column.Name}\" with inherited definition");
         InheritanceRunner.RequireSameType(inherited, column);
-        if (inherited.Generated is null ? column.Generated is not null : column.Default is not null || column.SequenceId is not null)
+        if (inherited.Generated is null ? column.Generated is not null
+            : column.Default is not null || column.SequenceId is not null
+                || (column.Generated is not null && column.IsVirtual != inherited.IsVirtual))
             throw new SqlException(SqlState.InvalidColumnDefinition, $"column \"{column.Name}\" must be generated as its parent's is");
         hasDefault |= column.Default is not null || column.SequenceId is not null;
         _columns[ordinal] = column with
@@ -215,6 +218,7 @@ internal sealed class TableBuilder
             Default = hasDefault ? column.Default : inherited.Default,
             SequenceId = hasDefault ? column.SequenceId : inherited.SequenceId,
             Generated = column.Generated ?? inherited.Generated,
+            IsVirtual = inherited.IsVirtual,
             Settings = column.Settings == ColumnSettings.None ? inherited.Settings : column.Settings,
         };
     }
@@ -244,6 +248,7 @@ internal sealed class TableBuilder
                 },
                 Default = like.Including.Contains("defaults") ? column.Default : null,
                 Generated = like.Including.Contains("generated") ? column.Generated : null,
+                IsVirtual = like.Including.Contains("generated") && column.IsVirtual,
                 Identity = isIdentity ? column.Identity : IdentityKind.None,
                 SequenceId = isIdentity ? CopySequence(column, ids[column.Id])
                     : column.Identity == IdentityKind.None && like.Including.Contains("defaults") ? column.SequenceId : null,
@@ -368,7 +373,7 @@ internal sealed class TableBuilder
                     };
                     break;
                 case GeneratedConstraint generated:
-                    column = column with { Generated = ExpressionText.Write(generated.Value) };
+                    column = column with { Generated = ExpressionText.Write(generated.Value), IsVirtual = generated.IsVirtual };
                     break;
             }
         }

@@ -29,6 +29,7 @@ internal sealed class TableChange(DdlContext context)
     /// </summary>
     public async ValueTask<Table> RebuildAsync(Table old, Table table, RowRewrite? rewrite = null)
     {
+        VirtualColumnRules.Require(table);
         foreach (TableIndex index in table.Indexes)
             IndexBuilder.Verify(table, index);
         await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);

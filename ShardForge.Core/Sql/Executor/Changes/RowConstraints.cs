@@ -36,6 +36,8 @@ internal sealed class RowConstraints(
             if (names.Columns[i].UsedSlot is >= 0 and int slot)
                 target[slot] = values[i];
         }
+
+        names.ComputeVirtual(target);
     }
 
     public void SetXmin(uint transaction, SqlValue[] target)
@@ -54,7 +56,8 @@ internal sealed class RowConstraints(
         SetXmin(run.TransactionId, shown);
         for (int i = 0; i < values.Length; i++)
         {
-            if (values[i].IsNull && table.Columns[i].IsNotNull)
+            if (values[i].IsNull && table.Columns[i] is { IsNotNull: true } column
+                && (!column.IsVirtual || shown[names.Columns[i].UsedSlot].IsNull))
             {
                 throw new SqlException(
                     SqlState.NotNullViolation,
@@ -99,7 +102,8 @@ internal sealed class RowConstraints(
     {
         IEnumerable<string> shown = values.Select((value, i) => (value, column: table.Columns[i]))
             .Where(static each => !each.column.IsHidden)
-            .Select(each => each.value.IsNull ? "null" : each.column.Type.Format.Format(each.value, run.Context));
+            .Select(each => each.column.IsVirtual ? "virtual"
+                : each.value.IsNull ? "null" : each.column.Type.Format.Format(each.value, run.Context));
         return $"Failing row contains ({string.Join(", ", shown)}).";
     }
 }

@@ -34,6 +34,7 @@ internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, i
                 row[slot] = columns[i];
         }
 
+        Names.ComputeVirtual(row);
         if (Names.TransactionSlot is >= 0 and int xmin)
             row[xmin] = SqlValue.From((long)new RowReader(value).Transaction);
         (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key), SqlValue.From(value));

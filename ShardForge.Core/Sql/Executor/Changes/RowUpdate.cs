@@ -118,5 +118,7 @@ internal sealed record ConflictAction(IReadOnlyList<TableIndex>? Indexes, ScopeT
             if (Excluded!.Columns[i].UsedSlot is >= 0 and int slot)
                 shown[slot] = row[i];
         }
+
+        Excluded!.ComputeVirtual(shown);
     }
 }

@@ -29,7 +29,7 @@ internal sealed class RewriteReport(DdlOutcome outcome)
                 yield return (Oids.Of(id), reason);
 
             bool IsFilled(Column column) => column is { IsHidden: false } && (HasConstraints(column.DeclaredType)
-                || column is { Generated: not null } or { SequenceId: not null }
+                || column is { Generated: not null, IsVirtual: false } or { SequenceId: not null }
                 || (column is { Default: not null, Missing: null } && old.StorageId != table.StorageId));
         }
     }

@@ -54,6 +54,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         {
             RelationOid = target.Item.Names.RelationOid,
         };
+        VirtualColumns.Bind(plan, table, excluded);
         Scope both = new(scope.Outer);
         both.Tables.AddRange([target.Names, target.Rename(excluded)]);
         BoundExpression?[] assigned = new ModifyPlanner(plan).BindAssignments(target, clause.Assignments, both);

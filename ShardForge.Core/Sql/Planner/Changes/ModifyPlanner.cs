@@ -38,6 +38,8 @@ internal sealed class ModifyPlanner(PlanContext plan)
         PlanNode source = PlanSource(named, items, update.Where, conditions, scope);
         int inferred = plan.Parameters.InferredCount;
         BoundExpression?[] values = BindAssignments(named, update.Assignments, scope);
+        foreach ((Column column, ScopeColumn read) in target.Table.Columns.Zip(target.Names.Columns))
+            read.IsOnlyOfNewRow = column.IsVirtual && read.UsedSlot < 0;
         named.RequireStoredColumns();
         if (named.HasTriggersInstead)
             return PlanInstead(named, TriggerType.Update, SubqueryBinder.Apply(source, scope), values, update.Returning, scope);
@@ -289,8 +291,12 @@ internal sealed class ModifyPlanner(PlanContext plan)
                 Original = names.Columns[i],
                 IsHidden = column.IsHidden,
             })]));
+        VirtualColumns.Bind(plan, table, names);
+        foreach ((int ordinal, _) in table.Columns.Index().Where(static each => each.Item is { IsVirtual: true, IsNotNull: true }))
+            _ = names.Columns[ordinal].Slot;
         (int Index, BoundExpression Value)[] written = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
-            .Select(each => (each.Index, plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope)))];
+            .Select(each => (each.Index, each.Item.IsVirtual ? new ConstantValue(each.Item.Type, SqlValue.Null)
+                : plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope)))];
         (int, BoundExpression)[] generated =
             Array.ConvertAll(written, each => (each.Index, BindStored(table.Columns[each.Index], each.Value, position: 0)));
         if (scope.Subqueries.Count > 0)

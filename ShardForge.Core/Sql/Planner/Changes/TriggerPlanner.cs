@@ -71,6 +71,8 @@ internal sealed class TriggerPlanner(PlanContext plan)
             return null;
         Scope scope = RuleBinder.CreateScope(plan, relation, alias: "");
         BoundExpression value = plan.BindStoredText(() => RuleBinder.Bind(plan, relation, when, scope));
+        if (relation.Table is { } table)
+            scope.Tables.ForEach(row => VirtualColumns.Bind(plan, table, row));
         return new TriggerCondition(value, scope.Subqueries, scope.Tables[0], scope.Tables[1]);
     }
 

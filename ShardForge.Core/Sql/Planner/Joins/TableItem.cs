@@ -78,7 +78,8 @@ internal sealed class TableItem(Table table, ScopeTable names) : JoinItem
 
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
         Barriers.Count > 0 ? SecuredScan.Plan(plan, this, conditions, goal)
-            : Partitions?.Plan(conditions, goal) ?? new AccessPlanner(plan, this).Choose(conditions, goal.Order);
+            : Partitions?.Plan(conditions, goal) ?? (Table.Columns.Any(static column => column.IsVirtual)
+            ? VirtualColumns.Plan(plan, this, conditions, goal) : new AccessPlanner(plan, this).Choose(conditions, goal.Order));
 
     /// <summary>
     /// Estimates the row count as at least 10, because a table that was nearly empty a moment ago is probably being filled.

@@ -5,6 +5,7 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Collating;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Routines;
@@ -74,7 +75,9 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         IReadOnlyList<string> path = plan.SchemasOf(call.Name);
         string[] earlier = path.Contains("pg_catalog") ? [.. path.TakeWhile(static schema => schema != "pg_catalog")] : [];
         List<SqlFunction> visible = [];
-        Show(candidates.Where(candidate => earlier.Contains(candidate.Routine.Schema)));
+
+        // Many applications defined uuidv7 themselves before it was built in, and keep calling their own.
+        Show(candidates.Where(candidate => earlier.Contains(candidate.Routine.Schema) || call.Name.Name == UuidFunctions.Version7));
         visible.AddRange([.. builtIn.Where(IsNotHidden)]);
         Show(candidates);
 

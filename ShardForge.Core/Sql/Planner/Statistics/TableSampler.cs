@@ -163,7 +163,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         Dictionary<int, ColumnStatistics> columns = [];
         foreach ((int ordinal, Column column) in table.Columns.Index())
         {
-            if (column.IsHidden || rows.Count == 0)
+            if (column.IsHidden || column.IsVirtual || rows.Count == 0)
                 continue;
             List<SqlValue> values = rows.ConvertAll(row => row[ordinal]);
             columns[column.Id] = isUniform

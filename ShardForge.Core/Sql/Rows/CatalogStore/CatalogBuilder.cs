@@ -291,6 +291,7 @@ internal sealed class CatalogBuilder
         Settings = SettingCells.ToSettings(row[13]),
         IsInherited = row[15].Boolean,
         Dimensions = (int)row[16].Integer,
+        IsVirtual = row[17].Boolean,
     };
 
     private static TableIndex ToIndex(SqlValue[] row)

@@ -68,7 +68,7 @@ internal static class CatalogRows
                 Text(column.Generated),
                 SettingCells.Of(column.Settings),
                 Collation.Store(column.DeclaredType.OwnCollation), SqlValue.From(column.IsInherited),
-                SqlValue.From((long)column.Dimensions));
+                SqlValue.From((long)column.Dimensions), column.IsVirtual ? SqlValue.From(true) : SqlValue.Null);
         }
 
         foreach (TableIndex index in table.Indexes)

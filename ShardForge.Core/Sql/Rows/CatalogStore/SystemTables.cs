@@ -56,7 +56,7 @@ internal static class SystemTables
         ("type", SqlTypes.Oid), ("modifier", SqlTypes.Int4), ("is_not_null", SqlTypes.Boolean), ("is_hidden", SqlTypes.Boolean),
         ("identity", SqlTypes.Int2), ("default", SqlTypes.Text), ("missing", SqlTypes.Text), ("sequence", SqlTypes.Int8),
         ("generated", SqlTypes.Text), ("settings", SettingCells.SettingsType), ("collation", SqlTypes.Text),
-        ("is_inherited", SqlTypes.Boolean), ("dimensions", SqlTypes.Int4));
+        ("is_inherited", SqlTypes.Boolean), ("dimensions", SqlTypes.Int4), ("is_virtual", SqlTypes.Boolean));
 
     public static readonly Table Indexes = Define(
         5, "indexes", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("is_unique", SqlTypes.Boolean),

@@ -68,8 +68,10 @@ internal sealed class ConstraintParser(Grammar grammar)
         _tokens.Expect(")");
         if (!isAlways)
             throw new SqlException(SqlState.SyntaxError, "for a generated column, GENERATED ALWAYS must be specified", position);
-        _tokens.Expect("stored");
-        return new GeneratedConstraint(position, name, value);
+        bool isVirtual = !_tokens.Accept("stored");
+        if (isVirtual && _tokens.Current is { Kind: TokenKind.Identifier, Text: "virtual" })
+            _tokens.Take();
+        return new GeneratedConstraint(position, name, value, isVirtual);
     }
 
     /// <summary>Parses ALWAYS (true) or BY DEFAULT (false).</summary>

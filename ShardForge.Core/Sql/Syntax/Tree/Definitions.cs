@@ -191,7 +191,7 @@ internal sealed record IdentityConstraint(int Position, string? Name, bool IsAlw
     : Constraint(Position, Name);
 
 /// <summary>GENERATED ALWAYS AS (…) STORED.</summary>
-internal sealed record GeneratedConstraint(int Position, string? Name, Expression Value) : Constraint(Position, Name);
+internal sealed record GeneratedConstraint(int Position, string? Name, Expression Value, bool IsVirtual) : Constraint(Position, Name);
 
 internal sealed record CreateIndex(int Position, string? Name, ObjectName Table, IReadOnlyList<IndexItem> Items) : Statement(Position)
 {

@@ -27,6 +27,7 @@ internal sealed class FunctionCatalog
         MoneyFunctions.AddTo(this);
         TextFunctions.AddTo(this);
         ByteFunctions.AddTo(this);
+        UuidFunctions.AddTo(this);
         HashFunctions.AddTo(this);
         BitStrings.AddTo(this);
         PatternFunctions.AddTo(this);

@@ -30,6 +30,9 @@ internal sealed record TriggerCondition(BoundExpression Value, IReadOnlyList<Sub
             if (names.Columns[i].UsedSlot is >= 0 and int slot)
                 slots[slot] = values[i];
         }
+
+        if (values is not null)
+            names.ComputeVirtual(slots);
     }
 }
 
