@@ -51,7 +51,8 @@ internal sealed class SubqueryScanNode(PlanNode input, IReadOnlyList<BoundExpres
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
         (_isSteady ??= PureExpressions.AreStable(Used))
-            ? input.ReadThroughAsync(new ProjectStage(Used, Slots, IsMerged ? null : seed, stage), run, seed) : base.RunThroughAsync(stage, run, seed);
+            ? input.ReadThroughAsync(new ProjectStage(Used, Slots, IsMerged ? null : seed, stage), run, seed)
+            : base.RunThroughAsync(stage, run, seed);
 }
 
 /// <summary>Concatenates its inputs, as UNION ALL does. All inputs store their values in the same slots.</summary>

@@ -38,7 +38,7 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
 
     private JoinItem? OwnerOf(SlotValue column) => items.FirstOrDefault(item => item.Owns(column.Slot));
 
-    /// <summary>Returns whether the estimate of a condition rests on its values, as opposed to values that change from row to row.</summary>
+    /// <summary>Returns whether the estimate of a condition rests on its values, which it cannot if they change with each row.</summary>
     public bool KnowsValuesOf(BoundExpression condition) => condition switch
     {
         LogicValue => condition.Operands.All(KnowsValuesOf),
@@ -144,7 +144,8 @@ internal sealed class Selectivity(PlanContext plan, IReadOnlyList<JoinItem> item
     private double OfRange(List<Comparison> bounds)
     {
         ColumnEstimate? column = Describe(bounds[0].Column);
-        Comparison[] known = column is null ? [] : [.. bounds.Where(bound => ValueSelectivity.CanEstimate(plan.Values, column, bound.Value))];
+        Comparison[] known =
+            column is null ? [] : [.. bounds.Where(bound => ValueSelectivity.CanEstimate(plan.Values, column, bound.Value))];
         double? measured = known.Length == 0 ? null : ValueSelectivity.OfRange(plan.Values, column!, known);
         Comparison[] others = [.. measured is null ? bounds : bounds.Except(known)];
         if (bounds.Exists(bound => bound.Symbol[0] != bounds[0].Symbol[0]))

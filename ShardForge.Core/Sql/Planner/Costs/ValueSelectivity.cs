@@ -69,7 +69,7 @@ internal static class ValueSelectivity
         }
     }
 
-    /// <summary>Estimates a match with a pattern by the range of its fixed prefix, or as <paramref name="otherwise"/> without one.</summary>
+    /// <summary>Estimates a pattern by the range of its fixed prefix, or as <paramref name="otherwise"/> without one.</summary>
     public static double? OfPattern(KnownValues known, ColumnEstimate column, Comparison match, double otherwise)
     {
         if (column.Statistics is not { Distribution.IsEmpty: false } statistics || !KeyTypes.IsText(statistics.Type)

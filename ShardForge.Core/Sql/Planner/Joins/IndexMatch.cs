@@ -128,7 +128,8 @@ internal sealed class IndexMatch(TableItem item, TableIndex index, KnownValues? 
         }
 
         return (AsComparison(wanted) ?? AsFlag(wanted)) is var (same, need, limit) && symbol is "=" or "<>" or "<" or "<=" or ">" or ">="
-            && KeyTypes.HaveSameKeys(type, limit.Type) && type.Format.HasOrder && IsSame(same, column) ? Compare(symbol, need, limit) : null;
+            && KeyTypes.HaveSameKeys(type, limit.Type) && type.Format.HasOrder && IsSame(same, column)
+            ? Compare(symbol, need, limit) : null;
     }
 
     private static (BoundExpression Value, string Symbol, ConstantValue Limit)? AsFlag(BoundExpression condition) =>

@@ -173,7 +173,8 @@ internal sealed class IndexPath
         return isReverse ?? false;
     }
 
-    private static IEnumerable<(IndexMatch Match, int At)> ColumnsOf(IndexMatch match) => match.Layout.Columns.Select((_, at) => (match, at));
+    private static IEnumerable<(IndexMatch Match, int At)> ColumnsOf(IndexMatch match) =>
+        match.Layout.Columns.Select((_, at) => (match, at));
 
     private static bool IsKey((IndexMatch Match, int At) column, SortKey key) => column.Match.IsColumn(column.At, key.Value)
         && KeyTypes.HaveSameKeys(column.Match.Layout.Columns[column.At].Type, key.Value.Type);

@@ -96,7 +96,7 @@ internal sealed class Distribution
         return first;
     }
 
-    /// <summary>Returns how far into its bucket a value lies, from 0 to 1. The values of a bucket are assumed to be spread evenly.</summary>
+    /// <summary>Returns how far into its bucket a value lies, from 0 to 1. Its values are assumed to be spread evenly.</summary>
     private double PositionIn(SqlValue low, SqlValue high, SqlValue value)
     {
         double? position = _format is TextFormat ? PositionIn(low.Text, high.Text, value.Text)
