@@ -76,6 +76,39 @@ internal sealed class AbandonedWriteTests
     }
 
     [Test]
+    public async Task R115_Writes_that_wait_for_an_abandoned_transaction_share_one_marker()
+    {
+        await using SplitShard world = await OpenAsync();
+        using CancellationTokenSource caller = new();
+        TaskCompletionSource released = new();
+        int markers = 0;
+        world.OnRequest = async call =>
+        {
+            if (call.Request is WriteRequest { Step: WriteStep.Mark })
+            {
+                Interlocked.Increment(ref markers);
+                await released.Task;
+            }
+            else if (call.Request is WriteRequest { Start: not null })
+            {
+                await caller.CancelAsync();
+                throw new OperationCanceledException(caller.Token);
+            }
+        };
+        WriteRequest commit = Write(world, s_key, "old") with { Start = await world.Context.Timestamps.NextAsync(CancellationToken.None) };
+        await Assert.ThatAsync(() => SendAsync(world, commit, caller.Token), Throws.InstanceOf<OperationCanceledException>());
+
+        using Deadline deadline = new(s_limit, TimeProvider.System, CancellationToken.None);
+        Task rangeDelete = world.Context.Router.Abandoned.SettleAsync(KeyRange.All, deadline);
+        Task[] later = [.. Enumerable.Range(0, 20).Select(_ => SendAsync(world, Write(world, s_key, "new"), CancellationToken.None))];
+        Assert.That(rangeDelete.IsCompleted, Is.False);
+        released.SetResult();
+        await Task.WhenAll([rangeDelete, .. later]);
+
+        Assert.That(markers, Is.EqualTo(1));
+    }
+
+    [Test]
     public async Task R114_A_put_that_has_waited_for_a_lock_is_returned_to_its_sender_if_the_holder_wrote_the_key()
     {
         await using SplitShard world = await SplitShard.OpenAsync(options => options with { PessimisticLockWait = s_limit });

@@ -21,7 +21,8 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     private const int KeyTriesMax = 500_000, MoveTriesMax = 5, CallerLengthMax = 100;
 
-    private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_look = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_look = TimeSpan.FromMilliseconds(50),
+        s_moveLimit = TimeSpan.FromMinutes(1);
 
     public async Task<ClusterOverview> GetStatusAsync(CancellationToken cancellationToken = default)
     {
@@ -301,6 +302,12 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
                 return true;
             if (!isWanted && Stopwatch.GetElapsedTime(begun) > s_askLimit)
                 return false;
+            if (Stopwatch.GetElapsedTime(begun) > s_moveLimit)
+            {
+                throw new ShardUnavailableException(
+                    $"Node {nodeId} is now the preferred leader of shard {shard.Value}, but has not taken over within a minute. It will "
+                    + "once it has caught up and its links have been sound for a while. `shardforge status` names a link that is down.");
+            }
         }
     }
 

@@ -5,24 +5,26 @@ using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Routing;
 
-/// <summary>The blind writes that this node has given up while a request of theirs may still be on its way to a leader (R115).</summary>
+/// <summary>The writes that this node has given up while a request of theirs may still be on its way to a leader (R115).</summary>
 /// <remarks>
 /// put(k, 1) is held up in the network, and its caller times out. put(k, 2) takes another way and is acknowledged. If the first request
 /// arrived now, it would overwrite the second. So this node first writes an abort marker for the abandoned write (R17), which either finds
-/// that it has happened or refuses it for good. That is tried once in the background, and otherwise by the next write of the key.
-/// Thread-safe.
+/// that it has happened or refuses it for good. That is tried once in the background, and again for as long as later writes of
+/// the key wait for it. Thread-safe.
 /// </remarks>
 internal sealed class AbandonedWrites(Router router)
 {
-    /// <summary>With more abandoned keys than this, each new write first settles the oldest abandoned write.</summary>
+    /// <summary>With more abandoned keys than this, each new write first settles the oldest abandoned write of its shard.</summary>
     private const int KeysMax = 65_536;
 
     // A link that delivers nothing is closed after seconds, so only a paused process could hold a request this long.
-    private static readonly TimeSpan s_kept = TimeSpan.FromMinutes(10), s_backgroundLimit = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan s_kept = TimeSpan.FromMinutes(10), s_attemptLimit = TimeSpan.FromSeconds(5),
+        s_pause = TimeSpan.FromMilliseconds(20);
 
     private readonly Lock _gate = new();
     private readonly LinkedList<Abandoned> _byAge = [];
     private readonly Dictionary<ulong, List<Abandoned>> _byKeyHash = [];
+    private readonly Dictionary<ShardId, int> _countByShard = [];
     private volatile bool _hasAny;
 
     public bool IsEmpty => !_hasAny;
@@ -41,10 +43,11 @@ internal sealed class AbandonedWrites(Router router)
     /// <summary>Records a write before its caller is told that it has failed.</summary>
     public void Add(WriteRequest write, CancellationToken stopping)
     {
-        Abandoned abandoned = new(MarkerOf(write), Array.ConvertAll(write.Writes, static each => each.KeyArray()));
+        Abandoned abandoned = new(MarkerOf(write), Array.ConvertAll(write.Writes, static each => each.KeyArray()), ShardOf(write), stopping);
         lock (_gate)
         {
             _byAge.AddLast(abandoned.Place);
+            _countByShard[abandoned.Shard] = _countByShard.GetValueOrDefault(abandoned.Shard) + 1;
             foreach (byte[] key in abandoned.Keys)
             {
                 ulong hash = KeyComparer.Hash(key);
@@ -54,9 +57,8 @@ internal sealed class AbandonedWrites(Router router)
             }
 
             _hasAny = true;
+            abandoned.Attempt = TrySettleAsync(abandoned, TimeSpan.Zero);
         }
-
-        _ = SettleInBackgroundAsync(abandoned, stopping);         // ends with its deadline or the node, and never fails
     }
 
     /// <summary>Completes when no abandoned write can still change a key of a later write.</summary>
@@ -67,8 +69,10 @@ internal sealed class AbandonedWrites(Router router)
         lock (_gate)
         {
             ForgetOldLocked();
-            if (_byKeyHash.Count > KeysMax)
-                earlier.Add(_byAge.First!.Value);
+
+            // Only its own shard may hold a write back, or one shard without a majority would stop all others.
+            if (_byKeyHash.Count > KeysMax && ShardOf(later) is var shard && _countByShard.ContainsKey(shard))
+                earlier.Add(_byAge.First(each => each.Shard == shard));
             foreach (KeyWrite write in later.Writes)
             {
                 if (_byKeyHash.TryGetValue(KeyComparer.Hash(write.Key.Span), out List<Abandoned>? onKey))
@@ -93,35 +97,55 @@ internal sealed class AbandonedWrites(Router router)
         return SettleAllAsync(all.Where(each => Array.Exists(each.Keys, key => range.ContainsOfNamespace(key))), deadline);
     }
 
-    private Task SettleAllAsync(IEnumerable<Abandoned> earlier, Deadline deadline) =>
-        Task.WhenAll(earlier.Select(each => SettleAsync(each, deadline)));
+    private ShardId ShardOf(WriteRequest write) =>
+        write.Writes is [var first, ..] ? router.Maps.Current?.Find(first.Key.Span).Shard ?? default : default;
 
-    private async Task SettleInBackgroundAsync(Abandoned abandoned, CancellationToken stopping)
+    // All writes that wait for an abandoned one share its attempt, or 500 retries of one key would send 250,000 markers.
+    private async Task SettleAllAsync(IEnumerable<Abandoned> earlier, Deadline deadline)
     {
-        RoundTripCounter.Leave();
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        using Deadline deadline = new(s_backgroundLimit, TimeProvider.System, CancellationToken.None, stopping);
-        Task settling = SettleAsync(abandoned, deadline);
-        await settling.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        _ = settling.Exception;
+        List<Abandoned> left = [.. earlier];
+        while (left.Count > 0)
+        {
+            Task[] attempts;
+            lock (_gate)
+            {
+                left.RemoveAll(static each => each.Place.List is null);
+                attempts = [.. left.Select(each => each.Attempt.IsCompleted ? each.Attempt = TrySettleAsync(each, s_pause) : each.Attempt)];
+            }
+
+            try
+            {
+                await Task.WhenAll(attempts).WaitAsync(deadline.Token).ConfigureAwait(false);
+                deadline.ThrowIfOwnerStopped("Nothing was written.");
+            }
+            catch (OperationCanceledException error)
+            {
+                deadline.ThrowUnlessOutOfTime(error, "Nothing was written.");
+                throw new ShardUnavailableException(
+                    $"An earlier write of key {ByteOrder.Show(left[0].Keys[0])} was given up, and no leader has confirmed that it cannot "
+                    + $"overwrite this one.{router.Problems} Nothing was written.", error);
+            }
+        }
     }
 
-    private async Task SettleAsync(Abandoned abandoned, Deadline deadline)
+    /// <summary>Tries to write the marker. It starts on another thread, ends with its limit or the node, and never fails.</summary>
+    private async Task TrySettleAsync(Abandoned abandoned, TimeSpan pause)
     {
+        RoundTripCounter.Leave();
+        await Task.Delay(pause, abandoned.Stopping)
+            .ConfigureAwait(ConfigureAwaitOptions.ForceYielding | ConfigureAwaitOptions.SuppressThrowing);
+        using Deadline deadline = new(s_attemptLimit, TimeProvider.System, CancellationToken.None, abandoned.Stopping);
         try
         {
             await router.MarkAsync(abandoned.Marker, deadline).ConfigureAwait(false);
         }
-        catch (OutcomeUnknownException error) when (!error.IsForgotten)
-        {
-            deadline.ThrowIfOwnerStopped();
-            throw new ShardUnavailableException(
-                $"An earlier write of key {ByteOrder.Show(abandoned.Keys[0])} was given up, and no leader has confirmed that it cannot "
-                + $"overwrite this one.{router.Problems} Nothing was written.", error);
-        }
-        catch (OutcomeUnknownException)
+        catch (OutcomeUnknownException error) when (error.IsForgotten)
         {
             // The write is older than the horizon, so it would be refused too (R18).
+        }
+        catch (Exception error) when (error is ShardForgeException or ObjectDisposedException or OperationCanceledException)
+        {
+            return;
         }
 
         lock (_gate)
@@ -139,6 +163,8 @@ internal sealed class AbandonedWrites(Router router)
         if (abandoned.Place.List is null)
             return;
         _byAge.Remove(abandoned.Place);
+        if (--_countByShard[abandoned.Shard] == 0)
+            _countByShard.Remove(abandoned.Shard);
         foreach (byte[] key in abandoned.Keys)
         {
             ulong hash = KeyComparer.Hash(key);
@@ -150,11 +176,18 @@ internal sealed class AbandonedWrites(Router router)
         _hasAny = _byAge.Count > 0;
     }
 
-    private sealed class Abandoned(WriteRequest marker, byte[][] keys)
+    private sealed class Abandoned(WriteRequest marker, byte[][] keys, ShardId shard, CancellationToken stopping)
     {
         public WriteRequest Marker => marker;
 
         public byte[][] Keys => keys;
+
+        public ShardId Shard => shard;
+
+        public CancellationToken Stopping => stopping;
+
+        /// <summary>The latest attempt to write the marker. It is used under the lock.</summary>
+        public Task Attempt { get; set; } = Task.CompletedTask;
 
         public long At { get; } = Stopwatch.GetTimestamp();
 

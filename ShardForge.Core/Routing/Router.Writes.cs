@@ -28,10 +28,13 @@ internal sealed partial class Router
         return await RunAsync(request, find, deadline, first: null).ConfigureAwait(false);
     }
 
-    // A transaction needs no marker: a later write of one of its keys makes it fail with a conflict (R12).
+    // A later write of one of its keys makes a transaction fail with a conflict (R12), so SQL needs no marker. A transaction on user keys
+    // does, because a range delete writes nothing for a key that is still absent.
     private void Abandon(WriteRequest write, Deadline deadline)
     {
-        if (ResumedWrite.IsBlind(write) && Locks is not null)
+        bool isOfUserKeys = write is { Packed: null, Step: WriteStep.Commit or WriteStep.Prewrite, Writes: [var first, ..] }
+            && !NamespaceKey.IsReserved(first.Key.Span);
+        if ((isOfUserKeys || ResumedWrite.IsBlind(write)) && Locks is not null)
             Abandoned.Add(write, deadline.Owner);
     }
 

@@ -110,9 +110,13 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         // An older build does not report its disk, and would hand the leadership straight back. A drained node leaves other drained nodes
         // alone, or the two would pass the shard back and forth.
         LeaderRanks ranks = LeaderRanks.Of(core.Metadata.State);
+
+        // Better links are asked of a successor only if bad links are the sole reason to leave.
+        bool needsBetterLinks = links.IsPoorlyLinked && !ranks.IsDrained(core.NodeId)
+            && replicas.FindShard(group.Shard) is not { Handle.IsSound: false };
         List<RaftMember> able = [.. members.Where(member => core.Network.IsConnected(member.NodeId) && !core.IsThisNode(member.NodeId)
             && CanLead(member.NodeId, group.Shard) && !peers.IsOlder(member.NodeId)
-            && (disk.CannotLead || (!ranks.IsDrained(member.NodeId) && (!links.IsPoorlyLinked || links.IsBetterLinked(member.NodeId)))))];
+            && (disk.CannotLead || (!ranks.IsDrained(member.NodeId) && (!needsBetterLinks || links.IsBetterLinked(member.NodeId)))))];
 
         // If the election needs this node's vote, its log must have room for it.
         return able.Count > members.Count / 2 || core.Directory.Log.HasRoom ? able : [];
