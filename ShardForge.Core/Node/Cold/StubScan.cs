@@ -1,5 +1,6 @@
 using ShardForge.Backup.Stores;
 using ShardForge.Common;
+using ShardForge.Consensus.NodeLog;
 using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Node.Cold;
@@ -20,11 +21,17 @@ internal sealed class StubScan
     /// <summary>The first error that may have hidden a stub, or null.</summary>
     public Exception? Error { get; private set; }
 
-    /// <summary>Reads the head of every SSTable. Blocks.</summary>
-    public static StubScan Of(IFileSystem files, IEnumerable<string> roots, CancellationToken cancellationToken)
+    /// <summary>Reads the head of every SSTable in the node's own folders of these disks, and none of the user's. Blocks.</summary>
+    public static StubScan Of(IFileSystem files, IEnumerable<string> disks, CancellationToken cancellationToken)
     {
         StubScan scan = new();
-        Stack<string> left = new(roots);
+        Stack<string> left = new();
+        foreach (string disk in disks)
+        {
+            scan.Try(() => NodeFiles.ListReplicas(files, disk).ToList().ForEach(left.Push));
+            scan.Try(() => NodeFiles.ListTemporaryDirectories(files, disk).ToList().ForEach(left.Push));
+        }
+
         while (left.TryPop(out string? directory))
         {
             scan.Try(() =>
