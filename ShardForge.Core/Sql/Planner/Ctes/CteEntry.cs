@@ -20,8 +20,12 @@ internal abstract class CteEntry(CommonTableExpression syntax) : ICteName
 
     public abstract DerivedItem Refer(PlanContext plan, NamedTable source);
 
-    protected DerivedItem Refer(PlanContext plan, NamedTable source, QueryPlan rows) =>
-        new FromBinder(plan).CreateDerived(rows, source.Alias?.Name ?? Syntax.Name, source.Alias);
+    protected DerivedItem Refer(PlanContext plan, NamedTable source, QueryPlan rows)
+    {
+        DerivedItem item = new FromBinder(plan).CreateDerived(rows, source.Alias?.Name ?? Syntax.Name, source.Alias);
+        item.IsShared = true;
+        return item;
+    }
 
     /// <summary>Applies the CTE's column list, as in <c>with t(a, b)</c>, to the leading columns.</summary>
     protected IReadOnlyList<OutputColumn> Rename(IReadOnlyList<OutputColumn> columns)

@@ -31,8 +31,11 @@ internal sealed class DerivedItem(QueryPlan query, ScopeTable names) : JoinItem
     public bool IsRecursion => Query.Node is WorkTableScanNode;
 
     /// <summary>The query if an enclosing one can merge it into its own join, and otherwise null.</summary>
-    public SelectSource? Flattenable =>
-        Query is { HasSideEffects: false, Source: SelectSource { CanBeFlattened: true } select } && LateralSlots.Count == 0 ? select : null;
+    public SelectSource? Flattenable => !IsShared && LateralSlots.Count == 0
+        && Query is { HasSideEffects: false, Source: SelectSource { CanBeFlattened: true } select } ? select : null;
+
+    /// <summary>Whether other items may have the same query and its slots, as the references to a CTE do.</summary>
+    public bool IsShared { get; set; }
 
     /// <summary>The expressions of the columns, in the subquery's own slots.</summary>
     public BoundExpression[] Values => [.. Query.Columns.Select(static column => column.Value)];

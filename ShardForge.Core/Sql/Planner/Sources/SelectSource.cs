@@ -253,6 +253,10 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     {
         if (whole.IsOrdered || double.IsInfinity(wanted) || IsVolatile || !output.Functions.IsEmpty || !_groupedFunctions.IsEmpty)
             return null;
+
+        // Groups and windows are sorted directly above the join, where no subquery has run yet.
+        if (new SubquerySet(queries).NeededBy([.. output.Groups?.Values ?? [], .. output.Windows.Values]).Count > 0)
+            return null;
         FastStartPlanner first = new(plan, _selectivity, goal => Join.Plan(added, goal), whole);
         return (output.IsGrouped, output.Windows.Calls, IsDistinct) switch
         {

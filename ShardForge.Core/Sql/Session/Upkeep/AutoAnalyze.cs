@@ -103,7 +103,9 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
 
         TableStatistics? before = await StoredStatistics.ReadAsync(table, engine.Client.ScanAsync, stopping).ConfigureAwait(false);
         double threshold = ChangesMin + (ChangedShare * (before?.Rows ?? 0));
-        if (changes < threshold)
+
+        // Only a first analysis may exceed the share of time. A transaction with an old snapshot asks for others again and again.
+        if (changes < threshold || (_secondsLeft <= 0 && before is { Columns.Count: > 0 }))
             return threshold;
         long now = Timestamps.ToMicroseconds(_context.TimeProvider.GetUtcNow());
         TableStatistics found = await new TableSampler(table, engine.Client.ScanAsync, stopping)
