@@ -211,6 +211,11 @@ public sealed class LostLockTests
         Assert.That(await child.RunAsync("insert into orders values (3, 2, null)").StateAsync(), Is.EqualTo("23503"));
         await node.RunAsync("insert into customers values (2, 'n', 0)");
         Assert.That(await child.RunAsync("rollback to s; commit").StateAsync(), Is.EqualTo("40001"));
+
+        // The transaction has learned that the parent exists, although it takes the child back.
+        await child.RunAsync($"{Begin}; savepoint s; insert into orders values (4, 2, null); rollback to s");
+        await node.RunAsync("delete from customers where id = 2");
+        Assert.That(await child.RunAsync("insert into orders values (5, null, null); commit").StateAsync(), Is.EqualTo("40001"));
     }
 
     private static int CountKeyLocks(ShardForgeTestCluster cluster) =>

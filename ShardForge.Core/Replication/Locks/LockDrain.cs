@@ -6,7 +6,8 @@ namespace ShardForge.Replication.Locks;
 /// </summary>
 /// <remarks>
 /// Meanwhile, transactions that hold no lock here wait for the next leader. If a lock is held for long, a transfer that is not urgent is
-/// postponed, for up to 30 seconds. None of this is needed from feature level 5, where the next leader recovers the locks (R60).
+/// postponed, for up to 30 seconds. From feature level 5 the next leader recovers the locks (R60), but only for the first
+/// lock request, because plain writes must not wait for a roll call.
 /// </remarks>
 internal sealed class LockDrain(ReplicaCore core) : ReplicaPart(core)
 {
@@ -21,7 +22,7 @@ internal sealed class LockDrain(ReplicaCore core) : ReplicaPart(core)
         if (Core.Leader is not { } leader)
             return true;
         PessimisticLockTable locks = leader.PessimisticLocks;
-        if (locks.IsEmpty || Options.LockHolders is { HaveLeases: true })
+        if (locks.IsEmpty)
             return true;
         canWait &= leader.TransferPendingFor(Options.TimeProvider) < s_patience;
         if (canWait && locks.IsHeldLongerThan(s_longHeld))

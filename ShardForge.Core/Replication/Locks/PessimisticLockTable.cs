@@ -251,6 +251,14 @@ internal sealed class PessimisticLockTable(
                 // The release may have overtaken the report.
                 if (_released.Contains((held.Transaction, KeyComparer.Instance.GetHashCode(held.Key.AsSpan()))))
                     continue;
+
+                // A node that begins a lease during the roll call answers twice.
+                if (_queues.GetValueOrDefault(held.Key)?.Exists(
+                    each => each.Owner.Id == held.Transaction && each.IsShared == held.IsShared) == true)
+                {
+                    continue;
+                }
+
                 LockOwner owner = CountInLocked(held.Transaction, held.Age, now);
                 if (!_queues.TryGetValue(held.Key, out List<QueuePosition>? queue))
                     _queues.Add(held.Key, queue = []);

@@ -187,6 +187,10 @@ internal static class ParentRows
             {
                 Keep(parent, row.Key, row.Written, run.Transaction);
                 kept.Add(parent);
+
+                // Unlike the validation of the child, this read outlasts a rollback to a savepoint.
+                if (source.ValidatesReads)
+                    run.Transaction.Transaction.KeepUnchanged(parent.Guard);
             }
             else if (!run.Transaction.Snapshot.IsZero)
             {

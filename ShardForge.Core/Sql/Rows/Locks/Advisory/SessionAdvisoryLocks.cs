@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using ShardForge.Metadata;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
@@ -21,6 +22,9 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
     // A commit with an unknown outcome, and the releases that wait for it (R104). The client does not wait for those.
     private Task _unsettled = Task.CompletedTask;
+
+    // The keys of those releases. A new request for one of them must not overtake its release.
+    private readonly HashSet<AdvisoryKey> _deferred = [];
 
     private readonly Lock _gate = new();
     private ITimer? _timeout;
@@ -55,7 +59,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         AdvisoryKey key, bool isShared, bool isOfTransaction, bool waits, CancellationToken cancellationToken)
     {
         key = key with { Database = session.Engine.Database };
-        bool isUpgrade;
+        bool isUpgrade, isDeferred;
         lock (_gate)
         {
             if (_held.TryGetValue((key, isShared), out HeldLock? again))
@@ -65,14 +69,24 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             }
 
             isUpgrade = _held.ContainsKey((key, !isShared));
+            if (_unsettled.IsCompleted)
+                _deferred.Clear();
+            isDeferred = _deferred.Contains(key);
         }
 
         // Reading this property registers the session with its node, so that an administrator can find the holder.
         _ = session.TableLocks;
-        await Task.WhenAll(Released, _unsettled).WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (isDeferred && !waits)
+            return false;
+        if (isDeferred)
+            await session.Waits.RunAsync(new SessionWait(WaitKind.Advisory), _unsettled.WaitAsync, cancellationToken).ConfigureAwait(false);
+        await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
         NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
         HeldLock held = new(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
-        using LocalLockQueues.Position? position = waits && !isUpgrade
+
+        // Older nodes do not see parked waiters, and would miss a deadlock through one.
+        bool mayPark = waits && !isUpgrade && session.Engine.Client.Context.Features.AreKnown(FeatureLevels.LockLeases);
+        using LocalLockQueues.Position? position = mayPark
             ? session.Engine.Locks.Queues.Join((key, isShared), session.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
         AdvisoryOutcome outcome = position is { IsParked: true } ? AdvisoryOutcome.Queued : await RunOrWithdrawAsync(
             held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, cancellation), cancellationToken)
@@ -319,9 +333,15 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         Task releasing = ReleaseAfterAsync(_unsettled, locks);
         session.Engine.Client.Context.Background.Track(releasing);
         if (_unsettled.IsCompleted)
+        {
             Released = Released.IsCompleted ? releasing : Task.WhenAll(Released, releasing);
+        }
         else
+        {
+            _deferred.UnionWith(locks.Select(static held => held.Key));
             KeepUntil(releasing);
+        }
+
         return releasing;
     }
 }
