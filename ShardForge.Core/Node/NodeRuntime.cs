@@ -509,6 +509,7 @@ internal sealed class NodeRuntime
             await TransferLeadershipAsync().ConfigureAwait(false);
             using CancellationTokenSource sequenceLimit = new(s_drainLimit);
             await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
+            await Transactions.LockLease!.GiveUpAsync().ConfigureAwait(false);
             _administration.SaveEvents();
         }
 

@@ -13,7 +13,7 @@ namespace ShardForge.Transactions.Locks;
 internal sealed class NodeLockLease(
     TransactionContext context, string nodeId, Func<MetadataCommand, CancellationToken, ValueTask<MetadataOutcome>> propose)
 {
-    private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(100), s_giveUpLimit = TimeSpan.FromMilliseconds(200);
 
     private readonly Lock _gate = new();
     private Task _beginning = Task.CompletedTask;
@@ -47,6 +47,22 @@ internal sealed class NodeLockLease(
     /// <exception cref="ShardUnavailableException">The metadata group did not answer in time.</exception>
     public Task EndAsync(IEnumerable<LockLease> leases) =>
         Task.WhenAll(leases.Select(lease => AskAsync(token => propose(new EndLockLeaseCommand(lease.Number), token))));
+
+    /// <summary>Ends the lease when the node stops gracefully, so that no roll call has to wait for it. Never fails.</summary>
+    public async Task GiveUpAsync()
+    {
+        if (Current is not (> 0 and ulong own) || All.Live.Count == 1)
+            return;
+        try
+        {
+            using Deadline soon = new(s_giveUpLimit, TimeProvider.System, context.Stopping);
+            await propose(new EndLockLeaseCommand(own), soon.Token).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            // The majority may have stopped already. The next roll call ends the lease.
+        }
+    }
 
     /// <summary>Returns the leases as of a moment after the call began.</summary>
     /// <exception cref="ShardUnavailableException">The oracle did not answer in time.</exception>
