@@ -47,6 +47,9 @@ internal sealed partial class MetadataReplica
         return result is { Status: ProposalStatus.Applied, Outcome: MetadataOutcome.Ok };
     }
 
+    public Task EndLeasesAsync(Term term) =>
+        Task.WhenAll(Leases.Live.Select(lease => ProposeAsync(term, new EndLockLeaseCommand(lease.Number))));
+
     private Task<ProposalResult> ProposeAsync(Term term, MetadataCommand command)
     {
         lock (_gate)

@@ -43,6 +43,9 @@ internal sealed class OracleClock(TimeProvider timeProvider)
     private long _ticks;
     private bool _hasFollowed;
 
+    /// <summary>Whether another node has led since this one started.</summary>
+    public bool HasFollowed => _hasFollowed;
+
     /// <summary>Records that another node leads, so this node's wall clock no longer defines the cluster's time.</summary>
     public void NoteOtherLeader() => _hasFollowed = true;
 

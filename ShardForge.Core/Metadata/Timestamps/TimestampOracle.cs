@@ -23,6 +23,9 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     /// <summary>How far ahead a window reaches, which is also the most that timestamps jump at a failover.</summary>
     internal const int WindowMilliseconds = 2_000;
 
+    /// <summary>The time without an oracle after which the lock leases of a restarted cluster count as left over.</summary>
+    private const int DowntimeMilliseconds = 60_000;
+
     private readonly IOracleGroup _group = group;
     private readonly Lock _gate = new();
     private readonly OracleClock _clock = new(timeProvider);
@@ -32,6 +35,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     private ulong _last;
     private ulong _windowEnd;
     private ulong _skippedForLeaseEnd;
+    private bool _isAfterDowntime;
     private Task<bool>? _extension;
 
     /// <summary>The highest timestamp that this oracle has issued or skipped, or zero before its first term.</summary>
@@ -171,6 +175,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     private void StartTermLocked(Term term)
     {
         Timestamp persisted = _group.PersistedWindow;
+        bool isFirstTerm = _term == default;
         _term = term;
         // The persisted end itself was never issued. Nothing above it is available until the next window is persisted.
         _last = Math.Max(_last, persisted.Value);
@@ -179,6 +184,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         _extension = null;
         _reports.Clear();
         _clock.Restart(persisted.IsZero ? null : persisted.Milliseconds);
+        _isAfterDowntime = isFirstTerm && !_clock.HasFollowed && _clock.Milliseconds() - persisted.Milliseconds > DowntimeMilliseconds;
     }
 
     /// <summary>Starts an extension of the window, or joins the running one. The task tells whether the window grew.</summary>
@@ -210,6 +216,10 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         bool grown = false;
         try
         {
+            // Each node would end its old lease when it begins a new one. Before the first timestamp, the skips for that (R101) vanish in
+            // the downtime, and do not put the cluster's time ahead of the wall clock.
+            if (Interlocked.Exchange(ref _isAfterDowntime, value: false))
+                await _group.EndLeasesAsync(term).ConfigureAwait(false);
             grown = await _group.PersistWindowAsync(term, end).ConfigureAwait(false);
         }
         finally
@@ -237,6 +247,9 @@ internal interface IOracleGroup
 
     /// <summary>The lock leases that this replica has applied.</summary>
     LockLeases Leases { get; }
+
+    /// <summary>Proposes the end of all lock leases in the term, and waits until that is applied here or has failed.</summary>
+    Task EndLeasesAsync(Term term);
 
     /// <summary>Whether this replica is the leader and has applied an entry of its own term (R10).</summary>
     bool TryGetServingTerm(out Term term);
