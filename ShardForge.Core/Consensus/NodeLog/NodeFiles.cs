@@ -20,6 +20,10 @@ internal static partial class NodeFiles
     public static IEnumerable<string> ListTemporaryDirectories(IFileSystem files, string directory) =>
         Matching(files.ListDirectories(Path.Combine(directory, "tmp")), TemporaryDirectory);
 
+    /// <summary>Whether a directory in <c>shards</c> or <c>tmp</c> has a name that a node gives.</summary>
+    public static bool IsOwnDirectory(string path) => Replica.IsMatch(Path.GetFileName(path))
+        || TemporaryDirectory.IsMatch(Path.GetFileName(path));
+
     public static void DeleteTemporary(IFileSystem files, string directory)
     {
         foreach (string path in ListTemporaryDirectories(files, directory))

@@ -48,9 +48,7 @@ internal static class ColdStart
             $"The store of ColdStorage has none of this node's objects, such as {orphan.Name}, which {orphan.Path} names. Give the store "
             + "that the node has used, or mount its folder. Nothing was changed.");
 
-        ColdStub? FindStub() => StubScan.Of(
-            location.Files, location.ShardFolders.Select(static shards => Path.GetDirectoryName(shards)!), cancellationToken)
-            .Named.Values.FirstOrDefault();
+        ColdStub? FindStub() => StubScan.Of(location.Files, location.ShardFolders, cancellationToken).Named.Values.FirstOrDefault();
     }
 
     /// <summary>Returns the directories that <see cref="CheckAsync"/> would create for a folder store, innermost first.</summary>

@@ -72,7 +72,7 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
         bool isWhole = AreAllOpen();
         StubScan scan = null!;
-        await BlockAsync(() => scan = StubScan.Of(core.Location.Files, Disks(), core.Stopping)).ConfigureAwait(false);
+        await BlockAsync(() => scan = StubScan.Of(core.Location.Files, Roots(), core.Stopping)).ConfigureAwait(false);
         _isPostponed = !isWhole || !AreAllOpen();
         if (scan.Named.Keys.FirstOrDefault(IsOwn) is { } named)
             objects.NoteObject(named);
@@ -132,14 +132,12 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         .All(replica => replica.Shard == ShardId.Metadata || replicas.FindShard(replica.Shard) is { Fault: null });
 
     // Each disk with replicas also has the checkpoints and snapshots that link to their files.
-    private string[] Disks() =>
+    private string[] Roots() =>
     [
         .. core.Location.ShardFolders.Concat(replicas.Shards.Select(static replica => Path.GetDirectoryName(replica.Options.Directory)!))
-            .Select(static shards => Path.GetDirectoryName(shards)!).Distinct(StringComparer.Ordinal),
+            .Distinct(StringComparer.Ordinal)
+            .SelectMany(static shards => new[] { shards, Path.Combine(Path.GetDirectoryName(shards)!, "tmp") }),
     ];
-
-    private IEnumerable<string> Roots() =>
-        Disks().SelectMany(static disk => new[] { Path.Combine(disk, "shards"), Path.Combine(disk, "tmp") });
 
     private async Task<ColdLedger> LoadAsync()
     {

@@ -21,23 +21,19 @@ internal sealed class StubScan
     /// <summary>The first error that may have hidden a stub, or null.</summary>
     public Exception? Error { get; private set; }
 
-    /// <summary>Reads the head of every SSTable in the node's own folders of these disks, and none of the user's. Blocks.</summary>
-    public static StubScan Of(IFileSystem files, IEnumerable<string> disks, CancellationToken cancellationToken)
+    /// <summary>Reads the head of every SSTable. Blocks.</summary>
+    /// <remarks>A stub counts wherever it is, but an error only outside the user's folders in <c>shards</c> and <c>tmp</c>.</remarks>
+    public static StubScan Of(IFileSystem files, IEnumerable<string> roots, CancellationToken cancellationToken)
     {
         StubScan scan = new();
-        Stack<string> left = new();
-        foreach (string disk in disks)
+        Stack<(string Path, bool IsRoot, bool IsOwn)> left = new(roots.Select(static root => (root, true, true)));
+        while (left.TryPop(out (string Path, bool IsRoot, bool IsOwn) next))
         {
-            scan.Try(() => NodeFiles.ListReplicas(files, disk).ToList().ForEach(left.Push));
-            scan.Try(() => NodeFiles.ListTemporaryDirectories(files, disk).ToList().ForEach(left.Push));
-        }
-
-        while (left.TryPop(out string? directory))
-        {
+            (string directory, Exception? before) = (next.Path, scan.Error);
             scan.Try(() =>
             {
                 foreach (string inner in files.ListDirectories(directory))
-                    left.Push(inner);
+                    left.Push((inner, false, next.IsRoot ? NodeFiles.IsOwnDirectory(inner) : next.IsOwn));
                 foreach (string path in files.ListFiles(directory).Where(ColdStore.IsTable))
                 {
                     cancellationToken.ThrowIfCancellationRequested();
@@ -50,6 +46,8 @@ internal sealed class StubScan
                     });
                 }
             });
+            if (!next.IsOwn)
+                scan.Error = before;
         }
 
         return scan;
