@@ -217,10 +217,11 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
         try
         {
             // Each node would end its old lease when it begins a new one. Before the first timestamp, the skips for that (R101) vanish in
-            // the downtime, and do not put the cluster's time ahead of the wall clock.
-            if (Interlocked.Exchange(ref _isAfterDowntime, value: false))
-                await _group.EndLeasesAsync(term).ConfigureAwait(false);
+            // the downtime, and do not put the cluster's time ahead of the wall clock. The window does not wait for that, because a next
+            // leader would continue from the time before the downtime as long as no window has been written.
+            Task ending = Interlocked.Exchange(ref _isAfterDowntime, value: false) ? _group.EndLeasesAsync(term) : Task.CompletedTask;
             grown = await _group.PersistWindowAsync(term, end).ConfigureAwait(false);
+            await ending.ConfigureAwait(false);
         }
         finally
         {
