@@ -70,7 +70,7 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
         foreach ((UsageKey key, long changes) in changed.OrderBy(each => _waiting.GetValueOrDefault(each.Key).Round).ToList())
         {
             (double needed, long first) = _waiting.GetValueOrDefault(key);
-            if (changes < needed || round < first || (_secondsLeft <= 0 && changes < TableChanges.Many) || !IsWanted)
+            if (changes < needed || round < first || (_secondsLeft <= 0 && needed > ChangesMin) || !IsWanted)
                 continue;
             long begun = _context.TimeProvider.GetTimestamp();
             try
