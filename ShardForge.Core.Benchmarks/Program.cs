@@ -4,6 +4,7 @@ using ShardForge.Benchmarks.Backup;
 using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
+using ShardForge.Benchmarks.Sql.Mapper;
 using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Benchmarks.Sql.Tpch;
@@ -43,6 +44,8 @@ if (args is ["oltp", .. string[] oltpArgs])
     return await new OltpBenchmark(oltpArgs).RunAsync();
 if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
+if (args is ["mapper", .. string[] mapperArgs])
+    return await new MapperBenchmark(mapperArgs).RunAsync();
 if (args is ["tpch", .. string[] tpchArgs])
     return await new TpchBenchmark(tpchArgs).RunAsync();
 if (args is [FirstWriteProcess.Argument, string directory])
