@@ -13,6 +13,7 @@ namespace ShardForge.Tests.Backup;
 /// timestamp, and no backup may be partly present.
 /// </summary>
 /// <remarks>CI runs a few rounds. <c>SHARDFORGE_BACKUP_ROUNDS</c> runs more, and <c>SHARDFORGE_SEED</c> repeats a run.</remarks>
+[Category("Seeded")]
 [Parallelizable(ParallelScope.All)]
 public sealed class BackupFaultTests
 {

@@ -5,6 +5,7 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Storage;
 
 /// <summary>Runs every conformance case on every built-in engine, on disk and in memory.</summary>
+[Category("Seeded")]
 [Parallelizable(ParallelScope.Children)]
 internal sealed class StorageEngineConformanceTests
 {

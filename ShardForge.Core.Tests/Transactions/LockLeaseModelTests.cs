@@ -23,7 +23,7 @@ public sealed class LockLeaseModelTests
         None,
         ListIsReadAfterReserving,
         NewLeaseCollectsLocks,
-        CollectedClaimIsReserved,
+        CollectedClaimBlocks,
         SilentNodeLosesLease,
         ReservationLastsWithLease,
     }
@@ -112,7 +112,7 @@ public sealed class LockLeaseModelTests
         if (now.Ready < now.Begun)
         {
             bool reserves = leftOut != ClaimRule.NewLeaseCollectsLocks && !now.HasClaimantEnded
-                && (now.IsHeld || (now.IsClaimed && leftOut != ClaimRule.CollectedClaimIsReserved));
+                && (now.IsHeld || (now.IsClaimed && leftOut != ClaimRule.CollectedClaimBlocks));
             yield return now with { Ready = now.Begun, IsReserved = now.IsReserved || reserves };
         }
 

@@ -17,8 +17,11 @@ public sealed class ReleasedDefaultTests
 
     private static async Task<string[]> ListAsync(Build build)
     {
-        using Process driver = Process.Start(
-            new ProcessStartInfo("dotnet", ["exec", Builds.Find(build), "defaults"]) { RedirectStandardOutput = true })!;
+        using Process driver = Process.Start(new ProcessStartInfo("dotnet", ["exec", Builds.Find(build), "defaults"])
+        {
+            RedirectStandardOutput = true,
+            UseShellExecute = false,
+        })!;
         return (await driver.StandardOutput.ReadToEndAsync()).Split('\n');
     }
 }

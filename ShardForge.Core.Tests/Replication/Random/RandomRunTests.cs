@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Replication.Random;
 /// Hundreds of random histories over two shards with elections, lost proposals, cancellations and retries. `SHARDFORGE_SEED` runs one seed,
 /// `SHARDFORGE_RUNS` more of them.
 /// </summary>
+[Category("Seeded")]
 internal sealed class RandomRunTests
 {
     [Category("Slow")]

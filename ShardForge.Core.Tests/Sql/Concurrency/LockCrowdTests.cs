@@ -14,6 +14,7 @@ public sealed class LockCrowdTests
 
     [TestCase("select from gate for update")]
     [TestCase("lock table gate in share update exclusive mode")]
+    [TestCase("lock table gate in exclusive mode")]
     [TestCase("select pg_advisory_xact_lock(1)")]
     public async Task R105_A_crowd_shares_its_deadlock_checks_and_passes_one_by_one(string locking)
     {

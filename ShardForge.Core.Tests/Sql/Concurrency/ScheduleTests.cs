@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Generated schedules of several sessions block, answer and end as they do on a real PostgreSQL.</summary>
 /// <remarks>The environment variables for long runs and other servers are listed in <c>docs/internals/histories.md</c>.</remarks>
+[Category("Seeded")]
 [Parallelizable(ParallelScope.All)]
 public sealed class ScheduleTests
 {

@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Sql.Execution;
 /// <see cref="StatementTests"/>. Every eighth statement uses the wire protocol, and the others use the in-process provider.
 /// </summary>
 /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> repeat a run, or make a long one.</remarks>
+[Category("Seeded")]
 public sealed class DifferentialTests
 {
     private const int DifferencesMax = 10;

@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.IndexMethods;
 
 /// <summary>An inverted index never changes an answer. <c>SHARDFORGE_SEED</c> selects the rows, the writes and the queries.</summary>
+[Category("Seeded")]
 public sealed class SameAnswerTests
 {
     private static readonly string[] s_forms =

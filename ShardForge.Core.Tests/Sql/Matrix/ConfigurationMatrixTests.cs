@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Sql.Matrix;
 /// <summary>Runs the golden and the generated statements in every <see cref="SqlConfiguration"/>. The answers must be equal.</summary>
 /// <remarks>A run takes a sample of the combinations, which <c>SHARDFORGE_SEED</c> selects. <c>SHARDFORGE_MATRIX=all</c> runs all of
 /// them, and <c>SHARDFORGE_MATRIX=3</c> runs three times the usual sample.</remarks>
+[Category("Seeded")]
 public sealed partial class ConfigurationMatrixTests
 {
     private const int GoldenSampleSize = 8, GeneratedSampleSize = 1;

@@ -4,6 +4,7 @@ using ShardForge.Sql;
 namespace ShardForge.Tests.Sql.Objects;
 
 /// <summary>Any text must end with a result or an SQLSTATE, and leave the session usable.</summary>
+[Category("Seeded")]
 public sealed partial class BadInputTests
 {
     private const int Levels = 10_000;

@@ -6,6 +6,7 @@ namespace ShardForge.Tests.Sql.Robustness;
 
 /// <summary>Mutated conversations get answers or a closed connection: never XX000, a crash or a hang.</summary>
 /// <remarks>See <see cref="FuzzRun"/> for other seeds and longer runs.</remarks>
+[Category("Seeded")]
 public sealed partial class WireFuzzTests
 {
     private static readonly int[] s_numbers = [0, 1, -1, -2, 2, 7, 0x4000, 0xFFFF, 0x10000, 1_000_000, int.MaxValue, int.MinValue];

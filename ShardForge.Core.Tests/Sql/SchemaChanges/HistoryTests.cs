@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 
 /// <summary>Clients use SQL on three nodes, or one, during schema changes. The seed chooses the isolation level and all events.</summary>
 /// <remarks>Long form: <c>SHARDFORGE_SEEDS</c> seeds from <c>SHARDFORGE_FIRST_SEED</c> on.</remarks>
+[Category("Seeded")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 [Parallelizable(ParallelScope.All)]
 public sealed class HistoryTests

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 /// <summary>
 /// Runs the conformance suite on engines that flush and compact constantly. The default options are tested with the other engines.
 /// </summary>
+[Category("Seeded")]
 [Parallelizable(ParallelScope.Children)]
 internal sealed class LsmConformanceTests
 {

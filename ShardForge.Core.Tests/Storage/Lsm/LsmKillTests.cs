@@ -13,6 +13,7 @@ namespace ShardForge.Tests.Storage.Lsm;
 /// that includes all acknowledged ones.
 /// </summary>
 /// <remarks>SHARDFORGE_ROUNDS sets the rounds for each compaction style. The times come from SHARDFORGE_SEED, which is printed.</remarks>
+[Category("Seeded")]
 [Category("Processes")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 internal sealed class LsmKillTests : IDisposable
