@@ -145,7 +145,8 @@ internal sealed class ReadBarriers(
         {
             PeerBuffer request = new();
             new ShardWriter(request).UInt64(round.At.Value);
-            using PeerBuffer reply = await network.SendAsync(node, PeerService.ReadBarrier, request, PeerPriority.Request, s_answerWait)
+            using PeerBuffer reply = await network
+                .SendAsync(node, PeerService.ReadBarrier, request, PeerPriority.Request, s_answerWait, CancellationToken.None)
                 .ConfigureAwait(false);
             promises = Note(reply.Span);
         }

@@ -87,9 +87,9 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     private void Adopt(LockLeases? leases)
     {
-        LockLeases known = Leases;
-        while (leases?.Version > known.Version && !ReferenceEquals(Interlocked.CompareExchange(ref _leases, leases, known), known))
-            known = Leases;
+        LockLeases seen = Leases;
+        while (leases?.Version > seen.Version && !ReferenceEquals(Interlocked.CompareExchange(ref _leases, leases, seen), seen))
+            seen = Leases;
     }
 
     public async ValueTask<Timestamp?> RequestAsync(int count, Timestamp oldestOpenSnapshot, CancellationToken cancellationToken)

@@ -469,7 +469,10 @@ internal sealed class PessimisticLockTable(
     {
         QueuePosition held = new(key, owner, order, now, continuations: null)
         {
-            IsShared = isShared, IsHeld = true, IsTaken = true, GrantedAt = now,
+            IsShared = isShared,
+            IsHeld = true,
+            IsTaken = true,
+            GrantedAt = now,
         };
         owner.Positions.Add(held);
         return held;

@@ -63,7 +63,8 @@ internal sealed class SharedDeadlockChecks(Func<CancellationToken, Task<WaitForG
             }
 
             Task<WaitForGraph?>? collecting = due is null ? null : CollectNowAsync(stopping);
-            await (collecting ?? Task.Delay(Pause / UrgentSpeedup / 2)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await (collecting ?? Task.Delay(Pause / UrgentSpeedup / 2, CancellationToken.None))
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             due?.SetFromTask(collecting!);
         }
     }
