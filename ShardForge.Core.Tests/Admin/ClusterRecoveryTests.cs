@@ -171,7 +171,7 @@ public sealed class ClusterRecoveryTests
     public async Task Transfers_come_back_whole_or_the_missing_shards_are_named()
     {
         bool isLong = int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS"), CultureInfo.InvariantCulture, out int seeds);
-        for (int seed = 1; seed <= Math.Max(1, seeds); seed++)
+        foreach (int seed in Enumerable.Range(Tests.Sql.Concurrency.TestSettings.Number("SHARDFORGE_FIRST_SEED", 1), Math.Max(1, seeds)))
             await TransferAndRecoverAsync(seed, isLong);
     }
 

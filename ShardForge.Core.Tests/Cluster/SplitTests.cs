@@ -297,8 +297,8 @@ public sealed class SplitTests
     }
 
     /// <summary>SHARDFORGE_SEEDS=n runs n seeds instead of a few.</summary>
-    private static IEnumerable<int> Seeds() =>
-        Enumerable.Range(1, int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS"), out int many) ? many : 3);
+    private static IEnumerable<int> Seeds() => Enumerable.Range(Tests.Sql.Concurrency.TestSettings.Number("SHARDFORGE_FIRST_SEED", 1),
+        int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS"), out int many) ? many : 3);
 
     [Category("Slow")]
     [TestCaseSource(nameof(Seeds))]

@@ -188,8 +188,15 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             cancellationToken);
 
     /// <inheritdoc/>
-    public Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default) =>
-        AskAsync(new() { Command = AdminCommand.FinishUpgrade, DryRun = dryRun }, AdminJson.Default.AdminAction, cancellationToken);
+    public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default)
+    {
+        // Nodes before 0.4 do not know the command. They report no version, or 0.2.0.
+        ClusterOverview status = await GetStatusAsync(cancellationToken).ConfigureAwait(false);
+        if (status.Nodes.FirstOrDefault(node => node.Id == status.Node) is { Version: null or "0.2.0" })
+            return UpgradeFinish.Refuse($"{status.Node} runs an older version", dryRun);
+        return await AskAsync(new() { Command = AdminCommand.FinishUpgrade, DryRun = dryRun }, AdminJson.Default.AdminAction,
+            cancellationToken).ConfigureAwait(false);
+    }
 
     /// <inheritdoc/>
     public Task<AdminAction> CompactAsync(CancellationToken cancellationToken = default) =>

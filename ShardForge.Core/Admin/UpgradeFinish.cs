@@ -16,11 +16,7 @@ internal static class UpgradeFinish
         string[] older = [.. state.NodesExcept(nodeId).Where(static node => node.SupportedFeatureLevel < Level)
             .Select(static node => $"{node.NodeId} runs {FeatureLevels.VersionOf(reported: null, node.SupportedFeatureLevel)}")];
         if (older.Length > 0)
-        {
-            string why = $"The upgrade cannot be finished while {string.Join(" and ", older)}. Upgrade or remove each such node first.";
-            return dryRun ? new() { IsPossible = false, Text = why } : throw new InvalidOperationException($"{why} Nothing was changed.");
-        }
-
+            return Refuse(string.Join(" and ", older), dryRun);
         if (dryRun)
             return new() { Text = $"The feature level would rise from {state.FeatureLevel} to {Level}, which ends any rollback." };
         try
@@ -34,5 +30,12 @@ internal static class UpgradeFinish
         }
 
         return new() { IsDone = true, Text = $"The upgrade is finished, and the cluster has feature level {Level}." };
+    }
+
+    /// <exception cref="InvalidOperationException">This is no dry run.</exception>
+    public static AdminAction Refuse(string olderNodes, bool dryRun)
+    {
+        string why = $"The upgrade cannot be finished while {olderNodes}. Upgrade or remove each such node first.";
+        return dryRun ? new() { IsPossible = false, Text = why } : throw new InvalidOperationException($"{why} Nothing was changed.");
     }
 }

@@ -32,7 +32,7 @@ public sealed class ShortScanTests
         "select id, note from t where code between $1 and $1 + 60 and note like '%1%' order by code",
     ];
 
-    private static IEnumerable<int> Seeds() => Enumerable.Range(1,
+    private static IEnumerable<int> Seeds() => Enumerable.Range(Tests.Sql.Concurrency.TestSettings.Number("SHARDFORGE_FIRST_SEED", 1),
         int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_SEEDS") ?? "1", CultureInfo.InvariantCulture));
 
     [Category("Slow")]

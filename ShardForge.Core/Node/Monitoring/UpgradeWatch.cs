@@ -45,7 +45,8 @@ internal sealed class UpgradeWatch(NodeCore core, PeerHealth peers)
         if (!CanFinish(state))
             return [];
         return ["Finish the upgrade with `shardforge upgrade finish` or `Admin.FinishUpgradeAsync()`. Until then, the cluster keeps the "
-            + $"formats of feature level {state.FeatureLevel} and can be rolled back, but lacks what level {FeatureLevels.Supported} adds."];
+            + $"formats of feature level {state.FeatureLevel}, which {FeatureLevels.VersionOf(reported: null, state.FeatureLevel)} can "
+            + $"open, and lacks what level {FeatureLevels.Supported} adds."];
     }
 
     private bool CanFinish(ClusterState state) =>
