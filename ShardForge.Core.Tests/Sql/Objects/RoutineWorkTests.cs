@@ -12,7 +12,7 @@ public sealed class RoutineWorkTests() : SchemaPerTestFixture("""
     create function total(int) returns bigint stable language plpgsql as 'begin return (select count(*) from t); end'
     """)
 {
-    [TestCase("select n from above(1) where id = 5", @"Scan .*on t .*rows=1 loops=1\)")]
+    [TestCase("select n from above(1) where id = 5", @"Key Lookup on t .*rows=1 loops=1\)")]
     [TestCase("select count(*) from above(length(current_user))", @"Call above[^>]* loops=1\)")]
     [TestCase("select (select count(*) from above(990) a where a.n > t.n) from t", @"Call above[^>]* loops=1\)")]
     [TestCase("select * from whole()", @"Call whole[^>]* loops=1\)")]
