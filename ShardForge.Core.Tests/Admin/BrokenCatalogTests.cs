@@ -67,6 +67,7 @@ public sealed class BrokenCatalogTests
             "alter type p alter attribute a type int", "public.t (row): row is corrupt", "drop table t"),
     ];
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Races))]
     public async Task The_check_names_a_broken_object_and_it_can_be_dropped(
         string setUp, string first, string second, string problem, string[] remedies)

@@ -68,6 +68,7 @@ public sealed class ClusterRecoveryTests
         Assert.That(part.Error, Does.Match($@"Shard {layout.MissingFrom(few)[0]} \(slots [0-9-]+\) is missing"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_write_does_not_come_back_without_the_lost_write_before_it()
     {

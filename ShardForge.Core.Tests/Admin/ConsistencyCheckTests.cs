@@ -25,6 +25,7 @@ public sealed class ConsistencyCheckTests
 
     private static readonly ShardForgeConfig s_config = new() { ShardCount = 3, OperationTimeout = SqlCalls.Limit };
 
+    [Category("Slow")]
     [Test]
     public async Task Each_kind_of_corruption_is_named_with_its_rows()
     {
@@ -110,6 +111,7 @@ public sealed class ConsistencyCheckTests
         Assert.That(found.Skipped.Select(static line => line.Split(' ')[0]), Is.EquivalentTo(new[] { "past", "positive", "known" }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Writers_and_schema_changes_cause_no_false_alarm()
     {

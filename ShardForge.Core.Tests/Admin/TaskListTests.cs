@@ -15,6 +15,7 @@ namespace ShardForge.Tests.Admin;
 /// <summary>Tests the list of background tasks in the administration API, the command and SQL.</summary>
 public sealed class TaskListTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_backup_is_listed_and_cancelled_from_another_node()
     {
@@ -105,6 +106,7 @@ public sealed class TaskListTests
         bool IsFailing() => node.GetStatus().Problems.Any(static text => text.Contains("\"compaction\" on node", StringComparison.Ordinal));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_command_and_the_view_list_the_same_tasks_and_the_view_hides_details_from_other_roles()
     {

@@ -34,6 +34,7 @@ public sealed class UpgradeFinishTests
         Assert.That(after.Recommendations, Is.Empty);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Mixed_versions_prevent_finishing_and_are_a_problem_only_after_a_day()
     {

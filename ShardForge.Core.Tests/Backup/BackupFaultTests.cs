@@ -183,6 +183,7 @@ public sealed class BackupFaultTests
         await AssertRestoresAsync(store, "c", new() { ["before"] = "1", ["\u00fcber"] = "2" });
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_archive_that_died_before_its_first_segment_is_resumed_from_before_a_newer_backup()
     {

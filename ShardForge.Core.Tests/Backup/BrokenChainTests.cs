@@ -110,6 +110,7 @@ public sealed class BrokenChainTests
         Assert.That(await RestoreAsync(store), Is.EqualTo("3"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_archive_without_a_backup_reports_that_nothing_is_restorable()
     {
@@ -193,6 +194,7 @@ public sealed class BrokenChainTests
         Assert.That(await Backups.PruneAsync(store, "c", s_one), Is.Zero);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_backup_of_a_range_neither_replaces_a_wider_one_nor_restores_other_keys_from_the_archive()
     {

@@ -49,6 +49,7 @@ public sealed class ChainTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_corrupt_backup_does_not_affect_the_others()
     {

@@ -90,6 +90,7 @@ public sealed class RestoreFaultTests
         Assert.That(db.GetStatus().Problems, Is.Empty);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_backup_is_complete_although_a_shard_moves_and_the_store_fills_up()
     {

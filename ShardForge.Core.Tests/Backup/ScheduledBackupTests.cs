@@ -119,6 +119,7 @@ public sealed class ScheduledBackupTests
         await UntilAsync(db, overview => overview.Backups is [_, ..] && overview.Backups.All(backup => backup.Name != first), "pruning");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_schedule_does_not_take_over_the_chain_of_another_cluster()
     {

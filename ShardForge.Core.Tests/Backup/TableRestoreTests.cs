@@ -188,6 +188,7 @@ public sealed class TableRestoreTests
         Assert.That(await RunAsync(db, "select count(*) from pg_namespace where nspname = 'pg_catalog'"), Is.EqualTo("1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_table_is_restored_to_a_point_in_time_beside_its_renamed_original()
     {

@@ -36,6 +36,7 @@ public sealed class BackupToolTests
             Is.EqualTo((ExitCode.Difference, true)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_archive_runs_until_it_is_stopped()
     {

@@ -22,6 +22,7 @@ public sealed partial class CommandLinePageTests
 {
     private const string Folder = "orders";
 
+    [Category("Slow")]
     [Test]
     public async Task The_page_shows_what_the_command_prints()
     {

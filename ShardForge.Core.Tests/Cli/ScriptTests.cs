@@ -11,6 +11,7 @@ public sealed class ScriptTests
 {
     private const string Table = "create table t (n text);\n";
 
+    [Category("Slow")]
     [TestCase("utf-8", "\n", "")]
     [TestCase("utf-8", "\r\n", "")]
     [TestCase("utf-8", "\r", "")]
@@ -66,6 +67,7 @@ public sealed class ScriptTests
         Assert.That(run.Error, Does.Contain(message).And.Contain("Nothing was run."));
     }
 
+    [Category("Slow")]
     [TestCase("insert into t values ('a');\nselect 1/0;", false, "a\n", "What the script committed up to there stays")]
     [TestCase("begin;\ninsert into t values ('a');\nselect 1/0;\ncommit;", false, "", "begins in line 1 was rolled back. Nothing was")]
     [TestCase("insert into t values ('a');\nbegin;\ninsert into t values ('b');", false, "a\n", "begins in line 2 was rolled back. What")]

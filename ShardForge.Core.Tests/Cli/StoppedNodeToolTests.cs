@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Cli;
 /// <summary>Tests the command on the data directory of a stopped node.</summary>
 public sealed class StoppedNodeToolTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_stopped_node_is_read_verified_and_salvaged()
     {
@@ -44,6 +45,7 @@ public sealed class StoppedNodeToolTests
         Assert.That(await saved.GetStringAsync("b"), Is.EqualTo("3"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_data_of_one_of_three_nodes_becomes_a_cluster_of_its_own()
     {

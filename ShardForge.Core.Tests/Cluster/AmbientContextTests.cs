@@ -62,6 +62,7 @@ public sealed class AmbientContextTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_cluster_does_not_capture_the_execution_context_of_a_caller([ValueSource(nameof(Calls))] string call)
     {

@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Cluster;
 /// <summary>Tests how much of the log a node has to read after a clean shutdown.</summary>
 public sealed class CleanStopTests
 {
+    [Category("Slow")]
     [Test]
     public async Task After_a_clean_shutdown_the_next_start_reads_little_of_the_log([Values] bool afterKill)
     {

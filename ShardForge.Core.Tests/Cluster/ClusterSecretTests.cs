@@ -12,6 +12,7 @@ public sealed class ClusterSecretTests
 
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1);
 
+    [Category("Slow")]
     [TestCase(Secret, null)]
     [TestCase(Secret, "another one")]
     [TestCase(null, Secret)]

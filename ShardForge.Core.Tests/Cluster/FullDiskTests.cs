@@ -14,6 +14,7 @@ public sealed class FullDiskTests
     private const int ValueBytes = 16 * 1024;
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(30);
 
+    [Category("Slow")]
     [Test]
     public async Task R34_A_full_disk_rejects_puts_and_accepts_deletes_on_a_single_node([Values] bool isCopyOnWrite)
     {
@@ -32,6 +33,7 @@ public sealed class FullDiskTests
         await VerifyAsync(again, expected);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R34_A_cluster_with_a_full_disk_rejects_puts_accepts_deletes_and_elects_leaders()
     {

@@ -24,6 +24,7 @@ public sealed class GetManyTests
         Assert.That((await cluster[(dead + 1) % 3].GetManyAsync(keys)).Select(Text), Is.EqualTo(expected), "after the kill");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task All_values_come_from_one_snapshot_during_cross_shard_batch_writes()
     {

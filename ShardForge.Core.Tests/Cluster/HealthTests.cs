@@ -81,6 +81,7 @@ public sealed class HealthTests
         Assert.That(await RunSqlAsync(cluster[0], "select count(*) from t"), Is.EqualTo(Rows));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task History_that_is_held_for_half_a_day_is_reported_until_the_hold_is_dropped()
     {
@@ -97,6 +98,7 @@ public sealed class HealthTests
         await UntilAsync(() => cluster[0].FindProblem(HealthProblemKinds.HistoryHeld) is null, Patience, "the problem is gone");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_low_disk_is_degraded_and_a_full_disk_without_other_nodes_is_unhealthy()
     {
@@ -124,6 +126,7 @@ public sealed class HealthTests
         await cluster[0].UntilHealthyAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_failed_fsync_on_one_node_is_seen_from_the_others_and_moves_all_its_leaders()
     {
@@ -148,6 +151,7 @@ public sealed class HealthTests
         await UntilAsync(() => LedBy(cluster[2], "node-2") + LedBy(cluster[2], "node-3") == 6, Patience, "the others lead every shard");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_dead_node_and_a_shard_without_a_leader_are_seen_from_a_node_without_a_replica()
     {
@@ -169,6 +173,7 @@ public sealed class HealthTests
         await observer.UntilHealthyAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_drained_node_is_not_ready_and_the_others_are_degraded()
     {
@@ -217,6 +222,7 @@ public sealed class HealthTests
         await UntilAsync(() => cluster[1].FindProblem(HealthProblemKinds.ReplicaLagging) is null, Patience, "the replica catches up");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_wrong_clock_on_one_node_is_seen_from_the_others()
     {

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class MembershipTests
 {
+    [Category("Slow")]
     [Test]
     public async Task One_node_grows_to_three_replicas_while_clients_write()
     {

@@ -165,6 +165,7 @@ public sealed class MemoryBudgetTests
         Assert.That(await UseOfAsync(node, IndexBuilds), Is.Zero);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Row_locks_count_as_memory_of_their_transaction()
     {

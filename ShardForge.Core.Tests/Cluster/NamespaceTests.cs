@@ -86,6 +86,7 @@ public sealed class NamespaceTests
         Assert.That(async () => await fails.CommitAsync(), validates ? Throws.InstanceOf<TransactionConflictException>() : Throws.Nothing);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_scan_restricted_to_slots_contacts_only_their_shards()
     {

@@ -38,6 +38,7 @@ public sealed class NearestReadTests
 
     // A read must see every write that was acknowledged more than the bound before it began, measured on one clock. Cross-shard batches
     // must be atomic.
+    [Category("Slow")]
     [Test]
     public async Task No_read_exceeds_its_staleness_bound_or_sees_half_of_a_batch()
     {

@@ -96,6 +96,7 @@ public sealed class OnePhaseCommitTests
         await writer;
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R57_A_commit_whose_fsync_times_out_has_an_unknown_outcome_until_it_is_resolved()
     {

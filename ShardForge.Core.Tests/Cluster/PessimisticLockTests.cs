@@ -246,6 +246,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Assert.That(sum, Is.EqualTo(Accounts * 100));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R19_Locks_of_a_killed_node_expire_when_its_heartbeats_stop()
     {
@@ -291,6 +292,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Assert.That(await ScanAsync(cluster[client], KeyRange.Prefix(Bytes("beside"))), Has.Count.EqualTo(somebodyWrites ? 0 : 6));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R20_An_advanced_snapshot_is_consistent_even_after_a_lost_lock()
     {
@@ -310,6 +312,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Assert.ThrowsAsync<TransactionConflictException>(async () => await holder.CommitAsync());
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_retried_callback_may_write_its_own_keys_from_outside_the_transaction()
     {

@@ -66,6 +66,7 @@ public sealed class PlacementRuleTests
             Is.EqualTo(new string?[3]));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_replicas_of_a_dead_node_are_rebuilt_after_the_set_time_and_the_node_can_return()
     {

@@ -110,6 +110,7 @@ public sealed class QuietFailureTests
         await TestData.UntilAsync(() => cluster[0].FindProblem(HealthProblemKinds.HistoryHeld) is null, Patience, "the problem is gone");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_expired_certificate_of_the_listener_is_reported()
     {
@@ -165,6 +166,7 @@ public sealed class QuietFailureTests
             static problem => problem.Text.Contains("only node-1 of the nodes that are up", StringComparison.Ordinal));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Two_nodes_are_drained_at_once_and_cannot_be_made_leaders()
     {

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Cluster;
 /// <summary>Tests the reason that a node reports when it is not ready.</summary>
 public sealed class ReadinessTests
 {
+    [Category("Slow")]
     [Test]
     public async Task A_node_whose_only_replica_has_stopped_reports_why_it_is_not_ready()
     {

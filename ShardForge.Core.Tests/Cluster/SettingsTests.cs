@@ -83,6 +83,7 @@ public sealed class SettingsTests
             Text(await cluster[(Math.Max(0, leader) + 1) % 3].GetAsync(Bytes("a"))), Is.EqualTo("1"), "others have it"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Lowering_the_maximum_shard_size_splits_a_shard()
     {

@@ -19,6 +19,7 @@ public sealed class SingleNodeTests
         _ => StorageEngines.InMemory(),
     };
 
+    [Category("Slow")]
     [Test]
     [NonParallelizable]
     public async Task A_disposed_node_is_garbage_collected_and_leaves_no_unobserved_exception()

@@ -53,6 +53,7 @@ public sealed class TestClusterTests
         Assert.That(async () => await cluster.RestartAsync(victim), Throws.InstanceOf<InvalidOperationException>());
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_rolling_stop_and_restart_loses_nothing()
     {
@@ -126,6 +127,7 @@ public sealed class TestClusterTests
         Assert.That(Text(await cluster[leader].GetAsync(key)), Is.EqualTo("2"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Without_a_majority_writes_fail_within_their_timeout()
     {
@@ -287,6 +289,7 @@ public sealed class TestClusterTests
         Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetAsync(Bytes("k")));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Resolving_an_unknown_outcome_can_be_retried_after_it_got_no_answer()
     {

@@ -22,6 +22,7 @@ public sealed class TransientFaultRecoveryTests
         Device,
     }
 
+    [Category("Slow")]
     [Test]
     public async Task After_any_one_failed_file_operation_the_node_serves_again([Values] Fault fault)
     {
@@ -138,6 +139,7 @@ public sealed class TransientFaultRecoveryTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R35_After_a_failed_log_fsync_the_node_stops_until_restart_and_reports_it()
     {

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Cluster;
 [Parallelizable(ParallelScope.All)]
 public sealed class WaitingTests
 {
+    [Category("Slow")]
     [Test]
     public async Task One_of_three_nodes_reports_the_missing_nodes_and_their_addresses()
     {
@@ -30,6 +31,7 @@ public sealed class WaitingTests
         Assert.That(error.Message, Does.Contain($"b at {others[0]}").And.Contain($"c at {others[1]}"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_peer_that_accepts_connections_but_never_answers_is_reported([Values] bool joins)
     {
@@ -45,6 +47,7 @@ public sealed class WaitingTests
         Assert.That(string.Join(' ', node.GetStatus().Problems), Does.Contain("within").And.Contain("ms"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_call_that_no_node_could_serve_reports_the_known_cluster_problems()
     {
@@ -75,6 +78,7 @@ public sealed class WaitingTests
         }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_call_to_a_shard_without_a_majority_names_the_nodes_that_are_down()
     {

@@ -20,6 +20,7 @@ public sealed class ColdCrashTests
 {
     private const int Keys = 300;
 
+    [Category("Slow")]
     [Test]
     public async Task Nothing_is_lost_and_no_object_stays_behind([Values] ColdWork work)
     {

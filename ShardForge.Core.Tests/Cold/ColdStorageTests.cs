@@ -151,6 +151,7 @@ public sealed class ColdStorageTests
         Assert.That(await ExecuteAsync(db, "update t set tag = 0 where tag = 7; select count(pad) from t where tag = 0"), Is.EqualTo(20));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task While_the_store_is_down_only_reads_of_cold_data_fail()
     {

@@ -131,6 +131,7 @@ internal sealed class RaftClusterTests
         await group.WaitForAppliedAsync(last, 1);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Rule07_Replicas_survive_any_exception_from_a_link()
     {
@@ -381,6 +382,7 @@ internal sealed class RaftClusterTests
     /// <summary>
     /// A full disk refuses the writes of an election. The fault is transient, so the replicas must still be running when it ends.
     /// </summary>
+    [Category("Slow")]
     [TestCase("known before")]
     [TestCase("term and vote")]
     [TestCase("first entry")]

@@ -83,6 +83,7 @@ internal sealed class RaftMembershipTests
             await group.WriteAsync("three of four"), [.. Enumerable.Range(0, 4).Where(replica => replica != leader)]);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R39_A_removed_member_disturbs_nobody_and_is_not_counted()
     {
@@ -120,6 +121,7 @@ internal sealed class RaftMembershipTests
         await group.WriteAsync("after the restart");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_sole_leader_is_not_disturbed_by_a_member_unaware_of_its_removal()
     {

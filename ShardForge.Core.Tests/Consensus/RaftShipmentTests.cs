@@ -51,6 +51,7 @@ internal sealed class RaftShipmentTests
         Assert.That((result, last), Is.EqualTo((RaftAppendResult.ReplicatedWithLeaderTerm, new LogIndex(3))));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_entry_that_is_not_durable_on_the_only_other_replica_is_not_committed()
     {
@@ -283,6 +284,7 @@ internal sealed class RaftShipmentTests
         Assert.That(await shipments.WaitTakenAsync(2), Is.EqualTo(new[] { 0L, 6 }));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Entries_of_an_old_term_are_not_committed_by_counting_replicas()
     {
@@ -360,6 +362,7 @@ internal sealed class RaftShipmentTests
         group.AssertSameHistory();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Compacting_the_log_past_the_last_round_does_not_depose_the_leader([Values] bool isOneDown)
     {
@@ -423,6 +426,7 @@ internal sealed class RaftShipmentTests
         group.AssertSameHistory();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_lost_acknowledgement_is_detected_even_when_writes_have_stopped([Values] bool hasPeriodicRounds)
     {
@@ -449,6 +453,7 @@ internal sealed class RaftShipmentTests
         Assert.That((lost.Count, group.Group(0).Status.Term), Is.EqualTo((2, term)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Lost_delayed_and_duplicated_shipments_and_kills_lose_nothing([Values(1, 2, 3, 4)] int seed)
     {

@@ -78,6 +78,7 @@ internal sealed class RaftSnapshotTests
             () => group.Options.FileSystem.ListDirectories(group.Options.TemporaryDirectory).Count == 0, "the copy to be removed");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Writes_continue_during_a_snapshot_transfer()
     {

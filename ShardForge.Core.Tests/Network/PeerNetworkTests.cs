@@ -79,6 +79,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_request_made_just_as_its_link_opens_is_delivered()
     {

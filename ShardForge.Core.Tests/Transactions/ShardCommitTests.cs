@@ -355,6 +355,7 @@ internal sealed class ShardCommitTests
                 CancellationToken.None));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_status_request_to_the_primary_counts_against_the_timeout_of_the_call()
     {

@@ -45,6 +45,7 @@ internal sealed class UnknownOutcomeTests
     }
 
     // As above, but the prewrites get no timestamp, so the batch gives up before it has asked about its first attempt.
+    [Category("Slow")]
     [Test]
     public async Task R21_A_batch_whose_response_was_lost_is_not_reported_as_unwritten_after_a_split()
     {

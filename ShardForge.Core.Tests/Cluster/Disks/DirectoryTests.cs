@@ -120,6 +120,7 @@ public sealed class DirectoryTests
         string[] Entries() => Directory.GetFileSystemEntries(root, "*", SearchOption.AllDirectories);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_takes_on_directories_and_gives_them_up_while_clients_write()
     {

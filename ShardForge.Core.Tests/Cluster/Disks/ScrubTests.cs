@@ -119,6 +119,7 @@ public sealed class ScrubTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_small_files_of_a_node_are_written_again()
     {

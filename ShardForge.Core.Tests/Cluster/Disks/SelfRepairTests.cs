@@ -14,6 +14,7 @@ public sealed class SelfRepairTests
 {
     private static readonly ShardForgeTestClusterOptions s_options = Mortal with { Configure = static (_, config) => WithDisks(config, 3) };
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_loses_one_disk_and_has_a_flipped_byte_on_another_becomes_whole_under_load()
     {
@@ -88,6 +89,7 @@ public sealed class SelfRepairTests
         await cluster[0].CheckFilledAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_leader_whose_read_meets_corruption_gives_up_its_leadership_and_is_rebuilt()
     {
@@ -131,6 +133,7 @@ public sealed class SelfRepairTests
         await UntilServedAsync(async () => Assert.That((await cluster[0].GetAsync("k"))?.Length, Is.EqualTo(300_002)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_disk_that_fails_writes_is_emptied()
     {
@@ -151,6 +154,7 @@ public sealed class SelfRepairTests
         await CheckEqualAsync(cluster, 0);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_disk_that_was_lost_while_the_node_was_down_is_given_up_by_taking_it_off_the_list()
     {
@@ -218,6 +222,7 @@ public sealed class SelfRepairTests
         Assert.That((await cluster[2].UntilProblemAsync(HealthProblemKinds.ReplicaDiffers)).Node, Is.EqualTo("node-2"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R66_A_replica_that_is_outvoted_serves_no_reads_even_after_a_restart_and_is_rebuilt([Values(0, 1)] int odd)
     {

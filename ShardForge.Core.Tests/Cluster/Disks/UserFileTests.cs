@@ -48,6 +48,7 @@ public sealed class UserFileTests
         Assert.That(Directory.GetFiles(data, "*", SearchOption.AllDirectories).Select(File.ReadAllText), Is.EqualTo(["mine"]));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Moving_the_log_and_giving_up_a_disk_keep_the_other_files()
     {

@@ -232,6 +232,7 @@ public sealed class ClusterLockTests
         Assert.That(senders, Does.Contain(pid), "a strong lock is recorded");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_that_has_seen_a_deadlock_ends_later_ones_early_and_each_has_one_victim()
     {

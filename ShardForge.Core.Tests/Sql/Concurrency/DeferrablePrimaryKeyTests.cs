@@ -6,6 +6,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>A deferrable primary key stays unique beside other sessions, although its rows are stored under a hidden key.</summary>
 public sealed class DeferrablePrimaryKeyTests
 {
+    [Category("Slow")]
     [TestCase("insert into t values (3)", "insert into t values (3)", "23505", "1 2 3")]
     [TestCase("insert into t values (3)", "begin; set constraints all deferred; insert into t values (3); commit", "23505", "1 2 3")]
     [TestCase("insert into t values (3)", "update t set id = id + 1 where id < 3", "23505", "1 2 3")]

@@ -104,6 +104,7 @@ public sealed class LostLockTests
         Assert.That(await cluster[paused].GetStringAsync("winner/1"), Is.Null);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R60_The_lock_of_a_key_survives_a_leadership_transfer_and_a_split()
     {
@@ -181,6 +182,7 @@ public sealed class LostLockTests
         Assert.That(await holder.RunAsync("commit; select count(*) from t"), Is.EqualTo("2"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_transaction_that_has_timed_out_holds_no_advisory_lock()
     {

@@ -202,6 +202,7 @@ public sealed class PartitionLockTests() : SchemaPerTestFixture("""
         Assert.That(await writing, Is.EqualTo("done"));
     }
 
+    [Category("Slow")]
     [TestCase("{0}", "done done")]
     [TestCase("begin; {0}; commit", "40P01 done")]
     [TestCase("delete from other; {0}", "40P01 done")]

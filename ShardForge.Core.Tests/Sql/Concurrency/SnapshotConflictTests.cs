@@ -63,6 +63,7 @@ public sealed class SnapshotConflictTests
             Assert.That(await _node.RunAsync($"select id, code from t where {filter} order by id"), Is.EqualTo(expected), filter);
     }
 
+    [Category("Slow")]
     [TestCase("select id, n from t order by id, n desc", "1|7 1|0 2|0")]
     [TestCase("select count(*) from t", "3")]
     [TestCase("select n from t where id = 1 order by n", "0 7")]
@@ -92,6 +93,7 @@ public sealed class SnapshotConflictTests
         Assert.That(await session.RunAsync("rollback to s; select id, n from t order by id"), Is.EqualTo("1|0 2|0"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_change_of_the_primary_key_never_shows_rows_other_than_the_snapshots(
         [Values("alter table keyed drop constraint keyed_pkey", "alter table keyless add primary key (id)")] string change,

@@ -147,6 +147,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
         await node.AssertIndexesAgreeAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_failed_fsync_leaves_the_outcome_of_an_autocommit_insert_unknown()
     {

@@ -161,6 +161,7 @@ public sealed class DataTests
         Assert.That(await ScalarAsync("select name from t where id = 6000"), Is.EqualTo("row"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Timeout_and_cancellation_abort_a_statement_with_57014()
     {

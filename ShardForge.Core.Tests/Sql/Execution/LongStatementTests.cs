@@ -5,6 +5,7 @@ namespace ShardForge.Tests.Sql.Execution;
 [NonParallelizable]
 public sealed class LongStatementTests
 {
+    [Category("Slow")]
     [TestCase("select count(*) from generate_series(1, 1000000000000)")]
     [TestCase("do $$ begin loop null; end loop; end $$")]
     public async Task Other_work_waits_at_most_one_time_slice_for_each_long_running_statement(string endless)

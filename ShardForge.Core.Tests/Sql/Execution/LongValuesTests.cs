@@ -12,6 +12,7 @@ public sealed class LongValuesTests
         "1.5", "-0.0", "1e3", "null", "NULL", "true", "''", "'12'", "' 1 '", "'it''s'", "'é),('", "'abc  '", "'a'\n'b'", "1 + 1", "1 --\n",
     ];
 
+    [Category("Slow")]
     [Test]
     public async Task Bare_literals_in_a_long_values_list_behave_like_parenthesized_ones(
         [Values("smallint", "int", "bigint", "numeric(5, 1)", "float8", "text", "varchar(3)", "char(3)", "positive")] string type)

@@ -108,6 +108,7 @@ public sealed class RepeatedChangeTests
         Assert.That(await AnswerAsync(own, "select count(*) from t"), Does.EndWith(level == "read committed" ? "0" : "1"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_repeated_update_waits_for_locks_like_a_newly_planned_one(
         [Values("select n from t for update", "select n from t for share", "update t set n = 0", "lock table t")] string holding,

@@ -127,6 +127,7 @@ public sealed class RepeatedStatementTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Rows_merged_from_all_shards_are_ordered_when_keys_share_a_long_prefix([Values("asc", "desc")] string direction)
     {

@@ -6,6 +6,7 @@ namespace ShardForge.Tests.Sql.Execution;
 /// <summary>A serializable commit validates exactly what the transaction has read, whether by pushdown or by a local scan.</summary>
 public sealed class SerializableScanTests
 {
+    [Category("Slow")]
     [TestCase("select sum(n) from t", "update t set n = 0 where id = 2900", true)]
     [TestCase("select sum(n) from t", "delete from t where id = 3", true)]
     [TestCase("select count(*) from t where n % 2 = 7", "insert into t values (9000, 1)", true)]

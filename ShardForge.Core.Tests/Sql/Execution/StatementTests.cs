@@ -17,6 +17,7 @@ public sealed class StatementTests
             Is.EqualTo("FOR VALUES IN (1)"));
     }
 
+    [Category("Slow")]
     [TestCase("update pg_database set datallowconn = false")]
     [TestCase("delete from pg_catalog.pg_enum")]
     [TestCase("create index on t (lookup(id))")]

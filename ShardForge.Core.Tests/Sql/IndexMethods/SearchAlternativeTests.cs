@@ -51,6 +51,7 @@ public sealed class SearchAlternativeTests
         await SqlCalls.UntilAsync(async () => await session.RunAsync("select sum(idx_scan) from pg_stat_user_indexes") == "1", "the count");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task Matches_are_counted_without_reading_their_rows([Values(1, 3)] int nodes)
     {

@@ -92,6 +92,7 @@ public sealed class LargeTransactionTests
         await cluster[0].AssertIndexesAgreeAsync();
     }
 
+    [Category("Slow")]
     [Test]
     public async Task An_upsert_that_has_staged_its_rows_knows_which_it_has_affected()
     {
@@ -109,6 +110,7 @@ public sealed class LargeTransactionTests
         Assert.That(await session.RunAsync($"rollback to s; {Upsert(3_200)}; {Upsert(3_200)}; commit; {Sum}"), Is.EqualTo("3200|6400"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_statement_whose_overlapped_round_meets_a_lock_is_retried_and_waits()
     {

@@ -303,6 +303,7 @@ public sealed class StagingRuleTests
         Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|0"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R91_A_child_that_has_lost_its_lock_does_not_commit_beside_a_staged_delete_of_its_parent()
     {

@@ -205,6 +205,7 @@ public sealed class StatementStatisticsTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     public async Task The_commands_show_statements_tables_and_events()
     {

@@ -118,6 +118,7 @@ public sealed partial class BadInputTests
         }
     }
 
+    [Category("Slow")]
     [TestCase("create view x0 as select 1 as a", "create view x{0} as select a from x{1}")]
     [TestCase("create domain x0 as int", "create domain x{0} as x{1}")]
     public async Task A_long_chain_of_views_or_domains_fails_with_54001(string first, string next)

@@ -14,6 +14,7 @@ public sealed class ObjectTests
         Happy,
     }
 
+    [Category("Slow")]
     [TestCase("create table u of pair")]
     [TestCase("create table if not exists public.u of pair (primary key (a))")]
     [TestCase("create table u (a int[]) partition by hash (a)")]

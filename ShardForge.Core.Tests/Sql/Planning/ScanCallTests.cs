@@ -17,6 +17,7 @@ public sealed class ScanCallTests
 
     private const string Calls = "select coalesce(string_agg(coalesce(n, 0)::text, ',' order by n), 'none') from calls";
 
+    [Category("Slow")]
     [TestCase("shops s join sales x on x.shop = s.n where seen(s.n)", "2", "1,2,3,4")]
     [TestCase("shops s join sales x on x.shop = s.n and seen(x.n)", "3", "11,12,13,14")]
     [TestCase("shops s join sales x on x.shop = s.n where seen(s.n) and s.id < 4 and seen(s.n + 20)", "2", "1,2,3,21,23")]

@@ -64,6 +64,7 @@ public sealed class LocalReadFaultTests
             && SystemTables.Version.Storage.Read(CatalogRows.VersionKey, row)[1].Uuid == before.Version, Is.False);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R96_No_node_uses_its_table_lease_after_a_row_was_written(
         [Values(Fault.HolderCutOff, Fault.LeaderTransferred)] Fault fault)

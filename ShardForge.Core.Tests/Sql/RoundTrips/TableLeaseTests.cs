@@ -107,6 +107,7 @@ public sealed class TableLeaseTests
         Assert.That($"{await deleting}:{await _cluster[0].RunAsync($"table {name}_child")}", Is.AnyOf("23503:1|1", "done:"));
     }
 
+    [Category("Slow")]
     [Test]
     public Task R81_The_catalog_lease_outlasts_a_pause_between_statements() => SqlCalls.UntilAsync(async () =>
     {

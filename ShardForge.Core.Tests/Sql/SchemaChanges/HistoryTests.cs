@@ -33,9 +33,11 @@ public sealed class HistoryTests
     [TestCaseSource(nameof(Seeds), new object[] { 3 })]
     public Task Histories_hold_under_kills_splits_and_schema_changes(int seed) => RunAsync(seed, s_levels[seed % 3], hasFaults: true);
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Seeds), new object[] { 1 })]
     public Task Histories_hold_on_a_single_node(int seed) => RunAsync(seed, s_levels[(seed + 1) % 3], hasFaults: true, nodes: 1);
 
+    [Category("Slow")]
     [TestCaseSource(nameof(Seeds), new object[] { 1 })]
     public async Task Schema_changes_make_no_writer_fail(int seed)
     {

@@ -89,6 +89,7 @@ public sealed class RuleTests
         Assert.That(await first.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
 
+    [Category("Slow")]
     [TestCase("create temporary table other (n int)", null)]
     [TestCase("create table other (n int); create view seen as select * from other", null)]
     [TestCase("truncate unread", null)]
@@ -142,6 +143,7 @@ public sealed class RuleTests
         Assert.That(await _node.RunAsync("select id from t where a > 5 order by a"), Is.EqualTo("6 7 8"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R47_A_writer_that_has_lost_its_table_lock_is_refused(
         [Values("create index on t (a)", "alter table t add check (a < 6) not valid", "alter table t alter a type text", "truncate t")]
@@ -311,6 +313,7 @@ public sealed class RuleTests
         Assert.That(phases, Has.One.EqualTo(RebuildPhase.Scanning).And.Exactly(2).EqualTo(RebuildPhase.Committing));
     }
 
+    [Category("Slow")]
     [TestCase("create unique index on t (a)", "update t set a = 6 - a", "done")]
     [TestCase("create unique index on t (a)", "insert into t values (6, 1)", "23505")]
     [TestCase("create unique index on t (a)", "create table other ()", "done")]

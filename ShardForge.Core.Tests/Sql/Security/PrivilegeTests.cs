@@ -160,6 +160,7 @@ public sealed class PrivilegeTests
         Assert.That(await kim.AskAsync("set role admins").StateAsync(), Is.EqualTo("42501"));
     }
 
+    [Category("Slow")]
     [TestCase("create domain d as mood")]
     [TestCase("create type c as (a mood[])")]
     [TestCase("create function f(mood) returns int return 1")]

@@ -14,6 +14,7 @@ public sealed class LeaseTests
 
     private static readonly TimeSpan s_never = TimeSpan.FromHours(1);
 
+    [Category("Slow")]
     [Test]
     public async Task R71_the_cluster_expires_the_lease_of_a_dead_node_even_without_waiters()
     {

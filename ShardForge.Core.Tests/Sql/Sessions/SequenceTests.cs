@@ -86,6 +86,7 @@ public sealed class SequenceTests
         Assert.That(await InTurnsAsync(cluster, Next, 3), Is.EqualTo("7 8 9"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task R113_the_block_is_extended_before_it_is_used_up_and_a_crash_skips_at_most_its_size()
     {

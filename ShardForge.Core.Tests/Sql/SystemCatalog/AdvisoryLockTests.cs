@@ -44,6 +44,7 @@ public sealed class AdvisoryLockTests
         await RunAsync(second, "select pg_advisory_lock(2)");
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_deadlock_between_advisory_locks_fails_with_40P01()
     {

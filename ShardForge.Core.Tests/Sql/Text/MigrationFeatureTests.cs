@@ -69,6 +69,7 @@ public sealed class MigrationFeatureTests
         }));
     }
 
+    [Category("Slow")]
     [TestCase("create extension pgcrypto; set statement_timeout = 50; select crypt('a', gen_salt('bf', 31))", "57014")]
     [TestCase("create extension pgcrypto; select crypt('a', 'ab')", "0A000")]
     [TestCase("create table t (a int); insert into t values (1); select age(xmin) from t", "0A000")]

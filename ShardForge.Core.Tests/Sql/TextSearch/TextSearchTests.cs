@@ -49,6 +49,7 @@ public sealed class TextSearchTests
         Assert.That((values.GetString(1), values.GetBoolean(2)), Is.EqualTo(("a.b.c", true)));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_node_names_the_languages_that_the_database_uses_and_it_lacks()
     {
@@ -91,6 +92,7 @@ public sealed class TextSearchTests
         Assert.That(allocated, Is.Zero);
     }
 
+    [Category("Slow")]
     [TestCase("select to_tsvector('german', 'Häuser')", "0A000")]
     [TestCase("create text search dictionary d (template = ispell, dictfile = x, afffile = x)", "0A000")]
     [TestCase("create text search parser p (start = a)", "0A000")]

@@ -19,6 +19,7 @@ public sealed class NumericTests
 
     private static readonly int[] s_places = [0, 1, 2, 17, 18, 19, 32, 63, 64];
 
+    [Category("Slow")]
     [Test]
     public void Numeric_fast_paths_match_big_integer_arithmetic()
     {

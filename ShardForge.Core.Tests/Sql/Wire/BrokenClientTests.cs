@@ -40,6 +40,7 @@ public sealed class BrokenClientTests
         }
     }
 
+    [Category("Slow")]
     [Test]
     [NonParallelizable]
     public async Task A_thousand_idle_clients_and_as_many_half_open_ones_take_less_than_100_MB()

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Wire;
 /// <summary>LISTEN and NOTIFY, in the process and over the wire.</summary>
 public sealed class NotificationTests
 {
+    [Category("Slow")]
     [Test]
     public async Task Only_committed_notifications_are_delivered_once_and_in_order()
     {
@@ -51,6 +52,7 @@ public sealed class NotificationTests
         Assert.That(await NextAsync(slow), Is.EqualTo("again"));
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_listener_receives_notifications_from_other_nodes_between_transactions_and_after_failover()
     {

@@ -280,6 +280,7 @@ internal sealed class LsmCrashTests
         Assert.That(await left.GetAsync("a"u8.ToArray()), Is.EqualTo("1"u8.ToArray()));
     }
 
+    [Category("Slow")]
     [Test]
     [NonParallelizable]
     public async Task A_failed_flush_whose_caller_has_left_causes_no_unobserved_exception()

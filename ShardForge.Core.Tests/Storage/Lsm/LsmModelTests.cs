@@ -32,6 +32,7 @@ internal sealed class LsmModelTests
         (1, Gen.Const(new Step(StepKind.Checkpoint, 0, 0))),
         (2, Gen.Int[0, 2].Select(style => new Step(StepKind.Reopen, style, 0))));
 
+    [Category("Slow")]
     [Test]
     public async Task Random_operations_match_a_sorted_map([Values] LsmCompactionStyle style, [Values] bool log)
     {
