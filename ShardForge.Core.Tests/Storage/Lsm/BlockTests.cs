@@ -22,7 +22,7 @@ internal sealed unsafe class BlockTests
         {
             (byte[] Key, ulong Trailer)[] sorted = [.. entries.DistinctBy(entry => (Convert.ToHexString(entry.Key), entry.Trailer))];
             Array.Sort(sorted, (left, right) => EntryTrailer.Compare(left.Key, left.Trailer, right.Key, right.Trailer));
-            BlockBuilder builder = new(interval);
+            using BlockBuilder builder = new(interval);
             foreach ((byte[] key, ulong trailer) in sorted)
                 builder.Add(key, trailer, key);
             ReadOnlySpan<byte> bytes = builder.Finish();
@@ -48,7 +48,7 @@ internal sealed unsafe class BlockTests
         {
             (byte[] Key, ulong Trailer)[] sorted = [.. entries.DistinctBy(entry => (Convert.ToHexString(entry.Key), entry.Trailer))];
             Array.Sort(sorted, (left, right) => EntryTrailer.Compare(left.Key, left.Trailer, right.Key, right.Trailer));
-            BlockBuilder builder = new(interval);
+            using BlockBuilder builder = new(interval);
             foreach ((byte[] key, ulong trailer) in sorted)
                 builder.Add(key, trailer, key);
             ReadOnlySpan<byte> bytes = builder.Finish();

@@ -40,7 +40,7 @@ internal sealed class LsmFormatTests
             + "suffix 8, removed (1, 4), added (2, 6, content)",
             ManifestFormat.Record(3, 32, ManifestRecordKind.Edit, 0, edit.Encode()), 4, 4, 1, 8, 2, 3, 2, 2, 3, 3);
 
-        BlockBuilder block = new(restartInterval: 2);
+        using BlockBuilder block = new(restartInterval: 2);
         block.Add("apple"u8, EntryTrailer.Of(9, EntryKind.Put), "1"u8);
         block.Add("apply"u8, EntryTrailer.Of(8, EntryKind.Put), "2"u8);
         block.Add("banana"u8, EntryTrailer.Of(7, EntryKind.Delete), []);

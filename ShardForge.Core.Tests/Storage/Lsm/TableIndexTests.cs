@@ -25,7 +25,7 @@ internal sealed unsafe class TableIndexTests
             (byte[] Key, ulong Trailer)[] sorted = [.. separators.Select(entry => (entry.Item1, entry.Item2)).DistinctBy(
                 entry => (Convert.ToHexString(entry.Item1), entry.Item2))];
             Array.Sort(sorted, (left, right) => EntryTrailer.Compare(left.Key, left.Trailer, right.Key, right.Trailer));
-            BlockBuilder builder = new(1);
+            using BlockBuilder builder = new(1);
             Span<byte> handle = stackalloc byte[BlockHandle.EncodedBytesMax];
             for (int at = 0; at < sorted.Length; at++)
                 builder.Add(sorted[at].Key, sorted[at].Trailer, handle[..new BlockHandle(1000L * at, at).Write(handle)]);
