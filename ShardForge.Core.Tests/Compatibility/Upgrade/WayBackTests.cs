@@ -12,28 +12,40 @@ public sealed class WayBackTests
 
     [TestCase("node.lsm-leveled.closed")]
     [TestCase("node.lsm-leveled.killed")]
-    public async Task A_single_node_can_be_downgraded_or_is_refused(string written)
+    public async Task A_single_node_can_be_downgraded_until_the_upgrade_is_finished(string written)
     {
         DirectoryInfo folder = Directory.CreateTempSubdirectory("shardforge-back-");
         try
         {
-            using (Process writer = Process.Start("dotnet", ["exec", Builds.Find(Build.Present), "write", written, folder.FullName]))
+            using (Process writer = Process.Start("dotnet", ["exec", Builds.Find(Build.Released), "write", written, folder.FullName]))
                 await writer.WaitForExitAsync();
             DirectoryManifest manifest = DirectoryManifest.Read(Path.Combine(folder.FullName, "manifest.json"));
             string directory = Path.Combine(folder.FullName, "n1");
-            Dictionary<string, string> before = DirectoryFingerprint.Take(directory);
-            await using DriverProcess node = DriverProcess.Start(Build.Released, directory, "n1", port: 0, members: []);
-            if (!await IsReadyAsync(node, directory, before))
-                return;
+            await CheckAsync(Build.Present);
+            await CheckAsync(Build.Released);
+            await CheckAsync(Build.Present, "finish");
+            await CheckAsync(Build.Present);
 
-            Dictionary<string, string> content = await node.AskAsync<Dictionary<string, string>>("content");
-            Dictionary<string, string> expected = manifest.Content.ToDictionary(
-                static entry => entry.Key, static entry => SampleValue.Show(SampleValue.Bytes(entry.Value)));
-            Assert.That(expected.Except(content), Is.Empty, "written by today's build, and not so for the released one");
-            Assert.That(
-                content.Keys.Except(expected.Keys).Except(manifest.Undecided.SelectMany(static writes => writes.Keys)), Is.Empty,
-                "never written");
-            await node.ExitAsync();
+            // Version 0.1.0 does not check formats first, and takes the newer ones for corruption. It must not harm them.
+            await using (DriverProcess refused = DriverProcess.Start(Build.Released, directory, "n1", port: 0, members: []))
+                Assert.That(await refused.TryWaitUntilReadyAsync(), Does.Contain("this build reads format 1"));
+            await CheckAsync(Build.Present);
+
+            async Task CheckAsync(Build build, params string[] commands)
+            {
+                await using DriverProcess node = DriverProcess.Start(build, directory, "n1", port: 0, members: []);
+                await node.WaitUntilReadyAsync();
+                Dictionary<string, string> content = await node.AskAsync<Dictionary<string, string>>("content");
+                Dictionary<string, string> expected = manifest.Content.ToDictionary(
+                    static entry => entry.Key, static entry => SampleValue.Show(SampleValue.Bytes(entry.Value)));
+                Assert.That(expected.Except(content), Is.Empty, $"written, and not so for {build}");
+                Assert.That(
+                    content.Keys.Except(expected.Keys).Except(manifest.Undecided.SelectMany(static writes => writes.Keys)), Is.Empty,
+                    "never written");
+                foreach (string command in commands)
+                    await node.AskAsync<object>(command);
+                await node.ExitAsync();
+            }
         }
         finally
         {
@@ -57,12 +69,18 @@ public sealed class WayBackTests
         }
 
         await MixedCluster.UntilAsync(() => cluster["n3"].AskAsync<bool>("finish"), "the upgrade is finished");
-        await cluster.StopAsync("n3");
-        Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n3"));
-        cluster.Start("n3", release);
-        Assert.That(await IsReadyAsync(cluster["n3"], cluster.DirectoryOf("n3"), before), Is.False);
-        await cluster.StopAsync("n3", isKilled: true);
-        await cluster.RestartAsync("n3", Build.Present);
+
+        // Version 0.1.0 does not check formats first, so it may wait for peers that refuse it.
+        if (release != Build.Released)
+        {
+            await cluster.StopAsync("n3");
+            Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n3"));
+            cluster.Start("n3", release);
+            Assert.That(await IsReadyAsync(cluster["n3"], cluster.DirectoryOf("n3"), before), Is.False);
+            await cluster.StopAsync("n3", isKilled: true);
+            await cluster.RestartAsync("n3", Build.Present);
+        }
+
         await cluster.VerifyAsync();
     }
 
