@@ -16,7 +16,7 @@ internal readonly record struct Chunk(string Path, string RelativePath, int Numb
 internal sealed class SourceFolder
 {
     private const int ChunkBytesMax = 64 * 1024;
-    private static readonly HashSet<string> s_leftOut = new(StringComparer.OrdinalIgnoreCase) { ".git", "bin", "obj" };
+    private static readonly HashSet<string> s_leftOut = new(StringComparer.OrdinalIgnoreCase) { ".git", "artifacts", "bin", "obj" };
 
     private SourceFolder(string root, IReadOnlyList<Chunk> chunks, long bytes, int fileCount)
     {
