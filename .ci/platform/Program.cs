@@ -6,6 +6,7 @@ using System.Security;
 using NUnit.Framework.Api;
 using NUnit.Framework.Interfaces;
 using NUnit.Framework.Internal;
+using ShardForge.Platforms;
 
 Console.WriteLine($"{RuntimeInformation.RuntimeIdentifier}, {RuntimeInformation.OSDescription}");
 if (OperatingSystem.IsWindows())
@@ -19,27 +20,3 @@ Console.WriteLine($"{result.PassCount} passed, {result.FailCount} failed and {re
 return result is { FailCount: 0, PassCount: > 0 } ? 0 : 1;
 
 static string Named(string pattern) => $"<test re=\"1\">{SecurityElement.Escape(pattern)}</test>";
-
-/// <summary>Prints each failure, and the time of each fixture.</summary>
-internal sealed class Reporter(TextWriter output) : ITestListener
-{
-    public void TestFinished(ITestResult result)
-    {
-        if (result.Test is TestFixture)
-            output.WriteLine($"{result.Duration,6:N1} s {result.PassCount,4} passed  {result.FullName}");
-        else if (!result.Test.IsSuite && result.ResultState.Status == TestStatus.Failed)
-            output.WriteLine($"FAILED {result.FullName}\n{result.Message}\n{result.StackTrace}\n{result.Output}");
-    }
-
-    public void TestStarted(ITest test)
-    {
-    }
-
-    public void TestOutput(TestOutput output)
-    {
-    }
-
-    public void SendMessage(TestMessage message)
-    {
-    }
-}

@@ -1,5 +1,7 @@
 using System.Runtime.InteropServices;
 
+namespace ShardForge.Platforms;
+
 /// <summary>Works around a fault of Wine 8 that otherwise kills threads of the runtime.</summary>
 /// <remarks>
 /// Wine keeps a list of its own exception handlers in each thread, which Windows on x64 does not. When managed code catches a native
