@@ -2,6 +2,7 @@ using System.Net;
 using System.Text;
 using ShardForge.Backup;
 using ShardForge.Common;
+using ShardForge.Metadata.Members;
 using ShardForge.Storage;
 
 namespace ShardForge;
@@ -49,6 +50,7 @@ public sealed partial record ShardForgeConfig
         ValidateColdStorage();
         ValidateLabels();
         ValidateLimits();
+        ValidateStorageNodes();
         ValidateAddresses();
         PeerTls?.WithFilesAsFunctions().Validate();
         Postgres?.Validate();
@@ -108,7 +110,7 @@ public sealed partial record ShardForgeConfig
     /// <summary>Throws if these settings cannot form a new cluster.</summary>
     internal void ValidateForming()
     {
-        int members = Math.Max(1, Members.Count);
+        int members = Math.Max(1, Math.Max(Members.Count, Role.List.Count));
         Require(ReplicationFactor is null || ReplicationFactor <= members, nameof(ReplicationFactor),
             $"is {ReplicationFactor}, and there are {members} member(s) to hold replicas; allowed are 1 to {members}");
     }
@@ -173,6 +175,26 @@ public sealed partial record ShardForgeConfig
 
     private static void RequireLimit(bool holds, string limit, long value, string allowed) =>
         Require(holds, nameof(Limits), $"has {limit} {value:N0}; allowed are {allowed}");
+
+    private void ValidateStorageNodes()
+    {
+        if (StorageNodes is null)
+            return;
+        Require(Members.Count == 0 && Join.Count == 0, nameof(StorageNodes), "replaces Members and Join; leave both of them empty");
+        try
+        {
+            foreach (ListedNode node in ListedNode.ParseList(StorageNodes))
+            {
+                CheckName(nameof(StorageNodes), node.Name);
+                CheckAddress(nameof(StorageNodes), node.Name, node.Address);
+            }
+        }
+        catch (FormatException error)
+        {
+            throw new ConfigurationException(
+                nameof(StorageNodes), $"StorageNodes cannot be used: {error.Message} Nothing was opened or changed.", error);
+        }
+    }
 
     private void ValidateAddresses()
     {

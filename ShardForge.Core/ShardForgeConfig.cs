@@ -2,6 +2,7 @@ using System.Net;
 using System.Text;
 using Microsoft.Extensions.Logging;
 using ShardForge.Backup;
+using ShardForge.Metadata.Members;
 using ShardForge.Sql;
 using ShardForge.Storage;
 
@@ -17,6 +18,9 @@ namespace ShardForge;
 /// </remarks>
 public sealed partial record ShardForgeConfig
 {
+    // This is not the interned literal, so the default can be told from an explicit "node-1", even after a binder has copied it.
+    private static readonly string s_defaultNodeId = new("node-1".AsSpan());
+
     /// <summary>Creates the default settings: one node, in memory.</summary>
     public ShardForgeConfig() => SettingConverters.RegisterForBinder();
 
@@ -30,7 +34,7 @@ public sealed partial record ShardForgeConfig
     /// The name of this node in the cluster, 1 to 128 bytes of UTF-8. A data directory keeps the name with which it was created. Default
     /// <c>node-1</c>.
     /// </summary>
-    public string NodeId { get; init; } = "node-1";
+    public string NodeId { get; init; } = s_defaultNodeId;
 
     /// <summary>
     /// The directory for the node's data, which is created if it is missing. With null, the default, data is kept in memory and lost when
@@ -68,6 +72,14 @@ public sealed partial record ShardForgeConfig
     /// The address on which this node listens for other nodes. With null, the default, the node runs as a single node and does not listen.
     /// </summary>
     public IPEndPoint? ListenEndPoint { get; init; }
+
+    /// <summary>
+    /// The nodes that store the data, as one list for all copies of a service: <c>shop-0.shop:7400, shop-1.shop:7400,
+    /// shop-2.shop:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its host
+    /// or by <see cref="NodeId"/>, is a storage node, and takes its id and its listener from there. Any other process is a client node.
+    /// The list replaces <see cref="Members"/> and <see cref="Join"/>. Null by default. See <c>docs/clusters.md</c>.
+    /// </summary>
+    public string? StorageNodes { get; init; }
 
     /// <summary>
     /// The initial members that form the cluster: the id of each node, including this one, and the address at which the others reach it.
@@ -201,6 +213,12 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>The feature level of a new cluster. Tests lower it to get a cluster like one that was upgraded.</summary>
     internal int InitialFeatureLevel { get; init; } = Metadata.FeatureLevels.Supported;
+
+    /// <summary>What <see cref="StorageNodes"/> makes of this process. It is set when the node is opened.</summary>
+    internal NodeRole Role { get; init; } = NodeRole.WithoutList;
+
+    /// <summary>Whether <see cref="NodeId"/> was set.</summary>
+    internal bool HasNodeId => !ReferenceEquals(NodeId, s_defaultNodeId);
 
     /// <summary>The settings as text, without the <see cref="ClusterSecret"/>.</summary>
     public override string ToString()

@@ -141,6 +141,8 @@ internal static class SettingsReader
             Members = value.Children().ToDictionary(
             static member => member.Key, static member => member.Parse(AddressSetting.Parse))
         },
+        [nameof(ShardForgeConfig.StorageNodes)] = static (config, value) =>
+            config with { StorageNodes = value.IsNull ? null : string.Join(',', value.List(static text => text, static text => [text])) },
         [nameof(ShardForgeConfig.Join)] = static (config, value) =>
             config with { Join = value.List(AddressSetting.Parse, AddressSetting.ParseList) },
         [nameof(ShardForgeConfig.AdvertisedEndPoint)] = static (config, value) =>

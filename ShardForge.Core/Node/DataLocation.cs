@@ -37,10 +37,7 @@ internal sealed class DataLocation
     /// <exception cref="CorruptionException">The directory is corrupt. Nothing was changed.</exception>
     public static DataLocation Inspect(ShardForgeConfig config, NodeEnvironment environment, SeededRandom random)
     {
-        string path = FullPath(config);
-        IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
-            : new PhysicalFileSystem(
-                config.DataDirectoryMode is { } mode ? new(mode) : FilePermissions.Like(System.IO.Path.Combine(path, "LOCK"))));
+        (IFileSystem files, string path) = Find(config, environment);
         if (DiskPlan.WhyNoDirectory(files, path) is { } why)
             throw Refused($"{path} {why}", null);
 
@@ -69,6 +66,16 @@ internal sealed class DataLocation
         foreach (Disk disk in plan.Disks.Where(static disk => disk.Missing is null))
             StoredFormats.Check(files, disk.Path, config.StorageEngine);
         return new DataLocation(files, path, plan) { IsFormed = isFormed };
+    }
+
+    /// <summary>The file system and the full path of the data directory, which need not exist.</summary>
+    public static (IFileSystem Files, string Path) Find(ShardForgeConfig config, NodeEnvironment environment)
+    {
+        string path = FullPath(config);
+        IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
+            : new PhysicalFileSystem(
+                config.DataDirectoryMode is { } mode ? new(mode) : FilePermissions.Like(System.IO.Path.Combine(path, "LOCK"))));
+        return (files, path);
     }
 
     private static string FullPath(ShardForgeConfig config)

@@ -202,7 +202,8 @@ internal sealed class NodeCore
             Run = Directory.Run,
             LogEnd = () => (ulong)Directory.Log.DurablePosition,
             KnownClusterId = Directory.Identity.ClusterId,
-            Members = Config.Members,
+            Members = Config.Role.Own is not { } own ? Config.Members
+                : Config.Role.List.ToDictionary(node => node == own ? NodeId : node.Name, static node => node.Address),
             Join = Location.IsFormed ? [] : Config.Join,
             Seeds = Location.IsFormed ? Config.Join : [],
             Own = Own,

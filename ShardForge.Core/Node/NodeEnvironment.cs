@@ -16,6 +16,9 @@ internal sealed record NodeEnvironment
     /// <summary>The transport between nodes, or null for TCP.</summary>
     public ITransport? Transport { get; init; }
 
+    /// <summary>The name by which the node looks for itself in its list of storage nodes, or null for the machine's.</summary>
+    public string? HostName { get; init; }
+
     /// <summary>The source of the timers of peer links and Raft heartbeats. Its clock must be the real one.</summary>
     public TimeProvider Timers { get; init; } = TimeProvider.System;
 

@@ -11,6 +11,7 @@ using ShardForge.Metadata.Settings;
 using ShardForge.Network;
 using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
+using ShardForge.Node.Membership;
 using ShardForge.Node.Monitoring;
 using ShardForge.Node.Repair;
 using ShardForge.Replication;
@@ -180,6 +181,7 @@ internal sealed class NodeRuntime
     public static Task<NodeRuntime> OpenAsync(ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
         config.Validate();
+        config = LocalHost.WithRole(config, environment);
 
         // Timers, threads and loops live as long as the node. If they captured the caller's ExecutionContext, they would keep its
         // AsyncLocals and activity alive for that long.

@@ -26,6 +26,8 @@ internal sealed class ServeFlags
         (Text("--log-directory", "path", "Keep the write-ahead log here."), nameof(ShardForgeConfig.LogDirectory)),
         (Text("--node-id", "name", "The name of this node. The default is node-1."), nameof(ShardForgeConfig.NodeId)),
         (Text("--cluster", "name", "The name of the cluster. The default is shardforge."), nameof(ShardForgeConfig.ClusterName)),
+        (Text("--storage-nodes", "host:port,...", "The nodes that store the data, as one list for all nodes."),
+            nameof(ShardForgeConfig.StorageNodes)),
         (Text("--join", "host:port,...", "Nodes of the running cluster that this new node joins."), nameof(ShardForgeConfig.Join)),
         (Text("--advertise", "host:port", "Where the others reach a joining node."), nameof(ShardForgeConfig.AdvertisedEndPoint)),
         (Text("--shards", "count", "The number of shards of a new cluster. The default is 8."), nameof(ShardForgeConfig.ShardCount)),
