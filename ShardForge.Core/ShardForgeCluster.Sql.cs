@@ -47,8 +47,28 @@ public sealed partial class ShardForgeCluster
     internal NodeListeners Listeners { get; }
 
     /// <summary>Stops the listeners before the node, so that clients are told why and their transactions end cleanly.</summary>
+    private void SwitchTo(NodeRuntime storage)
+    {
+        if (_node != storage)
+            _node.Sql.Successor = storage.Sql;
+        try
+        {
+            Listeners.Start();
+        }
+        finally
+        {
+            (_client, _calls, _node) = (storage.Client, storage.Client.Context.Instruments.Calls, storage);
+        }
+    }
+
     private async Task StopAsync()
     {
+        if (_shared is not null)
+        {
+            await _shared.StopAsync(() => Listeners.StopAsync(isKill: false)).ConfigureAwait(false);
+            return;
+        }
+
         await Listeners.StopAsync(isKill: false).ConfigureAwait(false);
         await _node.StopAsync().ConfigureAwait(false);
     }

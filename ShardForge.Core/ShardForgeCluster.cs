@@ -2,6 +2,7 @@ using System.Net;
 using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Node;
+using ShardForge.Node.Clients;
 using ShardForge.Replication.Protocol;
 using ShardForge.Transactions;
 
@@ -27,12 +28,16 @@ namespace ShardForge;
 /// </example>
 public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDisposable, IDisposable
 {
-    private readonly NodeRuntime _node;
-    private readonly StoreClient _client;
-    private readonly CallMeter _calls;
+    private readonly SharedDirectory? _shared;
 
-    private ShardForgeCluster(NodeRuntime node, NodeEnvironment environment)
+    // These are replaced once if the process takes over a shared directory. Their earlier values go on working.
+    private NodeRuntime _node;
+    private StoreClient _client;
+    private CallMeter _calls;
+
+    private ShardForgeCluster(NodeRuntime node, NodeEnvironment environment, SharedDirectory? shared)
     {
+        _shared = shared;
         _node = node;
         _client = node.Client;
         Settings = new SettingsRegistry(node.Settings);
@@ -42,6 +47,12 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
 
     /// <summary>The id of this node.</summary>
     public string NodeId => _node.Config.NodeId;
+
+    /// <summary>
+    /// Whether this is a client node, which has the whole API and holds no data. Its <see cref="NodeId"/> ends in a random suffix. With
+    /// <see cref="ShardForgeConfig.ShareDirectory"/>, both change when the process takes the directory over.
+    /// </summary>
+    public bool IsClientNode => _node.Config.Role.IsClient;
 
     /// <summary>
     /// The address on which this node listens for other nodes, with the actual port if port 0 was configured, or null if it does not
@@ -79,11 +90,15 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     internal static async Task<ShardForgeCluster> OpenWithoutWaitAsync(
         ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
-        ShardForgeCluster cluster = new(
-            await NodeRuntime.OpenAsync(config, environment, cancellationToken).ConfigureAwait(false), environment);
+        SharedDirectory? shared = SharedDirectory.For(config, environment);
+        Task<NodeRuntime> opening = shared?.OpenAsync(cancellationToken) ?? NodeRuntime.OpenAsync(config, environment, cancellationToken);
+        ShardForgeCluster cluster = new(await opening.ConfigureAwait(false), environment, shared);
         try
         {
-            cluster.Listeners.Start();
+            // A fixed port belongs to the owner of a shared directory.
+            if (shared is null || !cluster.IsClientNode || config.Postgres?.EndPoint.Port == 0)
+                cluster.Listeners.Start();
+            shared?.StartTakeover(cluster.SwitchTo);
             return cluster;
         }
         catch
@@ -318,8 +333,11 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <exception cref="ArgumentOutOfRangeException">An option is out of range, or names a time in the future.</exception>
     /// <remarks>Prefer <see cref="RunInTransactionAsync"/>, which also retries after a conflict.</remarks>
     public async ValueTask<ShardForgeTransaction> BeginTransactionAsync(
-        TransactionOptions? options = null, CancellationToken cancellationToken = default) =>
-        new(await _client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false), _client.Context);
+        TransactionOptions? options = null, CancellationToken cancellationToken = default)
+    {
+        StoreClient client = _client;
+        return new(await client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false), client.Context);
+    }
 
     /// <summary>
     /// Runs your code in a transaction and commits it. After a conflict or another transient error, the code is retried in a new
@@ -349,8 +367,9 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         TransactionOptions? options = null, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(work);
-        return _calls.Begin(DatabaseCall.RunTransaction).End(_client.RunInTransactionAsync(
-            (transaction, token) => work(new ShardForgeTransaction(transaction, _client.Context), token), options, cancellationToken));
+        StoreClient client = _client;
+        return _calls.Begin(DatabaseCall.RunTransaction).End(client.RunInTransactionAsync(
+            (transaction, token) => work(new ShardForgeTransaction(transaction, client.Context), token), options, cancellationToken));
     }
 
     Task<T> ITransactionalStore.RunInTransactionAsync<T>(

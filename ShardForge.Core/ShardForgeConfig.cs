@@ -43,6 +43,13 @@ public sealed partial record ShardForgeConfig
     public string? DataDirectory { get; init; }
 
     /// <summary>
+    /// Whether several processes of one user on one machine may open <see cref="DataDirectory"/>, as in an overlapping restart. The first
+    /// owns it, and the others are its client nodes. When the owner ends, one of them takes over. Set it in all of them. With false, the
+    /// default, a second open fails. See <c>docs/client-nodes.md</c>.
+    /// </summary>
+    public bool ShareDirectory { get; init; }
+
+    /// <summary>
     /// The directory for the node's write-ahead log, which is best on a fast disk of its own. With null, the default, the log is in
     /// <see cref="DataDirectory"/>. If the setting changes, the next open moves the log. See <c>docs/disks.md</c>.
     /// </summary>

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.IO.Pipes;
 using System.Net;
 using System.Runtime.CompilerServices;
 using System.Text.Json.Serialization.Metadata;
@@ -441,26 +440,9 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             await stream.DisposeAsync().ConfigureAwait(false);
     }
 
-    private static async Task<AdminStream?> TryConnectAsync(string address, CancellationToken cancellationToken)
-    {
-        // Without this check, connecting to a missing socket would wait for the whole timeout.
-        if (!OperatingSystem.IsWindows() && !File.Exists(address))
-            return null;
-        NamedPipeClientStream pipe = new(".", address, PipeDirection.InOut, PipeOptions.Asynchronous | PipeOptions.CurrentUserOnly);
-        try
-        {
-            await pipe.ConnectAsync(TimeSpan.FromMilliseconds(500), cancellationToken).ConfigureAwait(false);
-            return new AdminStream(pipe, pipe, pipe);
-        }
-        catch (Exception error)
-        {
-            await pipe.DisposeAsync().ConfigureAwait(false);
-            // The socket may be left over from a killed node, or belong to another user.
-            if (error is TimeoutException or IOException or UnauthorizedAccessException)
-                return null;
-            throw;
-        }
-    }
+    private static async Task<AdminStream?> TryConnectAsync(string address, CancellationToken cancellationToken) =>
+        await LocalPipe.TryConnectAsync(address, TimeSpan.FromMilliseconds(500), cancellationToken).ConfigureAwait(false) is { } pipe
+            ? new AdminStream(pipe, pipe, pipe) : null;
 
     private Task<T> AskAsync<T>(AdminRequest request, JsonTypeInfo<T> type, CancellationToken cancellationToken) =>
         AskAsync(request, type, progress: null, cancellationToken);

@@ -408,14 +408,14 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
             $"The node is not a member of a formed cluster yet. {string.Join(' ', host.GetStatus().Problems)} Nothing was changed.");
 
     private bool Knows(string nodeId, AdminQuestion question) => question != AdminQuestion.SessionLocks
-        || StateOrThrow().Nodes.Any(node => node.NodeId == nodeId && node.SupportedFeatureLevel >= FeatureLevels.Locks);
+        || StateOrThrow().FindNode(nodeId) is not { SupportedFeatureLevel: < FeatureLevels.Locks };
 
     private async Task<List<(string Node, byte[] Answer)>> AskAllAsync(
         AdminQuestion question, ClusterStatus status, CancellationToken cancellationToken)
     {
         byte[] request = AdminPeers.Encode(question);
         List<(string Node, Task<byte[]?> Answer)> asked = [];
-        foreach (NodeStatus node in status.Nodes)
+        foreach (NodeStatus node in status.Nodes.Concat(status.ClientNodes))
         {
             if (node is { IsLocal: false, IsConnected: true } && Knows(node.NodeId, question))
                 asked.Add((node.NodeId, host.AskAsync(node.NodeId, request, s_askLimit, cancellationToken)));

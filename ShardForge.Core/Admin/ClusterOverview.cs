@@ -23,6 +23,13 @@ public sealed record ClusterOverview
     /// <summary>The members, ordered by id.</summary>
     public IReadOnlyList<NodeOverview> Nodes { get; init; } = [];
 
+    /// <summary>The client nodes, ordered by id. They hold no data, and are not among <see cref="Nodes"/>.</summary>
+    public IReadOnlyList<NodeOverview> ClientNodes
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The shards, in the order of their slots.</summary>
     public IReadOnlyList<ShardOverview> Shards { get; init; } = [];
 

@@ -7,7 +7,7 @@ internal sealed class ClusterTasks(IAdminHost host)
 
     public async Task<IReadOnlyList<BackgroundTaskStatus>> ListAsync(CancellationToken cancellationToken)
     {
-        IReadOnlyList<NodeStatus> nodes = host.GetStatus().Nodes;
+        List<NodeStatus> nodes = ListNodes();
         if (nodes.Count == 0)
             return host.GetTasks();
         IReadOnlyList<BackgroundTaskStatus>[] lists =
@@ -18,7 +18,7 @@ internal sealed class ClusterTasks(IAdminHost host)
     public async Task<AdminAction> CancelAsync(string nodeId, long id, bool dryRun, CancellationToken cancellationToken)
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
-        NodeStatus? node = host.GetStatus().Nodes.FirstOrDefault(node => node.NodeId == nodeId);
+        NodeStatus? node = ListNodes().Find(node => node.NodeId == nodeId);
         IReadOnlyList<BackgroundTaskStatus> tasks = node is null ? [] : await ListAsync(node, cancellationToken).ConfigureAwait(false);
         if (node is null || tasks.FirstOrDefault(task => task.Id == id && task.CanCancel) is not { } job)
         {
@@ -36,6 +36,12 @@ internal sealed class ClusterTasks(IAdminHost host)
                 ? answer.AsSpan().SequenceEqual("true"u8)
                 : throw new OutcomeUnknownException($"Node {nodeId} did not answer. Its task {id} may or may not be cancelled.");
         return new AdminAction { IsDone = true, Text = isCancelled ? $"{subject} is being cancelled." : $"{subject} has ended already." };
+    }
+
+    private List<NodeStatus> ListNodes()
+    {
+        ClusterStatus status = host.GetStatus();
+        return [.. status.Nodes, .. status.ClientNodes];
     }
 
     private async Task<IReadOnlyList<BackgroundTaskStatus>> ListAsync(NodeStatus node, CancellationToken cancellationToken)

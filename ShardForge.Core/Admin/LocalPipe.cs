@@ -4,7 +4,7 @@ using Microsoft.Extensions.Logging;
 namespace ShardForge.Admin;
 
 /// <summary>
-/// The named pipe (a Unix socket outside Windows) through which programs of the same user administer the node. The operating system
+/// The named pipe (a Unix socket outside Windows) through which programs of the same user reach the node. The operating system
 /// authenticates them.
 /// </summary>
 /// <remarks>Failures are only logged: a node without the pipe still serves data.</remarks>
@@ -14,15 +14,15 @@ internal sealed partial class LocalPipe : IAsyncDisposable
 
     private static readonly TimeSpan s_retryDelay = TimeSpan.FromMilliseconds(100);
 
-    private readonly AdminServer _server;
+    private readonly Func<PipeStream, Task> _serve;
     private readonly string _address, _nodeId;
     private readonly ILogger _logger;
     private readonly CancellationTokenSource _stopping = new();
     private readonly Task _accepting;
 
-    private LocalPipe(AdminServer server, string address, NamedPipeServerStream first, string nodeId, ILogger logger)
+    private LocalPipe(Func<PipeStream, Task> serve, string address, NamedPipeServerStream first, string nodeId, ILogger logger)
     {
-        _server = server;
+        _serve = serve;
         _address = address;
         _nodeId = nodeId;
         _logger = logger;
@@ -31,16 +31,16 @@ internal sealed partial class LocalPipe : IAsyncDisposable
     }
 
     /// <summary>Starts listening, or logs the reason and returns null if the pipe cannot be opened.</summary>
-    public static LocalPipe? TryOpen(AdminServer server, string dataDirectory, string nodeId, ILogger logger)
+    public static LocalPipe? TryOpen(Func<PipeStream, Task> serve, Func<IReadOnlyList<string>> findAddresses, string nodeId, ILogger logger)
     {
         List<string> failures = [];
         try
         {
-            foreach (string address in PipeAddress.Candidates(dataDirectory))
+            foreach (string address in findAddresses())
             {
                 try
                 {
-                    return new LocalPipe(server, address, Listen(address), nodeId, logger);
+                    return new LocalPipe(serve, address, Listen(address), nodeId, logger);
                 }
                 catch (Exception error) when (error is not OutOfMemoryException)
                 {
@@ -55,6 +55,28 @@ internal sealed partial class LocalPipe : IAsyncDisposable
 
         LogNotOpened(logger, nodeId, failures.Count == 0 ? "every path for its socket is too long" : string.Join(' ', failures));
         return null;
+    }
+
+    /// <summary>Connects to a pipe, or returns null if no process of this user listens there.</summary>
+    public static async Task<PipeStream?> TryConnectAsync(string address, TimeSpan limit, CancellationToken cancellationToken)
+    {
+        // Without this check, connecting to a missing socket would wait for the whole timeout.
+        if (!OperatingSystem.IsWindows() && !File.Exists(address))
+            return null;
+        NamedPipeClientStream pipe = new(".", address, PipeDirection.InOut, Options);
+        try
+        {
+            await pipe.ConnectAsync(limit, cancellationToken).ConfigureAwait(false);
+            return pipe;
+        }
+        catch (Exception error)
+        {
+            await pipe.DisposeAsync().ConfigureAwait(false);
+            // The socket may be left over from a killed node, or belong to another user.
+            if (error is TimeoutException or IOException or UnauthorizedAccessException)
+                return null;
+            throw;
+        }
     }
 
     public async ValueTask DisposeAsync()
@@ -136,7 +158,7 @@ internal sealed partial class LocalPipe : IAsyncDisposable
     private async Task ServeAsync(NamedPipeServerStream pipe)
     {
         await using (pipe.ConfigureAwait(false))
-            await _server.ServeAsync(pipe, pipe).ConfigureAwait(false);
+            await _serve(pipe).ConfigureAwait(false);
     }
 
     [LoggerMessage(EventId = 1102, Level = LogLevel.Warning,

@@ -43,9 +43,12 @@ internal sealed class OverviewBuilder
             Node = _status.NodeId,
             Health = _status.Health,
             Summary = $"{_status.Health}: {nodes.Count(static node => node.IsConnected)} of {Count(nodes.Length, "node")}, "
+                + (_status.ClientNodes.Count > 0 ? $"{Count(_status.ClientNodes.Count, "client node")}, " : "")
                 + $"{Count(shards.Length, "shard")}",
             FeatureLevel = _status.FeatureLevel,
             Nodes = nodes,
+            ClientNodes = [.. _status.ClientNodes.Select(Describe)
+                .Select(static client => client with { IsConnected = client.Statistics is not null })],
             Shards = shards,
             Problems = _status.Problems,
             ProblemDetails = _status.ProblemDetails,

@@ -19,11 +19,11 @@ internal static class PipeAddress
 {
     private const int SocketPathBytesMax = 103;
 
-    public static IReadOnlyList<string> Candidates(string dataDirectory)
+    public static IReadOnlyList<string> Candidates(string dataDirectory, string kind = "shardforge")
     {
         string path = Resolve(Path.GetFullPath(dataDirectory));
         byte[] hash = SHA256.HashData(Encoding.UTF8.GetBytes(OperatingSystem.IsWindows() ? path.ToUpperInvariant() : path));
-        string name = $"shardforge-{Convert.ToHexStringLower(hash.AsSpan(0, 12))}";
+        string name = $"{kind}-{Convert.ToHexStringLower(hash.AsSpan(0, 12))}";
         if (OperatingSystem.IsWindows())
             return [name];
         string[] folders = ["/tmp", path, Path.GetTempPath()];

@@ -42,6 +42,7 @@ internal sealed class NodeHealthCheck(ShardForgeCluster cluster) : IHealthCheck
         {
             ["node"] = status.NodeId,
             ["cluster"] = status.ClusterName,
+            ["clientNodes"] = status.ClientNodes.Count,
             ["shards"] = status.Shards.Count,
             ["shardsLeaderless"] = status.Shards.Count(static shard => shard.LeaderNodeId is null),
             ["nodesDisconnected"] = status.Nodes.Count(static node => !node.IsConnected),

@@ -150,6 +150,7 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.PeerTls)] = static (config, value) =>
             config with { PeerTls = value.IsNull ? null : value.Read(Tls, new PeerTlsOptions()) },
         [nameof(ShardForgeConfig.LocalAdministration)] = static (config, value) => config with { LocalAdministration = value.Flag() },
+        [nameof(ShardForgeConfig.ShareDirectory)] = static (config, value) => config with { ShareDirectory = value.Flag() },
         [nameof(ShardForgeConfig.Postgres)] = static (config, value) =>
             config with { Postgres = value.IsNull ? null : value.Read(Postgres, new PostgresListenerOptions()) },
         [nameof(ShardForgeConfig.ShardCount)] = static (config, value) => config with { ShardCount = value.Number<int>() },

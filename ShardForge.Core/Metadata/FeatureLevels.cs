@@ -35,6 +35,9 @@ internal static class FeatureLevels
     /// <summary>Locks are held under leases that the metadata group stores, and a commit fails if its lease has ended (R100).</summary>
     public const int LockLeases = Release04;
 
+    /// <summary>Client nodes, which are members through their lock leases alone (R130).</summary>
+    public const int ClientNodes = Release04;
+
     /// <summary>The messages in which nodes tell each other how much of a table has changed.</summary>
     public const int AutoAnalyze = Release04;
 

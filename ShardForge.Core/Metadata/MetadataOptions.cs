@@ -71,6 +71,11 @@ internal sealed record MetadataOptions
     public IMetadataLink? Link { get; init; }
 
     /// <summary>
+    /// For a client node, fetches the cluster's state in place of forming or joining, and reports why an address has not given it yet.
+    /// </summary>
+    public Func<Action<EndPoint, string>, CancellationToken, Task<ClusterState>>? EnterAsClient { get; init; }
+
+    /// <summary>
     /// Returns the oldest snapshot that is open on this node, or null (R28). A new snapshot must be registered with the last known
     /// timestamp before it asks the oracle for its own.
     /// </summary>

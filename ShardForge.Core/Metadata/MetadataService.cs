@@ -12,6 +12,7 @@ using ShardForge.Metadata.Rebalancing;
 using ShardForge.Metadata.Timestamps;
 using ShardForge.Network;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata;
 
@@ -72,6 +73,7 @@ internal sealed class MetadataService : IAsyncDisposable
     private readonly ConcurrentDictionary<EndPoint, string> _joinWaits = new();     // why each address has not admitted this node
     private ClusterFormation _formation;
     private ClusterState? _record;
+    private volatile ClientNodeList _clientNodes = new(state: null, LockLeases.None);
     private Task _entering = Task.CompletedTask, _upkeep = Task.CompletedTask, _placement = Task.CompletedTask;
 
     private MetadataService(MetadataOptions options, ClusterState? record)
@@ -116,6 +118,9 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="KnownClusterState.State"/>
     public ClusterState State => _known.State;
 
+    /// <summary>The client nodes, as of this node's last timestamp from the oracle.</summary>
+    public ClientNodeList ClientNodes => _clientNodes = _clientNodes.For(Current, _timestamps.Leases);
+
     /// <summary>The source of timestamps for this node.</summary>
     public ITimestampSource Timestamps => _timestamps;
 
@@ -159,6 +164,12 @@ internal sealed class MetadataService : IAsyncDisposable
         ClusterState? record = MetadataFiles.LoadRecord(options);
         options.Check(record);
         MetadataService service = new(options, record);
+        if (options.EnterAsClient is not null)
+        {
+            service._entering = service.EnterAsClientAsync();
+            return service;
+        }
+
         if (record is not null)
         {
             ClusterState latest = service._files.LoadTopology(record) ?? record;
@@ -238,6 +249,9 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="TimestampClient.Learn"/>
     public void Learn(Timestamp timestamp) => _timestamps.Learn(timestamp);
 
+    /// <inheritdoc cref="MetadataClient.NoteLeader"/>
+    public void NoteLeader(string nodeId) => _client.NoteLeader(nodeId);
+
     /// <summary>
     /// Returns <see cref="TimestampOracle.HistoryNeededFrom"/> on the metadata group's leader, and zero on other nodes (R28).
     /// </summary>
@@ -247,7 +261,7 @@ internal sealed class MetadataService : IAsyncDisposable
             return Timestamp.Zero;
         replica.Oracle.Report(NodeId, _forwarded.With(_timestamps.OldestOpenSnapshot()));
         ClusterState state = State;
-        return replica.Oracle.HistoryNeededFrom(state.Nodes, state.HistoryWindow);
+        return replica.Oracle.HistoryNeededFrom([.. state.Nodes, .. ClientNodes.Nodes], state.HistoryWindow);
     }
 
     /// <summary>Like <see cref="HistoryNeededFrom"/>, but for the open snapshots alone.</summary>
@@ -256,7 +270,7 @@ internal sealed class MetadataService : IAsyncDisposable
         if (Replica is not { } replica)
             return Timestamp.Zero;
         replica.Oracle.Report(NodeId, _forwarded.With(_timestamps.OldestOpenSnapshot()));
-        return replica.Oracle.OldestSnapshot(State.Nodes);
+        return replica.Oracle.OldestSnapshot([.. State.Nodes, .. ClientNodes.Nodes]);
     }
 
     /// <summary>Builds this node's handshake message.</summary>
@@ -380,6 +394,19 @@ internal sealed class MetadataService : IAsyncDisposable
         }
     }
 
+    private async Task EnterAsClientAsync()
+    {
+        try
+        {
+            ClusterState state = await _options.EnterAsClient!(NoteJoinWait, _stop.Token).ConfigureAwait(false);
+            BecomeMember(state, state);
+        }
+        catch (Exception error)
+        {
+            FailEntering(error);
+        }
+    }
+
     private void NoteJoinWait(EndPoint address, string why) => _joinWaits[address] = why;
 
     private void BecomeMember(ClusterState record, ClusterState latest)
@@ -389,7 +416,8 @@ internal sealed class MetadataService : IAsyncDisposable
         Publish(latest);
         StateFollower follower = new(_options, _known, _client, Publish, _stop.Token);
         _upkeep = Task.WhenAll(
-            RunAsync("node registration", _registration.RunAsync), RunAsync("metadata updates", follower.RunAsync),
+            _options.EnterAsClient is null ? RunAsync("node registration", _registration.RunAsync) : Task.CompletedTask,
+            RunAsync("metadata updates", follower.RunAsync),
             RunAsync("metadata cache", _files.RunAsync), RunAsync("clock check", _clock.RunAsync),
             MetadataLoop.RunAsync(_options, _addresses.LookForMovedAsync, _stop.Token));
         _formed.TrySetResult(record);

@@ -72,7 +72,15 @@ internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
     public long QueuedBytesLocked => _queue.Bytes;
 
     /// <summary>Queues a message. Returns false if the queue is full, in which case the caller still owns the payload.</summary>
-    public bool TryAddLocked(in OutgoingMessage message) => _queue.TryAdd(message);
+    public bool TryAddLocked(in OutgoingMessage message)
+    {
+        if (message.Kind != FrameKind.Reply || _connection is not { IsTwoWay: true, Direction: LinkDirection.Outgoing })
+            return _queue.TryAdd(message);
+
+        // A client node's own requests may fill its only queue. Its replies are bounded by the requests that the peer may have pending.
+        _queue.Add(message);
+        return true;
+    }
 
     /// <summary>Drops the unsent messages of a closed connection. If a pump is running, it drops them instead.</summary>
     public void ClearLocked()

@@ -117,13 +117,13 @@ internal sealed class FrameReader(
 
         bool isAnswer = header.Kind == FrameKind.Reply;
         bool isOutgoing = connection.Direction == LinkDirection.Outgoing;
-        if (isAnswer ? !isOutgoing && !requests.HasOwnLink : isOutgoing)
+        if (!connection.IsTwoWay && (isAnswer ? !isOutgoing && !requests.HasOwnLink : isOutgoing))
             throw new PeerProtocolException(RefusalCode.UnknownFrame, $"A {header.Kind} frame is not allowed in this direction.");
         if (!_assembler.TryComplete(header, payload, out PeerBuffer? message))
             return null;
         if (!isAnswer)
             requests.Dispatch(header, message!);
-        else if ((isOutgoing ? calls : requests.OutgoingConnection?.Calls) is { } askers)
+        else if ((isOutgoing || connection.IsTwoWay ? calls : requests.OutgoingConnection?.Calls) is { } askers)
             askers.Complete(header, message!);
         else
             message!.Dispose();                                                  // its calls have failed

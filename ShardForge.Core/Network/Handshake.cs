@@ -158,7 +158,8 @@ internal static class Handshake
     {
         HandshakeVerdict verdict = remote switch
         {
-            { Role: not PeerRole.Peer } => HandshakeVerdict.Refuse(RefusalCode.NotAllowed, $"Role {(byte)remote.Role} is not known here."),
+            { Role: not (PeerRole.Peer or PeerRole.Client) } =>
+                HandshakeVerdict.Refuse(RefusalCode.NotAllowed, $"Role {(byte)remote.Role} is not known here."),
             { Purpose: HandshakePurpose.Admin } when direction == LinkDirection.Incoming => connection.IsAdministrator
                 ? HandshakeVerdict.Accept
                 : HandshakeVerdict.Refuse(RefusalCode.NotAllowed,

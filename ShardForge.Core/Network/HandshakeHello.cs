@@ -49,6 +49,9 @@ internal sealed record HandshakeHello
 internal enum PeerRole : byte
 {
     Peer = 1,
+
+    /// <summary>A client node. It has no listener, so its links carry requests in both directions.</summary>
+    Client = 2,
 }
 
 internal enum HandshakePurpose : byte

@@ -76,7 +76,7 @@ internal interface IPeerNetwork : IAsyncDisposable
     /// <see cref="PeerRefusedException"/>).</exception>
     ValueTask<HandshakeHello> ProbeAsync(EndPoint endPoint, TimeSpan timeout, CancellationToken cancellationToken = default);
 
-    /// <summary>Whether this node's own link to the peer is open.</summary>
+    /// <summary>Whether this node's own link to the peer is open. For a client node, a link to a relay is enough.</summary>
     bool IsConnected(string nodeId);
 
     /// <summary>Whether the latest attempt to connect to the peer failed. Until an attempt succeeds, requests fail at once.</summary>

@@ -30,7 +30,7 @@ internal sealed class PeerCalls : IDisposable
         _connection = connection;
         _gate = gate;
         _options = options;
-        _timer = connection.Direction == LinkDirection.Outgoing
+        _timer = connection.Direction == LinkDirection.Outgoing || connection.IsTwoWay
             ? options.TimeProvider.CreateTimer(FailOverdue, this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan)
             : null;         // this side only answers
     }

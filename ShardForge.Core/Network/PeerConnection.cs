@@ -85,6 +85,9 @@ internal sealed class PeerConnection
 
     public LinkDirection Direction => _direction;
 
+    /// <summary>Whether this is a client node's link, over which both sides send requests.</summary>
+    public bool IsTwoWay => Remote.Purpose == HandshakePurpose.Link && (_options.IsClient || Remote.Role == PeerRole.Client);
+
     public bool IsClosed => Volatile.Read(ref _isClosed);
 
     /// <summary>The number of calls in flight: the larger of the pending outgoing and the running incoming requests.</summary>

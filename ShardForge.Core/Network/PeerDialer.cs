@@ -28,7 +28,8 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             connection = await options.Transport.ConnectAsync(endPoint, limit.Token).ConfigureAwait(false);
             time.CancelAfter(options.ConnectTimeout);
             connection = await SecureAsync(connection, LinkDirection.Outgoing, limit.Token).ConfigureAwait(false);
-            HandshakeSide local = Side(options.LocalHello() with { Purpose = purpose });
+            HandshakeHello hello = options.LocalHello();
+            HandshakeSide local = Side(hello with { Purpose = purpose, Role = options.IsClient ? PeerRole.Client : hello.Role });
             if (provesSecret)
                 await Handshake.ProveAsync(connection, local, limit.Token).ConfigureAwait(false);
             HandshakeOutcome outcome = await Handshake.DialAsync(connection, local, expectedNodeId, limit.Token).ConfigureAwait(false);

@@ -8,6 +8,17 @@ namespace ShardForge.Network;
 internal sealed partial class PeerNetwork
 {
     private readonly ConcurrentDictionary<string, EndPoint> _otherAddresses = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, EndPoint> _fixedAddresses = new(StringComparer.Ordinal);
+
+    /// <summary>Opens a link to a peer at an address that <see cref="SetAddress"/> does not change.</summary>
+    public void FixAddress(string nodeId, EndPoint endPoint) => SetAddress(nodeId, _fixedAddresses[nodeId] = endPoint);
+
+    /// <summary>Ends the pause before the next attempt on every link that is down.</summary>
+    public void RedialNow()
+    {
+        foreach (PeerLink link in _links.Values)
+            link.TryNow();
+    }
 
     public void Suggest(string nodeId, EndPoint endPoint) => _otherAddresses[nodeId] = endPoint;
 

@@ -10,6 +10,13 @@ internal sealed partial class PeerNetwork
     private Task _accepting = Task.CompletedTask;
     private int _handshakes;
 
+    /// <summary>Serves a connection that has not come through the listener, until it ends. The task never fails.</summary>
+    public Task ServeLocalAsync(ITransportConnection accepted)
+    {
+        _activity.Enter();
+        return ServeAsync(accepted);
+    }
+
     private async Task AcceptAsync(ITransportListener listener)
     {
         while (!_stop.IsCancellationRequested)
@@ -59,9 +66,11 @@ internal sealed partial class PeerNetwork
             }
 
             HandshakeHello remote = opened.Outcome.Remote;
-            PeerCounters counters = remote.Purpose == HandshakePurpose.Link ? CountersOf(remote.NodeId) : new PeerCounters();
+            bool isLink = remote is { Purpose: HandshakePurpose.Link, Role: PeerRole.Peer };
+            PeerCounters counters = isLink ? CountersOf(remote.NodeId) : new PeerCounters();
             PeerConnection connection = Adopt(opened, LinkDirection.Incoming, counters);
-            bool isLink = remote.Purpose == HandshakePurpose.Link;
+            if (connection.IsTwoWay)
+                Clients.Add(connection, counters);
             if (_links.TryGetValue(remote.NodeId, out PeerLink? link))
             {
                 // Adopt the peer's advertised address. If it has moved, the cluster may be unable to record that until this node reaches

@@ -38,6 +38,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         NodeId = options.LocalHello().NodeId;
         Dialer = new PeerDialer(options, _stop.Token);
         _listener = listener;
+        Clients = new ClientLinks(this);
+        Register(PeerService.Relay, Clients);
     }
 
     public event Action<string, bool>? PeerStateChanged;
@@ -51,6 +53,12 @@ internal sealed partial class PeerNetwork : IPeerNetwork
     public EndPoint? ListenEndPoint => _listener?.EndPoint;
 
     public PeerDialer Dialer { get; }
+
+    public ClientLinks Clients { get; }
+
+    /// <summary>The nodes to which this one has an open link. No client node is among them.</summary>
+    public IEnumerable<string> ConnectedNodes =>
+        _links.Where(static link => link.Value.Connection is not null).Select(static link => link.Key);
 
     /// <summary>
     /// Serves an administration tool's connection until it disconnects or the node stops. If null, such connections are closed.
@@ -87,6 +95,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
         ArgumentNullException.ThrowIfNull(endPoint);
+        endPoint = _fixedAddresses.GetValueOrDefault(nodeId, endPoint);
         PeerLink? replaced;
         PeerLink link;
         lock (_gate)
@@ -135,6 +144,10 @@ internal sealed partial class PeerNetwork : IPeerNetwork
 
         if (_links.TryGetValue(nodeId, out PeerLink? link))
             return link.CallAsync(service, payload, priority, Deadline(timeout), cancellationToken);
+        if (Clients.Find(nodeId) is { } client)
+            return client.CallAsync(service, payload, priority, Deadline(timeout), cancellationToken);
+        if (Clients.IsMember(nodeId))
+            return Clients.RelayAsync(nodeId, service, payload, priority, timeout, cancellationToken);
         payload.Dispose();
         return ValueTask.FromException<PeerBuffer>(new PeerUnavailableException(
             PeerFailure.UnknownNode, mayHaveLeft: false, $"No address of {nodeId} is known to {NodeId}. The request was not sent."));
@@ -145,6 +158,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         if (payload.Length <= Options.MessageBytesMax && _links.TryGetValue(nodeId, out PeerLink? link)
             && link.Connection is PeerConnection connection)
             return connection.TrySend(service, payload, priority);
+        if (payload.Length <= Options.MessageBytesMax && !_links.ContainsKey(nodeId))
+            return Clients.TrySend(nodeId, service, payload, priority);
         payload.Dispose();
         return false;
     }
@@ -199,7 +214,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         }
     }
 
-    public bool IsConnected(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.Connection is not null;
+    public bool IsConnected(string nodeId) =>
+        _links.TryGetValue(nodeId, out PeerLink? link) ? link.Connection is not null : Clients.MayReach(nodeId);
 
     public bool IsDown(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.IsDown;
 
@@ -207,7 +223,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
     public bool IsSound(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.Connection is not null
         && link.Counters.Probation.IsSound(Stopwatch.GetElapsedTime(0));
 
-    public long LastHeard(string nodeId) => _counters.TryGetValue(nodeId, out PeerCounters? counters) ? counters.LastHeard : 0;
+    public long LastHeard(string nodeId) =>
+        _counters.TryGetValue(nodeId, out PeerCounters? counters) ? counters.LastHeard : Clients.LastHeard(nodeId);
 
     public IReadOnlyList<HandshakeHello> ConnectedHellos(string nodeId) => _connections.Hellos(nodeId);
 
@@ -272,7 +289,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
 
     private PeerCounters CountersOf(string nodeId) => _counters.GetOrAdd(nodeId, static _ => new PeerCounters());
 
-    private long Deadline(TimeSpan timeout)
+    internal long Deadline(TimeSpan timeout)
     {
         double ticks = Math.Min(timeout.TotalSeconds, s_timeoutMax.TotalSeconds) * Options.TimeProvider.TimestampFrequency;
         return Options.TimeProvider.GetTimestamp() + (long)ticks;

@@ -18,6 +18,9 @@ internal sealed record PeerNetworkOptions
     /// <summary>The address to listen on, or null for no listener.</summary>
     public EndPoint? ListenEndPoint { get; init; }
 
+    /// <summary>Whether this is a client node (<see cref="PeerRole.Client"/>).</summary>
+    public bool IsClient { get; init; }
+
     public IConnectionSecurity? Security { get; init; }
 
     public ClusterSecret? Secret { get; init; }

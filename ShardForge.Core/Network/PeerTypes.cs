@@ -64,6 +64,12 @@ internal enum PeerService : ushort
 
     /// <summary>A question about locks that every node has to answer, sent directly or through a third node.</summary>
     RollCall = 41,
+
+    /// <summary>A request that a storage node passes on to a client node.</summary>
+    Relay = 42,
+
+    /// <summary>The arrival and departure of client nodes.</summary>
+    ClientNodes = 43,
 }
 
 /// <summary>

@@ -46,7 +46,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public NodeHealthReport GetHealth() => node.Monitor.GetHealth();
 
     public Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken) =>
-        node.Monitor.Peers.CollectReportsAsync(cancellationToken);
+        node.Monitor.Peers.CollectReportsAsync(withClientNodes: true, cancellationToken);
 
     public IReadOnlyList<BackgroundTaskStatus> GetTasks() => node.Monitor.GetTasks();
 

@@ -45,7 +45,8 @@ internal sealed class BringUp(
         ClusterState record = await core.Metadata.Formed.ConfigureAwait(false);
         if (core.Directory.Identity.ClusterId != record.ClusterId)
             core.Directory.SetClusterId(record.ClusterId);
-        WarnOfOtherSettings(core.Metadata.State);
+        if (!core.IsClient)
+            WarnOfOtherSettings(core.Metadata.State);
         HashSet<ReplicaId> created = await CreateReplicasAsync(record, cancellationToken).ConfigureAwait(false);
         folders.RemoveOrphans();
         maps.Of(core.Metadata.State);

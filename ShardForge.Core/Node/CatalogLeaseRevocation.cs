@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Network;
+using ShardForge.Node.Clients;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Rows;
@@ -15,18 +16,22 @@ namespace ShardForge.Node;
 /// is a zero byte, the holder's name, a zero byte and the revocation. The answer is 2 if the holder has answered 1, which no older build
 /// says.</para>
 /// </remarks>
-internal sealed class CatalogLeaseRevocation(KeyLease lease, TableLeaseService tables, PeerBroadcast peers)
+internal sealed class CatalogLeaseRevocation(KeyLease lease, TableLeaseService tables, PeerBroadcast peers, ClientMembership clients)
     : IKeyLeaseHolders, IPeerRequestHandler
 {
     private const byte Relayed = 2;
 
     public byte[] Key => lease.Key;
 
-    public bool IsAlone => !peers.State.NodesExcept(peers.NodeId).Any();
+    public bool IsAlone => !peers.State.NodesExcept(peers.NodeId).Any() && !clients.MayHoldCatalogLease;
 
     public async Task<bool> RevokeAsync(string node)
     {
         bool isOfAll = node is LeaderState.UnknownHolders;
+        if (isOfAll && clients.MayHoldCatalogLease)
+            return false;
+        if (clients.HasLeft(node))
+            return true;
         string[] holders = isOfAll ? [peers.NodeId, .. peers.State.NodesExcept(peers.NodeId).Select(static each => each.NodeId)] : [node];
         byte[] request = isOfAll ? Encoding.UTF8.GetBytes(string.Join('\n', holders)) : [];
         if (holders.Contains(peers.NodeId, StringComparer.Ordinal))
@@ -46,7 +51,8 @@ internal sealed class CatalogLeaseRevocation(KeyLease lease, TableLeaseService t
         lease.Revoke();
         string[] asked = Encoding.UTF8.GetString(request.Payload.Span).Split('\n');
         bool isComplete = request.Payload.IsEmpty
-            || peers.State.NodesExcept(peers.NodeId).All(node => asked.Contains(node.NodeId, StringComparer.Ordinal));
+            || (!clients.MayHoldCatalogLease
+                && peers.State.NodesExcept(peers.NodeId).All(node => asked.Contains(node.NodeId, StringComparer.Ordinal)));
         return new(PeerReply.Copy([isComplete ? (byte)1 : (byte)0]));
     }
 
@@ -55,7 +61,8 @@ internal sealed class CatalogLeaseRevocation(KeyLease lease, TableLeaseService t
         if (await peers.AskAsync(holder, PeerService.CatalogLease, request).ConfigureAwait(false) is { } direct)
             return direct is [1];
         byte[] relayed = [0, .. Encoding.UTF8.GetBytes(holder), 0, .. request];
-        await foreach (Task<byte[]?> answer in Task.WhenEach(peers.AskEach(PeerService.CatalogLease, relayed)).ConfigureAwait(false))
+        IEnumerable<Task<byte[]?>> asked = peers.AskStorageNodes(PeerService.CatalogLease, relayed);
+        await foreach (Task<byte[]?> answer in Task.WhenEach(asked).ConfigureAwait(false))
         {
             if (await answer.ConfigureAwait(false) is [Relayed])
                 return true;

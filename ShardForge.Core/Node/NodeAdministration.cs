@@ -35,7 +35,8 @@ internal sealed class NodeAdministration : IAsyncDisposable
 
         // This never throws: a node without the local pipe still works.
         if (hasFolder && config is { DataDirectory: { } directory, LocalAdministration: true })
-            _pipe = LocalPipe.TryOpen(_server, directory, config.NodeId, logger);
+            _pipe = LocalPipe.TryOpen(
+                pipe => _server.ServeAsync(pipe, pipe), () => PipeAddress.Candidates(directory), config.NodeId, logger);
     }
 
     public IClusterAdmin Admin { get; }

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Net;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Backup;
@@ -11,6 +12,7 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Network;
+using ShardForge.Node.Clients;
 using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
 using ShardForge.Storage;
@@ -44,17 +46,21 @@ internal sealed class NodeCore
 
     private readonly NodeEnvironment _environment;
     private readonly CancellationTokenSource _stopping = new();
+    private readonly TaskCompletionSource _linksStarted = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private PeerMetadataLink? _metadataLink;
 
     public NodeCore(ShardForgeConfig config, NodeEnvironment environment)
     {
+        Random = new SeededRandom(environment.Seed);
+        if (config.Role.IsClient)
+            (config, environment) = (ClientEntry.Reduce(config, Random), environment with { FileSystem = null });
         Memory = MemoryBudget.Of(config, environment.ProcessMemoryBytes ?? GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
         Config = Memory.Config;
         Live = new LiveSettings(config);
         _environment = environment;
         Loggers = config.LoggerFactory ?? NullLoggerFactory.Instance;
         Logger = Loggers.CreateLogger("ShardForge.Node");
-        Random = new SeededRandom(environment.Seed);
+        Gateways = environment.Gateways ?? new();
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);
         Tasks = new BackgroundTasks(config.TimeProvider, config.NodeId);
     }
@@ -69,6 +75,9 @@ internal sealed class NodeCore
 
     public string NodeId => Config.NodeId;
 
+    /// <summary>Whether this is a client node. Its directory is in memory and stays empty, and it opens no Raft group.</summary>
+    public bool IsClient => Config.Role.IsClient;
+
     public ILoggerFactory Loggers { get; }
 
     public ILogger Logger { get; }
@@ -78,7 +87,7 @@ internal sealed class NodeCore
     /// <summary>The metrics that all parts of the node record.</summary>
     public NodeInstruments Instruments { get; }
 
-    public NodeGateways Gateways { get; } = new();
+    public NodeGateways Gateways { get; }
 
     /// <summary>The registry of the node's background loops, for monitoring.</summary>
     public BackgroundTasks Tasks { get; }
@@ -151,6 +160,8 @@ internal sealed class NodeCore
         Network = PeerNetwork.Open(defaults with
         {
             ListenEndPoint = Config.ListenEndPoint,
+            IsClient = IsClient,
+            HeartbeatInterval = defaults.HeartbeatInterval * (IsClient && _environment.SilenceAlarm is null ? 2 : 1),
             Security = Config.PeerTls is { } tls ? new TlsConnectionSecurity(tls, Config.TimeProvider) : null,
             Secret = Config.ClusterSecret is { } secret ? new ClusterSecret(secret, Config.AllowPeersWithoutSecret) : null,
             TimeProvider = _environment.Timers,
@@ -205,7 +216,7 @@ internal sealed class NodeCore
             Members = Config.Role.Own is not { } own ? Config.Members
                 : Config.Role.List.ToDictionary(node => node == own ? NodeId : node.Name, static node => node.Address),
             Join = Location.IsFormed ? [] : Config.Join,
-            Seeds = Location.IsFormed ? Config.Join : [],
+            Seeds = IsClient ? Config.Role.Others : Location.IsFormed ? Config.Join : [],
             Own = Own,
             IsBusy = () => Raft.BusySlack > TimeSpan.Zero,
             ShardCount = Config.ShardCount,
@@ -216,7 +227,8 @@ internal sealed class NodeCore
             NewClusterId = Random.NextGuid(),
             Directory = Directory.Path,
             FileSystem = Location.Files,
-            Link = Config.ListenEndPoint is null ? null : _metadataLink,
+            Link = Config.ListenEndPoint is null && !IsClient ? null : _metadataLink,
+            EnterAsClient = IsClient ? EnterAsClientAsync : null,
             OldestOpenSnapshot = oldestOpenSnapshot,
             TimeProvider = Config.TimeProvider,
             Logger = Loggers.CreateLogger("ShardForge.Metadata"),
@@ -232,6 +244,14 @@ internal sealed class NodeCore
     {
         _metadataLink!.Serve(Metadata);
         Network.Start();
+        _linksStarted.SetResult();
+    }
+
+    // Requests arrive over a client node's own links, so it dials only when its handlers are registered.
+    private async Task<ClusterState> EnterAsClientAsync(Action<EndPoint, string> note, CancellationToken cancellationToken)
+    {
+        await _linksStarted.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+        return await ClientEntry.RunAsync(Network, Config.Role.Others, note, cancellationToken).ConfigureAwait(false);
     }
 
     private ColdTier? CreateColdTier() => ColdStore is null ? null : new(

@@ -25,6 +25,9 @@ internal sealed record NodeEnvironment
     /// <summary>The factory of the node's meter, or null for the process-wide meter.</summary>
     public IMeterFactory? Meters { get; init; }
 
+    /// <summary>The gateways that the node shares with another one of this process, or null if it has its own.</summary>
+    public NodeGateways? Gateways { get; init; }
+
     /// <summary>The seed of all the node's randomness, or null for a new one at each open.</summary>
     public int? Seed { get; init; }
 

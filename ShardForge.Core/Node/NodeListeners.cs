@@ -20,7 +20,7 @@ internal sealed class NodeListeners
         _context = config.Postgres is { } options ? new ListenerContext(options, engine, waitUntilReady, logger) : null;
         Private = new PrivateListener(config.Postgres, engine, waitUntilReady, logger)
         {
-            HasPeers = config.ListenEndPoint is not null || config.Members.Count > 1,
+            HasPeers = config.ListenEndPoint is not null || config.Members.Count > 1 || config.Role.IsClient || config.ShareDirectory,
             Given = socket,
         };
     }
@@ -33,7 +33,7 @@ internal sealed class NodeListeners
     /// <summary>Starts the configured listener. The private one starts on first use.</summary>
     public void Start()
     {
-        if (_context is null)
+        if (_context is null || _configured is not null)
             return;
         using (ExecutionContext.SuppressFlow())
             _configured = PostgresListener.Start(_context);

@@ -9,6 +9,7 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Settings;
 using ShardForge.Network;
+using ShardForge.Node.Clients;
 using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
 using ShardForge.Node.Membership;
@@ -72,6 +73,8 @@ internal sealed class NodeRuntime
     private readonly ThreadPoolMonitor _pool;
     private readonly Lock _stopGate = new();
 
+    private ClientMembership _clients = null!;
+    private SpillFolder? _spills;
     private ShardSplits _splits = null!;
     private Readiness _readiness = null!;
     private StatusReport _status = null!;
@@ -82,6 +85,7 @@ internal sealed class NodeRuntime
     private NodeRuntime(ShardForgeConfig config, NodeEnvironment environment)
     {
         _core = new NodeCore(config, environment);
+        config = _core.Config;
         _pool = ThreadPoolMonitor.Start(threads => _core.Logger.LogPoolStarved(config.NodeId, threads));
         _snapshots = new OpenSnapshots(config.TimeProvider);
         _snapshotWatch = new SnapshotWatch(_snapshots, config.NodeId, _core.Loggers.CreateLogger("ShardForge.Transactions"));
@@ -219,7 +223,8 @@ internal sealed class NodeRuntime
         StartClient(shardLink);
         _readiness = new Readiness(_core, _maps, _faults, Router);
         Monitor = new NodeMonitor(_core, _replicas, _faults, Router, _snapshotWatch);
-        Monitor.Own.Add(Scheduler.FindProblems);
+        if (!_core.IsClient)
+            Monitor.Own.Add(Scheduler.FindProblems);
         if (_core.Resources.Cold is { Objects: { } objects } tier)
         {
             Cold = new ColdUpkeep(_core, _replicas, _core.ColdStore!, objects);
@@ -327,17 +332,23 @@ internal sealed class NodeRuntime
             _core.Loggers.CreateLogger("ShardForge.Backup"));
         _core.Live.Changed += Scheduler.Wake;
         SqlPeers peers = new(this);
-        PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping);
+        PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping)
+        {
+            FindClientNodes = () => metadata.ClientNodes.Nodes,
+        };
+        _spills = _core.IsClient ? new SpillFolder() : null;
         Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast)
         {
             ListTasks = token => Admin.GetTasksAsync(token),
             Statements = new StatementCache(_core.Memory.PlanBytes),
-            WorkSpace = new(_core.Directory.Files, _core.Directory.TemporaryDirectory, Config.Limits.AllStatementsBytesMax)
-            {
-                IsInMemory = Config.DataDirectory is null,
-                HasRoomFor = bytes => _core.Directory.HasRoom && _core.Directory.HasRoomFor(bytes),
-            },
+            WorkSpace = _spills?.CreateWorkSpace(Config.Limits.AllStatementsBytesMax)
+                ?? new(_core.Directory.Files, _core.Directory.TemporaryDirectory, Config.Limits.AllStatementsBytesMax)
+                {
+                    IsInMemory = Config.DataDirectory is null,
+                    HasRoomFor = bytes => _core.Directory.HasRoom && _core.Directory.HasRoomFor(bytes),
+                },
         };
+        _clients = new ClientMembership(_core, Transactions, broadcast);
         Sql.Monitor.Logger = _core.Loggers.CreateLogger("ShardForge.Sql");
         EventWatch events = new(Client.Events, Config.NodeId);
         Action<ClusterState> follow = Sql.Monitor.Apply;
@@ -364,7 +375,15 @@ internal sealed class NodeRuntime
         TableLeaseService tables = new(Transactions, broadcast, _replicas.FindShard);
         Sql.TableLeases = tables.Leases;
         _core.Network.Register(PeerService.TableLeases, tables);
-        _core.Network.Register(PeerService.CatalogLease, _replicas.CatalogLeases = new CatalogLeaseRevocation(lease, tables, broadcast));
+        _replicas.CatalogLeases = new CatalogLeaseRevocation(lease, tables, broadcast, _clients);
+        _core.Network.Register(PeerService.CatalogLease, _replicas.CatalogLeases);
+        if (_core.IsClient)
+        {
+            // A storage node that restarts forgets that this one may have a lease (R132).
+            _core.Network.PeerStateChanged += (_, _) => lease.Revoke();
+            return _ => lease.Enable(isEnabled: true);
+        }
+
         return state =>
         {
             bool mayLease = state.Nodes.Count > 1
@@ -389,24 +408,29 @@ internal sealed class NodeRuntime
         {
             Lease = Sql.Catalogs.Version.Lease,
         };
+        Task ofEveryNode = Task.WhenAll(
+            transactions.RunAsync(_core.Stopping),
+            Transactions.LockLease!.BeginAsync(),
+            NativeHeap.TrimAsync(_core.Stopping),
+            Sql.SweepLeasesAsync(),
+            Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
+            _core.Tasks.Watch(NodeMonitor.TaskName, Monitor.RunAsync()),
+            _core.Tasks.Watch(ClientMembership.TaskName, _clients.RunAsync(Monitor.Peers)),
+            _core.Tasks.Watch("idle scan check", _snapshotWatch.RunAsync(_core.Stopping)));
+        if (_core.IsClient)
+            return ofEveryNode;
         Task loops = Task.WhenAll(
             _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
             _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
-            transactions.RunAsync(_core.Stopping),
-            Transactions.LockLease!.BeginAsync(),
-            NativeHeap.TrimAsync(_core.Stopping),
             Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             Repair.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
-            Sql.SweepLeasesAsync(),
-            Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
-            _core.Tasks.Watch(NodeMonitor.TaskName, Monitor.RunAsync()),
             _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),
             _core.Tasks.Watch(AutoSplitter.TaskName, new AutoSplitter(_core, _replicas).RunAsync()),
-            _core.Tasks.Watch("idle scan check", _snapshotWatch.RunAsync(_core.Stopping)));
+            ofEveryNode);
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead);
         return loops;
     }
@@ -430,6 +454,8 @@ internal sealed class NodeRuntime
         {
             await WaitUntilBroughtUpAsync(cancellationToken).ConfigureAwait(false);
             await WaitForLeadersAsync(static _ => true, cancellationToken).ConfigureAwait(false);
+            if (_core.IsClient)
+                await Transactions.LockLease!.BeginAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error) when (cancellationToken.IsCancellationRequested)
         {
@@ -511,7 +537,8 @@ internal sealed class NodeRuntime
             await TransferLeadershipAsync().ConfigureAwait(false);
             using CancellationTokenSource sequenceLimit = new(s_drainLimit);
             await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
-            await Transactions.LockLease!.GiveUpAsync().ConfigureAwait(false);
+            if (!_core.IsClient)
+                await Transactions.LockLease!.GiveUpAsync().ConfigureAwait(false);
             _administration.SaveEvents();
         }
 
@@ -519,6 +546,9 @@ internal sealed class NodeRuntime
         await _core.CancelAsync().ConfigureAwait(false);
         await _core.EndStepAsync("loops", () => new ValueTask(Task.WhenAll(_bringUp.WaitForEndAsync(), _saying))).ConfigureAwait(false);
         Repair.EndReads();
+        _spills?.Dispose();
+        if (_core.IsClient)
+            await _clients.LeaveAsync().ConfigureAwait(false);
 
         if (!isKilled)
         {

@@ -10,6 +10,7 @@ internal sealed class SqlPeers(NodeRuntime node) : ISqlPeers, IPeerRequestHandle
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(3);
 
     public IEnumerable<string> Nodes => node.Metadata.Current?.NodesExcept(node.Config.NodeId)
+        .Concat(node.Metadata.ClientNodes.Nodes.Where(client => client.NodeId != node.Config.NodeId))
         .Where(peer => peer is { IsRemoved: false, SupportedFeatureLevel: >= FeatureLevels.Namespaces }
             && !node.Network.IsDown(peer.NodeId))
         .Select(static peer => peer.NodeId) ?? [];

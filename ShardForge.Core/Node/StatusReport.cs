@@ -124,6 +124,7 @@ internal sealed class StatusReport(
             FeatureLevel = state.FeatureLevel,
             Recommendations = upgrade.Recommend(state),
             Nodes = nodes,
+            ClientNodes = [.. core.Metadata.ClientNodes.Nodes.Select(node => StatusOf(node, ranks))],
             Shards = shards,
             Metadata = metadata,
             IsReady = isReady,

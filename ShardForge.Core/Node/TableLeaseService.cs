@@ -81,7 +81,8 @@ internal sealed class TableLeaseService : IPeerRequestHandler
 
     private async Task<bool> TryGiveNoticeAsync()
     {
-        await foreach (Task<byte[]?> answer in Task.WhenEach(_peers.AskEach(PeerService.TableLeases, [Notice])).ConfigureAwait(false))
+        IEnumerable<Task<byte[]?>> asked = _peers.AskStorageNodes(PeerService.TableLeases, [Notice]);
+        await foreach (Task<byte[]?> answer in Task.WhenEach(asked).ConfigureAwait(false))
         {
             if (await answer.ConfigureAwait(false) is [Notice])
                 return true;

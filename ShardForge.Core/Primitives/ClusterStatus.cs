@@ -50,6 +50,12 @@ public sealed record ClusterStatus
     /// <summary>The nodes of the cluster. Nodes that were removed are not among them.</summary>
     public IReadOnlyList<NodeStatus> Nodes { get; init; } = [];
 
+    /// <summary>
+    /// The client nodes, which hold no data and are not among <see cref="Nodes"/>. One that has stopped or failed leaves the list within
+    /// seconds, and never affects <see cref="Health"/>.
+    /// </summary>
+    public IReadOnlyList<NodeStatus> ClientNodes { get; init; } = [];
+
     /// <summary>The shards, in the order of their hash slots.</summary>
     public IReadOnlyList<ShardGroupStatus> Shards { get; init; } = [];
 

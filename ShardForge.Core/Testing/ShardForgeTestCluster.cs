@@ -98,7 +98,16 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <exception cref="InvalidOperationException">The cluster already has the maximum of 16 nodes.</exception>
     /// <exception cref="TimeoutException">The node was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
     /// up.</exception>
-    public async Task<int> AddNodeAsync(CancellationToken cancellationToken = default)
+    public Task<int> AddNodeAsync(CancellationToken cancellationToken = default) => AddAsync(isClient: false, cancellationToken);
+
+    /// <summary>
+    /// Adds a client node, which has the whole API and holds no data, and waits until it is ready. It can be killed, paused, cut off and
+    /// restarted like any node, and has a new id after each start.
+    /// </summary>
+    /// <inheritdoc cref="AddNodeAsync"/>
+    public Task<int> AddClientNodeAsync(CancellationToken cancellationToken = default) => AddAsync(isClient: true, cancellationToken);
+
+    private async Task<int> AddAsync(bool isClient, CancellationToken cancellationToken)
     {
         ObjectDisposedException.ThrowIf(_disposed != 0, this);
         TestNode added;
@@ -108,8 +117,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             if (index >= NodesMax)
                 throw new InvalidOperationException($"There are {index} nodes already; more are not possible.");
             IPEndPoint address = new(IPAddress.Loopback, _options.Transport == TestTransport.Tcp ? FreePorts(1)[0] : index + 1);
-            EndPoint[] join = [.. _nodes.Select(static node => node.Address)];
-            added = NewNode(index, address, new Dictionary<string, EndPoint>(StringComparer.Ordinal), join);
+            EndPoint[] join = [.. _nodes.Where(static node => !node.IsClient).Select(static node => node.Address)];
+            added = NewNode(index, address, new Dictionary<string, EndPoint>(StringComparer.Ordinal), join, isClient);
             _nodes = [.. _nodes, added];
         }
 
@@ -322,7 +331,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             node.Cluster?.Node.ReloadElectionSlack();
     }
 
-    private TestNode NewNode(int index, IPEndPoint address, IReadOnlyDictionary<string, EndPoint> members, IReadOnlyList<EndPoint> join)
+    private TestNode NewNode(
+        int index, IPEndPoint address, IReadOnlyDictionary<string, EndPoint> members, IReadOnlyList<EndPoint> join, bool isClient = false)
     {
         string home = _folder ?? Path.GetFullPath("/shardforge");
         IFileSystem inner = _folder is null ? new InMemoryFileSystem() : PhysicalFileSystem.Instance;
@@ -332,9 +342,10 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             ClusterName = "test",
             NodeId = NameOf(index),
             DataDirectory = Path.Combine(home, NameOf(index)),
-            ListenEndPoint = address,
+            ListenEndPoint = isClient ? null : address,
             Members = members,
-            Join = join,
+            Join = isClient ? [] : join,
+            StorageNodes = isClient ? string.Join(',', join.Select(static (seed, i) => $"seed-{i}={seed}")) : null,
             ShardCount = _options.ShardCount,
             HistoryWindow = _options.HistoryWindow,
             ReplicationFactor = join.Count == 0 ? _options.ReplicationFactor : null,
@@ -416,6 +427,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
 
         public int Index => index;
 
+        public bool IsClient => config.ListenEndPoint is null;
+
         public FaultyFileSystem Files => files;
 
         public ProcessPause Pause => files.Pause!;
@@ -492,6 +505,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             {
                 await node.WaitUntilBroughtUpAsync(limit.Token).ConfigureAwait(false);
                 await node.WaitForLeadersAsync(owner.HasMajorityUp, limit.Token).ConfigureAwait(false);
+                if (IsClient)
+                    await node.Transactions.LockLease!.BeginAsync().WaitAsync(limit.Token).ConfigureAwait(false);
             }
             catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
             {

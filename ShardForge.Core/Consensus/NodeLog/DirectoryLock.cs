@@ -8,26 +8,30 @@ internal sealed class DirectoryLock : IDisposable
     private const string FileName = "LOCK";
 
     private readonly IFileSystem _files;
-    private readonly string _path;
+    private readonly string _path, _name;
 
     /// <summary>The directory and its parents that did not exist, innermost first.</summary>
     private readonly List<string> _missing = [];
     private IDisposable? _held;
     private bool _isFileNew;
 
-    private DirectoryLock(IFileSystem files, string path) => (_files, _path) = (files, path);
+    private DirectoryLock(IFileSystem files, string path, string name) => (_files, _path, _name) = (files, path, name);
 
-    private string FilePath => Path.Combine(_path, FileName);
+    private string FilePath => Path.Combine(_path, _name);
 
     /// <summary>Creates a directory if it is missing, and locks it.</summary>
     /// <exception cref="ConfigurationException">The directory is in use or unusable. The error names the given setting.</exception>
-    public static DirectoryLock Take(IFileSystem files, string path, string setting)
+    public static DirectoryLock Take(IFileSystem files, string path, string setting) => TryTake(files, path, setting)
+        ?? throw new ConfigurationException(setting, $"{path} is in use: another node, of this process or another one, holds its LOCK."
+            + (setting == "DataDirectory" ? " To run two processes on one directory, set ShareDirectory in both." : ""));
+
+    /// <summary>Like <see cref="Take"/>, but returns null if the directory is in use.</summary>
+    public static DirectoryLock? TryTake(IFileSystem files, string path, string setting, string fileName = FileName)
     {
-        DirectoryLock taken = new(files, path);
+        DirectoryLock taken = new(files, path, fileName);
         try
         {
-            return taken.TryLock() ? taken : throw new ConfigurationException(
-                setting, $"{path} is in use: another node, of this process or another one, holds its LOCK.");
+            return taken.TryLock() ? taken : null;
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {

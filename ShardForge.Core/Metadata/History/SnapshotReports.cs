@@ -39,6 +39,9 @@ internal sealed class SnapshotReports(TimeProvider timeProvider, TimeSpan silenc
         if (isForwarded && _reports.TryGetValue(nodeId, out (Timestamp Oldest, long Moment) known)
                 && timeProvider.GetElapsedTime(known.Moment) < silenceMax)
             oldest = Timestamp.Earlier(oldest, known.Oldest);
+        // Client nodes come and go, each with a new id, so a new one is the occasion to drop the expired reports.
+        if (!_reports.ContainsKey(nodeId))
+            _ = Oldest();
         _reports[nodeId] = (oldest, timeProvider.GetTimestamp());
     }
 

@@ -40,7 +40,10 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         if (state is not null && remote.ClusterId != Guid.Empty && remote.ClusterId != state.ClusterId)
             return HandshakeVerdict.Refuse(RefusalCode.WrongCluster,
                 $"node {nodeId} is of the cluster with the id {state.ClusterId}, not of {remote.ClusterId}");
-        if (remote.Purpose != HandshakePurpose.Link)
+        if (remote.Role == PeerRole.Client && remote.FeatureLevel < state?.FeatureLevel)
+            return HandshakeVerdict.Refuse(RefusalCode.FeatureLevel,
+                $"the cluster has feature level {state.FeatureLevel}, {remote.NodeId} knows {remote.FeatureLevel}");
+        if (remote.Purpose != HandshakePurpose.Link || remote.Role == PeerRole.Client)
             return HandshakeVerdict.Accept;
         if (state is null)
         {

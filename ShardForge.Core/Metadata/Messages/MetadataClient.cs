@@ -40,7 +40,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     private CancellationTokenSource _leadership = new();
     private string? _lastLeader;
 
-    private string? _leaderHint, _avoided, _relay;
+    private string? _leaderHint, _avoided, _relay, _reportedLeader;
     private long _relaySince;
     private int _rotation;
     private LockLeases _leases = LockLeases.None;
@@ -189,6 +189,13 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
         news.SetResult();
     }
 
+    /// <summary>Records which node says that it leads. Without a replica, this node could not tell it from one that forwards.</summary>
+    public void NoteLeader(string nodeId)
+    {
+        lock (_gate)
+            _reportedLeader = _replica is null ? nodeId : null;
+    }
+
     /// <summary>Whether a node is this node or is connected to it.</summary>
     public bool IsReachable(string nodeId) => IsThisNode(nodeId) || options.Link?.IsConnected(nodeId) == true;
 
@@ -247,10 +254,10 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
                         (_relay, _relaySince) = (target, Stopwatch.GetTimestamp());
                     break;
                 case NotLeaderAnswer { LeaderNode: { } leader } when !string.Equals(leader, target, StringComparison.Ordinal):
-                    _leaderHint = leader;
+                    (_leaderHint, _reportedLeader) = (leader, null);
                     break;
                 default:
-                    _leaderHint = null;
+                    _leaderHint = _reportedLeader = null;
                     _relay = null;
                     _avoided = target;
                     break;
@@ -272,7 +279,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
             _relay = null;
             if (_replica?.LeaderNode is { } leader && MayAsk(leader, avoided))
                 return leader;
-            if (_leaderHint is { } hint && MayAsk(hint, avoided))
+            if ((_reportedLeader ?? _leaderHint) is { } hint && MayAsk(hint, avoided))
                 return hint;
             for (int i = 0; i < members.Count; i++)
             {

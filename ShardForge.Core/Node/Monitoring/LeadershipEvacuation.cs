@@ -77,7 +77,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
             return;
 
         // Disks often fill up together, so the other nodes measure theirs now.
-        await peers.CollectReportsAsync(core.Stopping).ConfigureAwait(false);
+        await peers.CollectReportsAsync(withClientNodes: false, core.Stopping).ConfigureAwait(false);
         bool[] transferred = await Task.WhenAll(GroupsToTransfer().Select(TransferAsync)).ConfigureAwait(false);
         if (transferred.Count(static isDone => isDone) is > 0 and int count)
             core.Logger.LogEvacuated(core.NodeId, count);

@@ -28,7 +28,7 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
         // Outgoing connections carry their own replies, so a node with a wrong advertised address seems to work, although no peer can reach
         // it to give it a replica.
         string[] others = [.. state.NodesExcept(node).Select(static other => other.NodeId)];
-        if (others.Any(core.Network.IsConnected) && !others.Any(core.Network.IsReachedBy))
+        if (!core.IsClient && others.Any(core.Network.IsConnected) && !others.Any(core.Network.IsReachedBy))
         {
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.NodeSilent, node,
                 $"No other node has reached this one, which they are to dial at {core.Own?.Value}.",

@@ -58,13 +58,14 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
     }
 
     /// <summary>Asks every node for its full report, for which it measures its disk. Nodes that do not answer are left out.</summary>
-    public async Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken)
+    public async Task<Dictionary<string, NodeReport>> CollectReportsAsync(bool withClientNodes, CancellationToken cancellationToken)
     {
         Dictionary<string, NodeReport> reports = new(StringComparer.Ordinal);
         if (core.Metadata.Current is not { } state)
             return reports;
         long round = Interlocked.Increment(ref _lastRound);
-        string[] nodes = [.. ConnectedNodes(state)];
+        IEnumerable<NodeInfo> clients = withClientNodes ? core.Metadata.ClientNodes.Nodes : [];
+        string[] nodes = [.. ConnectedNodes(state), .. clients.Select(static node => node.NodeId).Where(node => !core.IsThisNode(node))];
         byte[]?[] answers = await Task.WhenAll(nodes.Select(node => AdminPeers.AskAsync(
             core.Network, node, AdminPeers.Encode(AdminQuestion.Report), s_askLimit, cancellationToken))).ConfigureAwait(false);
         foreach ((string node, byte[]? answer) in nodes.Zip(answers))
@@ -72,7 +73,7 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
             if (AdminPeers.TryRead(answer, AdminJson.Default.NodeReport) is not { } report)
                 continue;
             reports[node] = report;
-            if (report.Health is { } health)
+            if (report.Health is { } health && state.FindNode(node) is not null)
                 Learn(node, health, round);
             foreach (ReplicaReport led in report.Replicas.Where(static replica => replica.IsLeader))
                 router.Remember(new ShardId(led.Shard), node);
@@ -95,6 +96,8 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
             new Known(report, round, report is null ? 1 : 0));
         if (known.Report?.Gateways is { } gateways)
             core.Gateways.Learn(node, gateways);
+        if (report?.Leads.Contains(ShardId.Metadata.Value) == true)
+            core.Metadata.NoteLeader(node);
     }
 
     // The router learns leaders only from requests. Without this, an idle node would name a leader that has long stepped down, or none.

@@ -78,6 +78,13 @@ internal sealed class KeyLeaseGrants(ReplicaCore core, PointReads reads) : Repli
     {
         lock (Core.Gate)
         {
+            // Client nodes come and go, each with a new id.
+            if (!leader.KeyLeases.ContainsKey(holder))
+            {
+                foreach ((string expired, _) in leader.KeyLeases.Where(static lease => TimeLeft(lease.Value) == TimeSpan.Zero))
+                    leader.KeyLeases.Remove(expired);
+            }
+
             ReadWaiter? waiter = leader.IsLost ? null : leader.WaitForKeyLocked(_holders!.Key);
             if (waiter is null)
                 leader.KeyLeases[holder] = Stopwatch.GetTimestamp();

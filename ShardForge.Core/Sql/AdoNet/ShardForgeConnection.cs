@@ -103,6 +103,7 @@ public sealed partial class ShardForgeConnection : DbConnection
     {
         if (State == ConnectionState.Open)
             throw new InvalidOperationException("The connection is open already.");
+        _source = _source.Successor ?? _source;
         if (_source.TryOpenSessionNow() is not { } session)
             return false;
         Begin(session);

@@ -32,6 +32,9 @@ public sealed class ShardForgeDataSource : DbDataSource
 
     internal RecentTexts Texts { get; } = new();
 
+    /// <summary>The same database on <see cref="SqlEngine.Successor"/>, or null.</summary>
+    internal ShardForgeDataSource? Successor => _engine.Successor is { } next ? field ??= new(next, _database) : null;
+
     /// <summary>Always empty, because the database runs in this process.</summary>
     public override string ConnectionString => "";
 

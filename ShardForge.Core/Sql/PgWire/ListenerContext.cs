@@ -19,6 +19,10 @@ internal sealed partial class ListenerContext(
 
     public SqlEngine Engine { get; } = engine;
 
+    /// <summary>The context for new connections, which is another one once the engine has a successor.</summary>
+    public ListenerContext Current =>
+        Engine.Successor is { } next ? field ??= new(Options, next, waitUntilReady, logger) { ReadyLimit = ReadyLimit } : this;
+
     public TimeProvider TimeProvider { get; } = engine.Client.Context.TimeProvider;
 
     public CancelRequests Cancels { get; } = new(engine.Clients, engine.Client.Context.TimeProvider);

@@ -126,7 +126,8 @@ internal sealed class PostgresListener : IAsyncDisposable
         {
             try
             {
-                Serve(new ClientConnection(_context, await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false)));
+                Socket accepted = await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false);
+                Serve(new ClientConnection(_context.Current, accepted));
             }
             catch (SocketException)
             {

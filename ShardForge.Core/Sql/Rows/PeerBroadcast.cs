@@ -13,6 +13,11 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
 
     public ClusterState State => state();
 
+    public Func<IReadOnlyList<NodeInfo>> FindClientNodes { get; init; } = static () => [];
+
+    /// <summary>The other nodes that may have sessions, which are the storage nodes and the client nodes.</summary>
+    public IEnumerable<NodeInfo> Others => State.NodesExcept(nodeId).Concat(FindClientNodes().Where(node => node.NodeId != nodeId));
+
     public bool IsConnected(string node) => network.IsConnected(node);
 
     public void Register(PeerService service, IPeerRequestHandler handler) => network.Register(service, handler);
@@ -20,7 +25,7 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
     /// <summary>Sends a message that has no answer and may be lost.</summary>
     public void Tell(PeerService service, byte[] message)
     {
-        foreach (string node in State.NodesExcept(nodeId).Select(static node => node.NodeId))
+        foreach (string node in Others.Select(static node => node.NodeId))
             network.TrySend(node, service, PeerBuffer.Copy(message), PeerPriority.Request);
     }
 
@@ -29,10 +34,14 @@ internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<Cl
 
     /// <summary>Asks each connected node when the result is enumerated, for a caller that may not need all answers.</summary>
     public IEnumerable<Task<byte[]?>> AskEach(PeerService service, byte[] request) =>
+        Others.Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request));
+
+    /// <summary>Like <see cref="AskEach"/>, but leaves out the client nodes.</summary>
+    public IEnumerable<Task<byte[]?>> AskStorageNodes(PeerService service, byte[] request) =>
         State.NodesExcept(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request));
 
     /// <summary>Asks the connected nodes whose supported feature level satisfies <paramref name="fitsLevel"/>.</summary>
-    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(State.NodesExcept(nodeId)
+    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(Others
         .Where(node => fitsLevel(node.SupportedFeatureLevel) && network.IsConnected(node.NodeId))
         .Select(node => AskAsync(node.NodeId, service, request)));
 

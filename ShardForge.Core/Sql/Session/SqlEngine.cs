@@ -35,6 +35,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public WorkSpace? WorkSpace { get; init; }
 
+    /// <summary>The engine for new sessions once this process has taken over a shared directory, and null before.</summary>
+    public SqlEngine? Successor { get; set; }
+
     /// <summary>Asks every node for its background tasks.</summary>
     public required Func<CancellationToken, Task<IReadOnlyList<BackgroundTaskStatus>>> ListTasks { get; init; }
 

@@ -125,7 +125,8 @@ internal sealed class RollCall(NodeLockLease lease, IPeerNetwork network, Func<C
         byte[] message = [.. bytes.WrittenSpan, .. question];
         if (!isRepeated && network.IsConnected(target.NodeId))
             return await SendAsync(target.NodeId, message).ConfigureAwait(false);
-        await foreach (Task<byte[]?> sent in Task.WhenEach(FindConnected().Select(node => SendAsync(node, message))).ConfigureAwait(false))
+        IEnumerable<string> ways = FindConnected().Union([target.NodeId], StringComparer.Ordinal);
+        await foreach (Task<byte[]?> sent in Task.WhenEach(ways.Select(node => SendAsync(node, message))).ConfigureAwait(false))
         {
             if (await sent.ConfigureAwait(false) is { } answer)
                 return answer;

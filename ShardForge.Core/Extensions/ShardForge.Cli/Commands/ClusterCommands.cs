@@ -40,12 +40,19 @@ internal static class ClusterCommands
             };
         });
 
-    public static Command Nodes(ToolHost host) => host.RunOnNode(
-        new("nodes", "Lists the nodes with their connection state, leaders and replicas.", "shardforge nodes --data /var/lib/orders"),
-        static async (session, admin, token) =>
+    public static Command Nodes(ToolHost host)
+    {
+        Option<bool> clients = new("--clients") { Description = "List the client nodes instead, which hold no data." };
+        ToolCommand command = new("nodes", "Lists the nodes with their connection state, leaders and replicas.",
+            "shardforge nodes --data /var/lib/orders")
+        {
+            clients,
+        };
+        return host.RunOnNode(command, async (session, admin, token) =>
         {
             string[] columns = ["node", "address", "connected", "version", "leads", "replicas", "data", "disk used", "round trip, ms"];
-            IReadOnlyList<NodeOverview> nodes = (await admin.GetStatusAsync(token)).Nodes;
+            ClusterOverview status = await admin.GetStatusAsync(token);
+            IReadOnlyList<NodeOverview> nodes = session.Get(clients) ? status.ClientNodes : status.Nodes;
             await session.Output.WriteListAsync(nodes, CliJson.Default.IReadOnlyListNodeOverview, columns, node =>
             [
                 node.Id, node.Address, Cell.Of(node.IsConnected), node.Version, Cell.Of(node.Leaders), Cell.Of(node.Replicas),
@@ -53,6 +60,7 @@ internal static class ClusterCommands
             ]);
             return ExitCode.Done;
         });
+    }
 
     public static Command Shards(ToolHost host)
     {

@@ -46,7 +46,8 @@ internal static class ServeCommand
                 : null;
             await using TiKvServer? gateway = session.Get(tikv) is { } grpc ? await TiKvServer.StartAsync(node, settings, loggers, grpc)
                 : null;
-            await session.Output.WriteLineAsync($"Node {node.NodeId} keeps its data in {Path.GetFullPath(config.DataDirectory!)}.");
+            await session.Output.WriteLineAsync(node.IsClientNode ? $"Node {node.NodeId} is a client node, and holds no data."
+                : $"Node {node.NodeId} keeps its data in {Path.GetFullPath(config.DataDirectory!)}.");
             await TellAddressesAsync(session, node, server);
             if (gateway is not null)
                 await session.Output.WriteLineAsync($"TiKV:     {gateway.Address}");

@@ -17,6 +17,8 @@ internal sealed class ServeFlags
     private readonly Option<IPEndPoint?> _postgres =
         ServeCommand.Address("--postgres", "Listen for PostgreSQL clients here. The default is 127.0.0.1:5432.");
     private readonly Option<bool> _trustLocal = new("--trust-local") { Description = "Admit clients on this machine without a password." };
+    private readonly Option<bool> _share =
+        new("--share-directory") { Description = "If the directory is in use, be a client node of its owner, and take over after it." };
     private readonly Option<IPEndPoint?> _listen = ServeCommand.Address("--listen", "Listen for the other nodes here.");
     private readonly Option<string?> _members = Text("--members", "id=host:port,...", "The nodes that form a new cluster, with this one.");
     private readonly Option<string?> _labels = Text("--labels", "name=value,...", "The node's labels, such as zone=a.");
@@ -36,7 +38,7 @@ internal sealed class ServeFlags
 
     public void AddTo(Command command)
     {
-        foreach (Option option in (Option[])[_postgres, _trustLocal, _file, _listen, _members, _labels, _disks])
+        foreach (Option option in (Option[])[_postgres, _trustLocal, _file, _listen, _members, _labels, _disks, _share])
             command.Options.Add(option);
         foreach ((Option option, _) in _plain)
             command.Options.Add(option);
@@ -58,7 +60,8 @@ internal sealed class ServeFlags
     /// <exception cref="ConfigurationException">A setting is unknown or invalid.</exception>
     public ShardForgeConfig ReadConfig(Session session, IConfiguration settings)
     {
-        if (settings[$"{Section}:{nameof(ShardForgeConfig.DataDirectory)}"] is null)
+        if (settings[$"{Section}:{nameof(ShardForgeConfig.DataDirectory)}"] is null
+            && settings[$"{Section}:{nameof(ShardForgeConfig.StorageNodes)}"] is null)
             throw new UsageException($"serve needs a data directory: pass --data, or set {Section}:DataDirectory in --settings.");
         ShardForgeConfig config = settings.GetShardForgeConfig();
         ShardForgeConfig lists = new ConfigurationBuilder()
@@ -69,6 +72,7 @@ internal sealed class ServeFlags
         return config with
         {
             ListenEndPoint = session.Get(_listen) ?? config.ListenEndPoint,
+            ShareDirectory = session.Get(_share) || config.ShareDirectory,
             Members = lists.Members.Count > 0 ? lists.Members : config.Members,
             Labels = lists.Labels.Count > 0 ? lists.Labels : config.Labels,
             ShardDirectories = session.Get(_disks)?.Split(',', StringSplitOptions.TrimEntries) ?? config.ShardDirectories,

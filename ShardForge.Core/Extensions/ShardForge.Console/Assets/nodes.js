@@ -49,6 +49,16 @@ const members = nodes => card('Members', { hint: 'CPU and memory are those of th
   { title: 'Actions', kind: 'actions', cell: actions },
 ], nodes, { key: node => node.id, none: 'This node does not know the members yet. The overview says why.' }));
 
+const clients = nodes => nodes.length > 0 && card('Client nodes', { hint: 'They hold no data, and may stop at any time.' },
+  table('Client nodes', [
+    { title: 'Node', sort: node => node.id, cell: node => h('b', node.id) },
+    { title: 'State', cell: node => node.isConnected ? badge('Live', 'good') : badge('No answer', 'warn') },
+    { title: 'Version', cell: node => node.version ?? '–' },
+    numeric('Uptime', node => node.statistics?.uptimeSeconds, duration),
+    numeric('CPU', node => node.statistics?.cpuUsage, percent),
+    numeric('Memory', node => node.statistics?.memoryBytes, bytes),
+  ], nodes, { key: node => node.id }));
+
 function memory(nodes) {
   const parts = [...new Set(nodes.flatMap(node => node.statistics?.memory.map(part => part.name) ?? []))];
   return card('Memory by part', {}, table('Memory', [
@@ -112,8 +122,8 @@ export default {
   title: 'Nodes',
   icon: 'M4 4h16v7H4zM4 13h16v7H4zM8 7.5h0M8 16.5h0',
   questions: () => ({}),
-  show: ({ status }) => when(status, ({ overview: { nodes } }) =>
-    [members(nodes),
+  show: ({ status }) => when(status, ({ overview: { nodes, clientNodes = [] } }) =>
+    [members(nodes), clients(clientNodes),
       nodes.length > 0 && [memory(nodes), h('div', { class: nodes.length > 4 ? 'page' : 'columns' }, disks(nodes), trips(nodes))],
       directories(nodes)]),
 };

@@ -78,7 +78,7 @@ internal sealed class GatewayDirectory(ShardForgeCluster node, IHostApplicationL
     /// <summary>Whether clients should use this node. An election does not change that, but being cut off from the majority does.</summary>
     public bool CanServe(ClusterStatus? status) => status is { ClusterId: not null }
         && !lifetime.ApplicationStopping.IsCancellationRequested
-        && status.Nodes.Any(static member => member is { IsLocal: true, IsDraining: false })
+        && status.Nodes.Concat(status.ClientNodes).Any(static member => member is { IsLocal: true, IsDraining: false })
         && (status.IsReady || 2 * status.Nodes.Count(static member => member.IsConnected) > status.Nodes.Count);
 
     /// <summary>Returns the node to which a client is sent, or null if it should stay here.</summary>

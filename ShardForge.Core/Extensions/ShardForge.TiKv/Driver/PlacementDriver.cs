@@ -150,7 +150,7 @@ internal sealed class PlacementDriver(
         ResponseHeader answer = Check(header);
         using CallDeadline.Patience patience = deadline.EndEarlier(call, s_refreshLimit);
         ClusterStatus? status = await directory.GetFreshStatusAsync(patience.Token).ConfigureAwait(false);
-        NodeStatus own = status?.Nodes.FirstOrDefault(static member => member.IsLocal) ?? throw Unavailable();
+        NodeStatus own = status?.Nodes.Concat(status.ClientNodes).FirstOrDefault(static member => member.IsLocal) ?? throw Unavailable();
         NodeStatus[] gateways = [own, .. GatewayDirectory.OthersOf(status)];
         Region[] regions = Regions.List(call.GetHttpContext().Request.Headers.UserAgent.ToString(),
             Array.ConvertAll(gateways, GatewayDirectory.PeerOf), splits);

@@ -152,7 +152,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         (await CollectDirectlyAsync(cancellationToken).ConfigureAwait(false)).ToGraph();
 
     /// <summary>Returns a warning for each node whose sessions a graph lacks.</summary>
-    public IEnumerable<string> DescribeMissing(WaitForGraph graph) => _peers.State.NodesExcept(_peers.NodeId)
+    public IEnumerable<string> DescribeMissing(WaitForGraph graph) => _peers.Others
         .Where(node => !graph.Reports.Any(report => report.Node == node.NodeId))
         .Select(static node => node.SupportedFeatureLevel < FeatureLevels.Locks
             ? $"Node {node.NodeId} runs an older version, which does not report its locks." : ClusterMonitor.DescribeSilent(node.NodeId));
@@ -166,12 +166,13 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     {
         Task<ClusterLockReport?> direct = TryCollectDirectlyAsync(cancellationToken);
         await ((Task)direct).WaitAsync(s_relayAfter, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        int members = _peers.State.NodesExcept(_peers.NodeId).Count() + 1;
+        int members = _peers.Others.Count() + 1;
         ClusterLockReport? relayed = null;
         if (_context.Features.AreKnown(FeatureLevels.Locks) && !cancellationToken.IsCancellationRequested
             && (!direct.IsCompleted || (await direct.ConfigureAwait(false))?.Nodes.Count != members))
         {
-            relayed = (await AskOthersAsync(new LockRequest(Message: null, AsksForAllNodes: true)).ConfigureAwait(false))
+            byte[] question = Encode(new LockRequest(Message: null, AsksForAllNodes: true));
+            relayed = (await Task.WhenAll(_peers.AskStorageNodes(PeerService.TableLocks, question)).ConfigureAwait(false))
                 .Where(static answer => answer is [_, ..])
                 .Select(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.ClusterLockReport)!)
                 .Where(report => report.Nodes.Exists(node => node.Node == _peers.NodeId)).MaxBy(static report => report.Nodes.Count);

@@ -113,7 +113,7 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
     private async Task<Collected<T>> CollectAsync<T>(
         MonitorRequest request, Func<List<MonitorAnswer>, T> combine, CancellationToken cancellationToken)
     {
-        NodeInfo[] others = [.. peers.State.NodesExcept(peers.NodeId)];
+        NodeInfo[] others = [.. peers.Others];
         Task<MonitorAnswer?>[] asked = Array.ConvertAll(others,
             node => CanAnswer(node) ? AskAsync(node.NodeId, request, cancellationToken) : Task.FromResult<MonitorAnswer?>(null));
         MonitorAnswer own = (await local.AnswerAsync(request, cancellationToken).ConfigureAwait(false))!;

@@ -61,7 +61,7 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
         {
             if (state.Version <= _stateVersion)
                 return;
-            (_stateVersion, HasPeers) = (state.Version, state.Nodes.Count > 1);
+            (_stateVersion, HasPeers) = (state.Version, state.Nodes.Count > 1 || state.FindNode(NodeId) is null);
             LogMinDuration = (long?)state.ChangedSettings.Get(ClusterSetting.LogMinDuration, null)?.TotalMilliseconds ?? -1;
         }
     }

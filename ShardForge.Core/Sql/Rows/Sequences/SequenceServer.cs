@@ -271,7 +271,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         if (stored.Node == peers.NodeId)
             return _blocks.GetValueOrDefault(stateId)?.FindLastGiven(stored.Reservation, surrenders);
         byte[] request = SequenceMessages.WriteLastGiven(stateId, stored.Reservation, surrenders);
-        return peers.State.NodesExcept(peers.NodeId).Any(node => node.NodeId == stored.Node)
+        return peers.Others.Any(node => node.NodeId == stored.Node)
             && await peers.AskAsync(stored.Node!, PeerService.SequenceNumbers, request).ConfigureAwait(false) is { Length: > 0 } answer
             ? SequenceMessages.ReadNumber(answer) : null;
     }

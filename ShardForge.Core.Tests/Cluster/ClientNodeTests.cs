@@ -1,0 +1,233 @@
+using System.Net;
+using Npgsql;
+using ShardForge.Admin;
+using ShardForge.Metadata;
+using ShardForge.Sql;
+using ShardForge.Testing;
+using ShardForge.Tests.Sql.SchemaChanges;
+
+namespace ShardForge.Tests.Cluster;
+
+/// <summary>Tests nodes that have the whole API and no data.</summary>
+public sealed class ClientNodeTests
+{
+    public enum Fault { Stop, Kill, Pause, Isolate }
+
+    [Test]
+    public async Task A_process_outside_the_list_is_authenticated_and_uses_no_directory_or_port()
+    {
+        using TempFolder folder = new();
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        await using ShardForgeCluster storage = await ShardForgeCluster.OpenAsync(
+            new() { ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = "right", ShardCount = 1 });
+        ShardForgeConfig config = new()
+        {
+            NodeId = "web",
+            StorageNodes = $"node-1={storage.ListenEndPoint}",
+            DataDirectory = Path.Combine(folder, "unused"),
+            ClusterSecret = "right",
+        };
+        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(config, limit.Token);
+        await using ShardForgeCluster second = await ShardForgeCluster.OpenAsync(config, limit.Token);
+        await first.PutAsync("k", "v");
+
+        Assert.That(await second.GetStringAsync("k"), Is.EqualTo("v"));
+        Assert.That((first.IsClientNode, storage.IsClientNode, first.ListenEndPoint), Is.EqualTo((true, false, (EndPoint?)null)));
+        Assert.That(Directory.Exists(config.DataDirectory), Is.False);
+        Assert.That(first.NodeId, Does.StartWith("web~").And.Not.EqualTo(second.NodeId));
+        Assert.That(storage.GetStatus().ClientNodes.Select(static node => node.NodeId), Is.EquivalentTo([first.NodeId, second.NodeId]));
+        Assert.That(first.GetStatus() is { IsReady: true, Health: ClusterHealth.Healthy, Nodes.Count: 1 });
+        Assert.That(Refusal(config with { ClusterName = "other" }), Is.EqualTo("ClusterName"));
+        Assert.That(Refusal(config with { ClusterSecret = "wrong" }), Is.EqualTo("ClusterSecret"));
+
+        string Refusal(ShardForgeConfig wrong) =>
+            Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(wrong, limit.Token))!.Setting;
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Two_client_nodes_share_tables_sequences_notifications_and_feeds([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes, clients: 2);
+        (ShardForgeCluster a, ShardForgeCluster b) = (cluster[nodes], cluster[nodes + 1]);
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        await a.RunAsync("create table t (id serial primary key, n int)");
+        for (int i = 1; i <= 6; i++)
+            Assert.That(await (i % 2 == 0 ? a : b).RunAsync($"insert into t (n) values ({i}) returning id"), Is.EqualTo($"{i}"));
+        await a.RunAsync("alter table t add m int default 7; create index on t (n)");
+        Assert.That(await b.RunAsync("select * from t where n = 2"), Is.EqualTo("2|2|7"));
+        Assert.That(await b.RunAsync("set work_mem = '64kB'; select count(*) from (select distinct md5(g::text) "
+            + "from generate_series(1, 20000) g order by 1) s"), Is.EqualTo("20000"));
+
+        await using ShardForgeConnection listener = await b.OpenAsync("listen jobs; create temp table mine (id int)");
+        await using (NpgsqlDataSource source = NpgsqlDataSource.Create(a.ConnectionString))
+        await using (NpgsqlCommand notify = source.CreateCommand("notify jobs, 'go'"))
+            await notify.ExecuteNonQueryAsync();
+        Assert.That((await listener.WaitForNotificationAsync(limit.Token)).Payload, Is.EqualTo("go"));
+
+        FeedPosition from = await b.GetFeedPositionAsync();
+        await a.WriteAsync(new WriteBatch().Put("x", "1").Put("y", "2"));
+        ChangeSet changes = await b.WatchAsync(KeyRange.All, from).FirstAsync(static set => !set.IsProgress, limit.Token);
+        Assert.That(changes.Changes, Has.Count.EqualTo(2));
+
+        await a.Settings.SetAsync("history.window", "2h");
+        await a.SplitShardAsync("x"u8.ToArray(), limit.Token);
+        Assert.That(await b.GetStringAsync("x"), Is.EqualTo("1"));
+        ClusterOverview overview = await a.Admin.GetStatusAsync();
+        Assert.That(overview.Summary, Does.Contain("2 client nodes"));
+        Assert.That(overview.ClientNodes.Select(static node => (node.IsConnected, node.Replicas)), Is.EqualTo([(true, 0), (true, 0)]));
+        Assert.That((await a.Admin.GetTasksAsync()).Select(static task => task.Node), Does.Contain(b.NodeId));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R130_Locks_deadlocks_and_cancellation_are_relayed_between_client_nodes([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes, clients: 2);
+        await cluster[0].RunAsync("create table t (id int primary key); insert into t values (1), (2)");
+        if (nodes > 1)
+        {
+            cluster.CutLink(3, 0);
+            cluster.CutLink(4, 1);
+            await UntilAsync(() => Enumerable.Range(0, 2).All(i => !cluster[3 + i].GetStatus().Nodes[i].IsConnected
+                && cluster[i].Node.Network.Clients.Find(cluster[3 + i].NodeId) is null), "the links to close");
+        }
+
+        await using ShardForgeConnection a = await cluster[nodes].OpenAsync("select pg_advisory_lock(1)");
+        await using ShardForgeConnection b = await cluster[nodes + 1].Sql.OpenConnectionAsync();
+        await a.RunAsync("begin; select from t where id = 1 for update");
+        Assert.That(await b.RunAsync("begin; lock table t nowait").StateAsync(), Is.EqualTo("55P03"));
+        await b.RunAsync("rollback; begin; select from t where id = 2 for update");
+        Assert.That(await Task.WhenAll(a.RunAsync("delete from t where id = 2").StateAsync(),
+            b.RunAsync("delete from t where id = 1").StateAsync()), Is.EquivalentTo(["done", "40P01"]));
+        await Task.WhenAll(a.RunAsync("rollback"), b.RunAsync("rollback"));
+
+        string pid = await b.RunAsync("select pg_backend_pid()");
+        Task<string> waiting = b.RunAsync("select pg_advisory_lock(1)").StateAsync();
+        await SqlCalls.UntilAsync(async () => await a.RunAsync("select pid from pg_locks where not granted") == pid, "the wait");
+        await a.RunAsync($"select pg_cancel_backend({pid})");
+        Assert.That(await waiting, Is.EqualTo("57014"));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R131_A_client_node_that_goes_away_frees_its_locks_and_is_forgotten([Values] Fault fault)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 2);
+        await cluster[3].RunAsync("create table t (id int primary key); insert into t values (1)");
+        await using ShardForgeConnection holder = await cluster[3].OpenAsync("begin; select from t for update; insert into t values (2)");
+        if (fault == Fault.Isolate)
+            cluster.Isolate(3);
+        else
+            await (fault == Fault.Stop ? cluster.StopAsync(3) : fault == Fault.Kill ? cluster.KillAsync(3) : cluster.PauseAsync(3));
+
+        await cluster[4].RunAsync("alter table t add n int; update t set n = 5");
+        await UntilHealthyAsync(clients: 1, cluster[0], cluster[1], cluster[2], cluster[4]);
+        cluster.Heal();
+        await (fault is Fault.Stop or Fault.Kill ? cluster.RestartAsync(3) : cluster.ResumeAsync(3));
+        await UntilHealthyAsync(clients: 2, cluster[0], cluster[3], cluster[4]);
+        if (fault is Fault.Pause or Fault.Isolate)
+            Assert.That(await holder.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await cluster[3].RunAsync("select * from t for update"), Is.EqualTo("1|5"));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Workers_that_end_together_leave_three_storage_nodes_of_which_two_are_enough()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 2);
+        await cluster[3].PutAsync("k", "v");
+        await Task.WhenAll(cluster.StopAsync(3), cluster.KillAsync(4));
+        await UntilHealthyAsync(clients: 0, cluster[0], cluster[1], cluster[2]);
+        await cluster.StopAsync(0);
+        await cluster.RestartAsync(4);
+        Assert.That(await cluster[4].GetStringAsync("k"), Is.EqualTo("v"));
+        Assert.That(cluster[4].GetStatus().Nodes, Has.Count.EqualTo(3));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task A_client_node_keeps_its_locks_while_each_storage_node_is_killed_in_turn()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 2);
+        await cluster[3].RunAsync("create table t (id int primary key); create table gate (); insert into t values (1)");
+        await using ShardForgeConnection holder = await cluster[3].OpenAsync("begin; lock table gate; select from t for update");
+        for (int node = 0; node < 3; node++)
+        {
+            await cluster.KillAsync(node);
+            Assert.That(await cluster[4].RunAsync("select from t for update nowait").StateAsync(), Is.EqualTo("55P03"));
+            await cluster.RestartAsync(node);
+            Assert.That(await cluster[node].RunAsync("begin; lock gate in row share mode nowait").StateAsync(), Is.EqualTo("55P03"));
+            await UntilHealthyAsync(clients: 2, cluster[3]);
+        }
+
+        await holder.RunAsync("update t set id = 2; commit");
+        Assert.That(await cluster[4].RunAsync("select id from t"), Is.EqualTo("2"));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R132_A_new_leader_does_not_take_the_catalog_leases_of_client_nodes_for_revoked([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes, clients: 1);
+        Assert.That(cluster[0].Node.LeaseHolders.IsAlone, Is.False);
+        Assert.That(await cluster[0].Node.LeaseHolders.RevokeAsync(""), Is.False);
+        for (int version = 0; version < 10; version++)
+        {
+            await cluster[0].RunAsync($"create or replace function answer() returns int return {version}");
+            for (int read = 0; read < 10; read++)
+                Assert.That(await cluster[nodes].RunAsync("select answer()"), Is.EqualTo($"{version}"));
+        }
+
+        await cluster.StopAsync(nodes);
+        await SqlCalls.UntilAsync(() => cluster[0].Node.LeaseHolders.RevokeAsync(""), "the last lease to expire");
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R28_A_snapshot_on_a_client_node_holds_history()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 1, clients: 1, new() { HistoryWindow = TimeSpan.Zero });
+        await cluster[0].PutAsync("k", "old");
+        await using ShardForgeTransaction reader = await cluster[1].BeginTransactionAsync(new() { Timeout = SqlCalls.Limit });
+        await reader.GetStringAsync("other");
+        FeedPosition later = await cluster[1].GetFeedPositionAsync();
+        await cluster[0].PutAsync("k", "new");
+        await cluster[0].GetFeedPositionAsync();
+        Assert.That(cluster[0].Node.Metadata.OldestSnapshotInCluster().Value, Is.LessThan(later.Timestamp.Value));
+        Assert.That(await reader.GetStringAsync("k"), Is.EqualTo("old"));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task The_first_client_node_of_an_upgraded_cluster_raises_the_feature_level()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 0,
+            new() { Configure = static (_, config) => config with { InitialFeatureLevel = FeatureLevels.Locks } });
+        await using ShardForgeConnection holder = await cluster[1].OpenAsync("create table t (); commit; begin; lock table t");
+        ShardForgeCluster client = cluster[await cluster.AddClientNodeAsync()];
+        Assert.That(client.GetStatus().FeatureLevel, Is.EqualTo(FeatureLevels.ClientNodes));
+        Assert.That(await client.RunAsync("begin; lock t in row share mode nowait").StateAsync(), Is.EqualTo("55P03"));
+    }
+
+    private static Task UntilAsync(Func<bool> holds, string what) => SqlCalls.UntilAsync(() => Task.FromResult(holds()), what);
+
+    private static Task UntilHealthyAsync(int clients, params ShardForgeCluster[] nodes) => UntilAsync(
+        () => nodes.All(node => node.GetStatus() is { Health: ClusterHealth.Healthy } status && status.ClientNodes.Count == clients),
+        $"a healthy cluster with {clients} client nodes");
+
+    private static async Task<ShardForgeTestCluster> StartAsync(int nodes, int clients, ShardForgeTestClusterOptions? options = null)
+    {
+        ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync((options ?? new()) with
+        {
+            Nodes = nodes,
+            ShardCount = 2,
+            ElectionTimeout = TimeSpan.FromMilliseconds(400),
+            OperationTimeout = TimeSpan.FromMinutes(1),
+        });
+        TestContext.Out.WriteLine($"seed {cluster.Seed}");
+        for (int i = 0; i < clients; i++)
+            await cluster.AddClientNodeAsync();
+        return cluster;
+    }
+}
