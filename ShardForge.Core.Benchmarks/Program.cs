@@ -7,6 +7,7 @@ using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Sql.Mapper;
 using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Benchmarks.Sql.Servers;
+using ShardForge.Benchmarks.Sql.Space;
 using ShardForge.Benchmarks.Sql.Tpch;
 using ShardForge.Benchmarks.Startup;
 using ShardForge.Benchmarks.Telemetry;
@@ -46,6 +47,8 @@ if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
 if (args is ["mapper", .. string[] mapperArgs])
     return await new MapperBenchmark(mapperArgs).RunAsync();
+if (args is ["soak", .. string[] soakArgs])
+    return await new SoakBenchmark(soakArgs).RunAsync();
 if (args is ["tpch", .. string[] tpchArgs])
     return await new TpchBenchmark(tpchArgs).RunAsync();
 if (args is [FirstWriteProcess.Argument, string directory])

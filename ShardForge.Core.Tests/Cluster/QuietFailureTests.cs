@@ -105,7 +105,8 @@ public sealed class QuietFailureTests
         await using ShardForgeConnection session = await cluster[0].OpenAsync("begin isolation level repeatable read; table t");
         time.Skip(7 * 3_600);
 
-        Assert.That((await cluster[0].UntilProblemAsync(HealthProblemKinds.HistoryHeld)).Text, Does.Contain("open for 7 hours"));
+        Assert.That((await cluster[0].UntilProblemAsync(HealthProblemKinds.HistoryHeld)).Text,
+            Does.Contain("open for 7 hours").And.Contain($"session {session.Session.ProcessId} "));
         await session.RunAsync("rollback");
         await TestData.UntilAsync(() => cluster[0].FindProblem(HealthProblemKinds.HistoryHeld) is null, Patience, "the problem is gone");
     }

@@ -475,6 +475,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Compacts the ranges in which every key is deleted.</summary>
     public ValueTask CollectVacantAsync(CancellationToken cancellationToken) => _surveyor.CollectAsync(cancellationToken);
 
+    public GarbageCompaction Garbage => field ??= new GarbageCompaction(_core);
+
     /// <inheritdoc cref="RangeErasure.PurgeAsync"/>
     public ValueTask<bool> PurgeErasedAsync(bool needsSpace, CancellationToken cancellationToken) =>
         _erasure.PurgeAsync(needsSpace, cancellationToken);

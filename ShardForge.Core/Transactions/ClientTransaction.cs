@@ -31,13 +31,12 @@ internal sealed class ClientTransaction
     private readonly TransactionContext _context;
     private readonly TransactionOptions _options;
     private readonly OperationId _id;
-    private readonly Timestamp _age;
     private readonly long _begun;
     private readonly TransactionWrites _writes;
     private readonly TransactionReads _reads;
     private readonly OpenSnapshots.Registration _snapshot;
     private readonly TransactionLocks _locks;
-    private Timestamp _start, _known;
+    private Timestamp _start, _known, _age;
     private State _state;
     private TransactionRowLocks? _rows;
     private WriteStaging? _staging;
@@ -104,8 +103,14 @@ internal sealed class ClientTransaction
     /// <summary>The current snapshot timestamp.</summary>
     public Timestamp Start => _start;
 
-    /// <summary>The snapshot timestamp with which the transaction began.</summary>
-    public Timestamp First { get; }
+    /// <summary>The snapshot timestamp with which the transaction began, or <see cref="RefreshedTo"/> if that is later.</summary>
+    public Timestamp First { get; private set; }
+
+    /// <summary>The timestamp up to which everything has been validated already, or zero (R145).</summary>
+    public Timestamp RefreshedTo { get; private set; }
+
+    /// <summary>Keeps the versions that the transaction can read from being collected.</summary>
+    public OpenSnapshots.Registration Registration => _snapshot;
 
     /// <summary>Whether the snapshot has been read from. After that, only <see cref="AdvanceAsync"/> can move it.</summary>
     public bool HasRead => _reads.HasRead;
@@ -324,6 +329,14 @@ internal sealed class ClientTransaction
             return;
         _start = later;
         _reads.DropAhead();
+    }
+
+    /// <summary>Goes on as if the transaction had begun at a later timestamp, up to which the caller has validated it (R145).</summary>
+    public void RefreshTo(Timestamp later)
+    {
+        Invariant.Check(!_reads.HasRead && later > _start);
+        RefreshedTo = First = _start = _known = _age = later;
+        _snapshot.MoveTo(later, _context.TimeProvider.GetTimestamp());
     }
 
     // A locked key is served from the value that came with its lock.
@@ -637,7 +650,7 @@ internal sealed class ClientTransaction
         {
             if (moments[i].IsZero && NamespaceKey.NamespaceOf(writes[i].Key.Span) == KeyNamespace.Tables)
                 moments[i] = _rows!.Find(writes[i].KeyArray()).Moment is { IsZero: false } own
-                    ? own : Timestamp.Later(_rows.Newest, _start);
+                    ? Timestamp.Later(own, RefreshedTo) : Timestamp.Later(_rows.Newest, _start);
         }
 
         return moments;
@@ -671,7 +684,7 @@ internal sealed class ClientTransaction
     {
         using Deadline deadline = StartDeadline(cancellationToken);
         CommitSpec spec = new() { Id = _id, Age = _age, Start = readAt, Known = _known, Writes = [], ReadKeys = keys, ReadRanges = ranges };
-        spec = spec with { RollbackWaitsMax = RollbackWaitsMax };
+        spec = spec with { Start = Timestamp.Later(readAt, RefreshedTo), RollbackWaitsMax = RollbackWaitsMax };
         await new ReadValidation(_context, spec, _start).RunAsync(deadline).ConfigureAwait(false);
     }
 

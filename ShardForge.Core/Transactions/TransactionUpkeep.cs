@@ -26,6 +26,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     private static readonly TimeSpan s_round = TimeSpan.FromMilliseconds(500), s_lockAge = TimeSpan.FromSeconds(3),
         s_sweepPause = TimeSpan.FromSeconds(10);
     private const int ResolvingMax = 256, CollectEntriesMax = 20_000, CollectStepsMax = 16;
+    private const ulong RefreshMillisecondsMin = 1_000;
 
     private readonly RecordSweep _records = new(context, replicas, horizon, logger);
 
@@ -45,6 +46,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         Start("staged write review", static () => s_round, () => context.Staging.ReviewAsync(replicas()), cancellationToken),
         Start("expired value collection", static () => s_round, () => CollectAsync(cancellationToken), cancellationToken),
         Start("deleted range compaction", RaisePause, () => CollectVacantAsync(cancellationToken), cancellationToken),
+        Start("garbage sampling", RaisePause, () => CompactGarbageAsync(cancellationToken), cancellationToken),
         Start("old version collection", RaisePause, RaiseLimitsAsync, cancellationToken),
         Start("transaction record cleanup", static () => s_sweepPause, () => _records.RunAsync(cancellationToken), cancellationToken));
 
@@ -118,6 +120,12 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         }
     }
 
+    private async Task CompactGarbageAsync(CancellationToken cancellationToken)
+    {
+        foreach (ShardReplica replica in replicas())
+            await replica.Garbage.RunAsync(historyWindow(), context.NextRandom, cancellationToken).ConfigureAwait(false);
+    }
+
     private async Task SendHeartbeatAsync(OperationId id, byte[] primary)
     {
         TransactionRequest beat = new()
@@ -178,6 +186,11 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         using Deadline deadline = context.StartBackground();
         Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
         ulong back = (ulong)historyWindow().TotalMilliseconds << Timestamp.CounterBits;
+
+        // A transaction that is refreshed after half of the window never holds the limit back (R145).
+        ulong refreshAge = Math.Max(back / 2, RefreshMillisecondsMin << Timestamp.CounterBits);
+        foreach ((ISnapshotOwner owner, _) in context.Snapshots.FindOwners(new(now.Value - Math.Min(refreshAge, now.Value))))
+            owner.Refresh(now);
         Timestamp oldest = oldestOpenSnapshot();
         if (!oldest.IsZero && now.Value > back)
             await HistoryLimits.RaiseAsync(context, now, Timestamp.Earlier(oldest, new(now.Value - back)), deadline).ConfigureAwait(false);

@@ -1,6 +1,7 @@
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
+using ShardForge.Transactions.Reads;
 using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Transactions;
@@ -28,7 +29,8 @@ internal sealed class TransactionWrites(Limits limits)
     // Only the latest ones, to which most rollbacks go, have it here.
     private List<(long Number, SortedMap Writes)>? _recent;
     private Dictionary<byte[], RecalledWrite>? _recalled;
-    private long _stagedCount, _recalledBytes;
+    private long _stagedCount, _recalledBytes, _deleteCount;
+    private ScanHeads? _heads;
 
     /// <summary>The number of writes, including those that were staged. A key that is staged twice counts twice.</summary>
     public int Count => (int)Math.Min(int.MaxValue, BufferedCount + _stagedCount);
@@ -49,6 +51,10 @@ internal sealed class TransactionWrites(Limits limits)
 
     /// <summary>An immutable view of all writes so far.</summary>
     public OwnWrites View => new(Current, Staged);
+
+    /// <summary>Lets scans skip what the transaction has deleted, or is null while that is little.</summary>
+    public ScanHeads? Heads =>
+        _deleteCount < ScanHeads.DeletesMin ? null : LazyInitializer.EnsureInitialized(ref _heads, static () => new());
 
     /// <summary>The number of the last savepoint.</summary>
     public int SavepointCount => (int)_savepointCount;
@@ -118,6 +124,8 @@ internal sealed class TransactionWrites(Limits limits)
             (_unstageable ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
         _current = null;
         PutCount++;
+        _deleteCount += value is null ? 1 : 0;
+        _heads?.Put(key, value);
     }
 
     // The value gets its own array, even if it is empty, so that a rollback to a savepoint restores its time to live along with it.
@@ -179,6 +187,7 @@ internal sealed class TransactionWrites(Limits limits)
             return false;
         _passed.RemoveRange(kept, _passed.Count - kept);
         _passed.Add((savepoint.Number, _savepointCount));
+        _heads?.Clear();
         Journal?.RollbackTo(savepoint.Number);
         _unstageable?.Reset(savepoint.Unstageable);
         _writes?.Reset(_current = BufferAt(savepoint));

@@ -42,6 +42,17 @@ internal sealed class NodeProcesses : SqlServers
     /// <summary>The most memory that any node has had resident.</summary>
     public long PeakBytes => _nodes.Max(static node => node.PeakWorkingSet64);
 
+    /// <summary>The memory that all nodes have resident now.</summary>
+    public long ResidentBytes => _nodes.Sum(static node =>
+    {
+        node.Refresh();
+        return node.WorkingSet64;
+    });
+
+    /// <summary>The size of the files of all nodes.</summary>
+    public long DiskBytes =>
+        new DirectoryInfo(_folder).EnumerateFiles("*", SearchOption.AllDirectories).Sum(static file => file.Exists ? file.Length : 0);
+
     protected override IEnumerable<int> ProcessIds => _nodes.Select(static node => node.Id);
 
     /// <param name="count">The number of nodes.</param>

@@ -7,8 +7,9 @@ namespace ShardForge.Node.Monitoring;
 /// <remarks>Only <see cref="LoadCertificates"/> does I/O. Thread-safe.</remarks>
 internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHealth disk, ReplicaLag lag, SnapshotWatch snapshots)
 {
-    // The sample alert on held history fires at the same age.
-    private static readonly TimeSpan s_longSnapshot = TimeSpan.FromHours(6);
+    // A snapshot is reported once it keeps this many times the usual history, and at the latest when the sample alert fires.
+    private const int LongSnapshotWindows = 6;
+    private const double LongSnapshotSecondsMin = 30, LongSnapshotSecondsMax = 6 * 3_600;
 
     private readonly WatchedCertificate[] _certificates = [.. WatchedCertificate.AllOf(core.Config)];
     private volatile Func<IEnumerable<HealthProblem>>[] _sources = [];
@@ -46,11 +47,13 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
         {
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node, idleScans, SnapshotWatch.Remedy));
         }
-        else if (oldestAge > s_longSnapshot)
+        else if (oldestAge is { } age && age.TotalSeconds
+            > Math.Clamp(LongSnapshotWindows * state.HistoryWindow.TotalSeconds, LongSnapshotSecondsMin, LongSnapshotSecondsMax))
         {
+            string time = age.TotalHours >= 2 ? $"{(int)age.TotalHours} hours"
+                : age.TotalMinutes >= 2 ? $"{(int)age.TotalMinutes} minutes" : $"{(int)age.TotalSeconds} seconds";
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node,
-                $"A transaction or scan on node {node} has been open for {(int)oldestAge.Value.TotalHours} hours, and every value since "
-                + "then is kept for it.", "Let it finish, or find it with `shardforge sessions list` and terminate it."));
+                $"{snapshots.DescribeOldest()} on node {node} has been open for {time}, and every value since then is kept for it.", "Let it finish, or find it with `shardforge sessions list` and terminate it."));
         }
 
         DateTime now = core.Config.TimeProvider.GetUtcNow().UtcDateTime;

@@ -18,6 +18,9 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
     /// <summary>The ids of the snapshots that the open transaction has exported, or null.</summary>
     public string[]? Snapshots { get; init; }
 
+    /// <summary>The Unix time in seconds from which the session holds history back, or null if it holds none.</summary>
+    public long? HistoryFrom { get; init; }
+
     public string? Address { get; init; }
 
     public int? Port { get; init; }

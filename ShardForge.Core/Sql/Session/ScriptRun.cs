@@ -23,6 +23,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     private int _next;
     private ScriptRun? _executed;
     private StatementMeasure? _reading;
+    private TransactionRefresh.Call _call;
     private SessionSettings.State? _settingsBefore;
 
     public PreparedText Text { get; } = text;
@@ -146,6 +147,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     /// <remarks>An error skips the rest of the text. It rolls back an implicit transaction, and aborts an explicit one.</remarks>
     private async ValueTask<StatementResult?> GuardAsync(int? index)
     {
+        if (IsTopLevel && index is not null)
+            _call = session.Refresh.Enter();
         StatementMeasure? measure = IsTopLevel && index is not null
             ? StatementMeasure.Begin(session, ShapeOf(index.Value), Parameters) : null;
         try
@@ -219,6 +222,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         Returned = null;
         _executed?.EndReading();
         _executed = null;
+        _call.Dispose();
+        _call = default;
         if (session.Transaction.Status != TransactionStatus.Idle)
             return;
         session.Locks.EndTransaction();

@@ -26,7 +26,15 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     }
 
     /// <summary>The underlying transaction, or null if none is open or no statement has needed it yet.</summary>
-    public TransactionStore? Store { get; private set; }
+    public TransactionStore? Store
+    {
+        get;
+        private set
+        {
+            field = value;
+            value?.Transaction.Registration.Owner = session.Refresh;
+        }
+    }
 
     /// <summary>Whether the transaction has read or written anything, after which its isolation level cannot change.</summary>
     public bool IsUsed { get; set; }
@@ -189,6 +197,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// </summary>
     public void Fail()
     {
+        using TransactionRefresh.Call call = session.Refresh.Enter();
         session.Sequences.DropAhead();
         if (Status == TransactionStatus.Idle || IsImplicit)
         {
@@ -261,6 +270,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <summary>Returns the underlying transaction, so that the key-value API can read and write in it.</summary>
     public ClientTransaction ShareWithKeys()
     {
+        using TransactionRefresh.Call call = session.Refresh.Enter();
         IsUsed = true;
         Store!.Transaction.BeforeFirstRead ??= Store.FollowLocksAsync;
         return Store.Transaction;
@@ -269,6 +279,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// <summary>Ends the transaction, and rolls it back unless it has committed.</summary>
     public void Rollback()
     {
+        using TransactionRefresh.Call call = session.Refresh.Enter();
         session.Sequences.DropAhead();
         _restoreSession?.Invoke();
         _restoreSession = null;

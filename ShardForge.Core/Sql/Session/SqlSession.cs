@@ -90,6 +90,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public SessionTransaction Transaction => field ??= new SessionTransaction(Engine.Client, this);
 
+    public TransactionRefresh Refresh => field ??= new TransactionRefresh(this);
+
     public PreparedStatements Prepared => field ??= new PreparedStatements();
 
     public CursorList Cursors => field ??= new CursorList(Transaction);
@@ -328,6 +330,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         CancellationToken cancellationToken)
     {
         Statement statement = script.Text.Statements[index].Statement;
+        store.Transaction.Registration.Owner = Refresh;
         if (DdlRunner.CanRun(statement) && statement is not (CreateTableAs or RefreshView))
             store.LeaveSnapshot();
         bool isPlainQuery = !store.Snapshot.IsZero && statement is Query query && query.OnlyReads();
@@ -528,6 +531,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
     {
+        using TransactionRefresh.Call call = Refresh.Enter();
         bool isSerializable = Transaction.Store?.Level == SqlIsolationLevel.Serializable;
         try
         {

@@ -33,6 +33,7 @@ internal static class StatementDescriber
             return StatementDescription.OfUnplanned(statement, types);
         if (session.Transaction.Status != TransactionStatus.Idle)
         {
+            using TransactionRefresh.Call call = session.Refresh.Enter();
             TransactionStore open = await session.Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
             await open.BeginStatementAsync(cancellationToken, takesSnapshot: false).ConfigureAwait(false);
             return await DescribeAsync(session, text, types, open, cancellationToken).ConfigureAwait(false);

@@ -239,6 +239,10 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
 
     public RangeEstimate Estimate(KeyRange range) => LsmRangeEstimate.Of(_contents, range);
 
+    /// <inheritdoc cref="SstSample.Take"/>
+    public SstSample? Sample(ulong numberMax, int count, Func<double> random, EntryTest test) =>
+        SstSample.Take(_contents, numberMax, count, random, test);
+
     public async ValueTask DisposeAsync()
     {
         if (!_environment.TryBeginDispose())

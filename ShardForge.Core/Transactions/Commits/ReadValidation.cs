@@ -14,6 +14,33 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
     private readonly CommitSpec _spec = spec;
     private readonly Timestamp _commit = commit;
 
+    /// <summary>Returns whether no other transaction has changed some keys and ranges between two timestamps. False if in doubt.</summary>
+    public static async Task<bool> IsUnchangedAsync(TransactionContext context, OperationId transaction,
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, IReadOnlyList<PlacedRange> ranges, (Timestamp From, Timestamp To) time,
+        CancellationToken cancellationToken)
+    {
+        CommitSpec reads = new()
+        {
+            Id = transaction,
+            Age = time.To,
+            Start = time.From,
+            Known = time.From,
+            Writes = [],
+            ReadKeys = keys,
+            ReadRanges = ranges,
+        };
+        try
+        {
+            using Deadline deadline = context.StartDeadline(cancellationToken);
+            await new ReadValidation(context, reads, time.To).RunAsync(deadline).ConfigureAwait(false);
+            return true;
+        }
+        catch (ShardForgeException)
+        {
+            return false;
+        }
+    }
+
     /// <summary>Completes if all reads are still valid at the commit timestamp.</summary>
     /// <exception cref="TransactionConflictException">A read key has changed, or has a lock that this transaction may not wait
     /// for.</exception>

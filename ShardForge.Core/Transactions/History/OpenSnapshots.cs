@@ -38,6 +38,16 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
     public OpenScan OpenScan(Timestamp lastKnown, Timestamp? at) =>
         new(Add(new Registration(this, at ?? lastKnown, timeProvider.GetTimestamp(), isScan: true)));
 
+    /// <summary>Lists the sessions that have a snapshot before a timestamp, each with its oldest one.</summary>
+    public List<(ISnapshotOwner Owner, Timestamp At)> FindOwners(Timestamp before)
+    {
+        lock (_gate)
+        {
+            return [.. _open.TakeWhile(open => open.At < before).Where(static open => open.Owner is not null)
+                .DistinctBy(static open => open.Owner).Select(static open => (open.Owner!, open.At))];
+        }
+    }
+
     /// <summary>Releases expired snapshots and reports idle scans. Call this every few seconds.</summary>
     public SnapshotReview Review()
     {
@@ -68,7 +78,7 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
             }
 
             TimeSpan? oldestAge = _open.First is { Value: var oldest } ? timeProvider.GetElapsedTime(oldest.OpenedAt, now) : null;
-            return new SnapshotReview(oldestAge, stillCount, stillLongest, stillOldest);
+            return new SnapshotReview(oldestAge, stillCount, stillLongest, stillOldest) { OldestOwner = _open.First?.Value.Owner };
         }
     }
 
@@ -94,9 +104,11 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
         public Registration(OpenSnapshots owner, Timestamp at, long openedAt, bool isScan) =>
             (_owner, At, OpenedAt, MovedAt, IsScan) = (owner, at, openedAt, openedAt, isScan);
 
-        public Timestamp At { get; }
+        public Timestamp At { get; private set; }
 
-        public long OpenedAt { get; }
+        public long OpenedAt { get; private set; }
+
+        public ISnapshotOwner? Owner { get; set; }
 
         public bool IsScan { get; }
 
@@ -117,6 +129,19 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
 
         public LinkedListNode<Registration>? Node { get; set; }
 
+        /// <summary>Gives up the versions before a later timestamp. The time at which the snapshot expires stays the same.</summary>
+        public void MoveTo(Timestamp later, long openedAt)
+        {
+            lock (_owner._gate)
+            {
+                if (Node?.List is null)
+                    return;
+                _owner._open.Remove(Node);
+                (At, OpenedAt) = (later, openedAt);
+                _owner.Add(this);
+            }
+        }
+
         public void Dispose()
         {
             lock (_owner._gate)
@@ -133,4 +158,8 @@ internal sealed class OpenSnapshots(TimeProvider timeProvider)
 /// <param name="StillCount">The number of idle scans.</param>
 /// <param name="StillLongest">The longest idle time among them.</param>
 /// <param name="StillOldest">The oldest snapshot timestamp among them.</param>
-internal sealed record SnapshotReview(TimeSpan? OldestAge, int StillCount, TimeSpan StillLongest, Timestamp StillOldest);
+internal sealed record SnapshotReview(TimeSpan? OldestAge, int StillCount, TimeSpan StillLongest, Timestamp StillOldest)
+{
+    /// <summary>The SQL session that has the oldest snapshot, or null if that belongs to none.</summary>
+    public ISnapshotOwner? OldestOwner { get; init; }
+}

@@ -23,6 +23,10 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
         return (review.OldestAge, Describe(review));
     }
 
+    /// <summary>Names whoever has the oldest snapshot, as the subject of a sentence.</summary>
+    public string DescribeOldest() =>
+        snapshots.Review().OldestOwner is { } owner ? $"A snapshot of {owner.Describe()}" : "A transaction or scan";
+
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         while (!cancellationToken.IsCancellationRequested)

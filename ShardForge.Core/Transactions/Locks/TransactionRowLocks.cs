@@ -80,6 +80,10 @@ internal sealed class TransactionRowLocks
         .Where(each => each.Value.IsValidatedUnwritten && !_transaction.Writes.Contains(each.Key))
         .Select(static each => (each.Key, each.Value.Moment));
 
+    /// <summary>All keys that the commit may have to validate.</summary>
+    public IEnumerable<(byte[] Key, Timestamp Moment)> Read =>
+        _claims.Where(static each => !each.Value.Moment.IsZero).Select(static each => (each.Key, each.Value.Moment));
+
     // ---- taking locks
 
     /// <summary>Locks and reads the keys that are free, with one request for each shard. It never waits for another transaction.</summary>

@@ -264,7 +264,8 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                 MemoryMarshal.AsMemory(bytes.WrittenMemory).Span[0] = 1;
             else if (claim != default)
                 replaced.Add(key);
-            _keys.Add(new KeyToStage(new KeyWrite(key, slab.Copy(bytes.WrittenSpan)), claim.Moment.IsZero ? derivedFrom : claim.Moment));
+            Timestamp moment = claim.Moment.IsZero ? derivedFrom : Timestamp.Later(claim.Moment, transaction.RefreshedTo);
+            _keys.Add(new KeyToStage(new KeyWrite(key, slab.Copy(bytes.WrittenSpan)), moment));
         }
         AddRanges(_keys);
     }

@@ -44,6 +44,7 @@ internal static class SessionRelations
             ["xact_start"] = static client => Optional(client.TransactionAt),
             ["query_start"] = static client => Optional(client.QueryAt),
             ["state_change"] = static client => Optional(client.StateAt),
+            ["backend_xmin"] = static client => Optional(client.HistoryFrom),
             ["state"] = static client => Text(client.State),
             ["query"] = static client => Text(client.Query),
             ["backend_type"] = static client => Text(client.State is null ? null : "client backend"),

@@ -207,6 +207,9 @@ internal class StoreView(TransactionStore? owner) : IRowStore
         Freed?.RequireScannable(range.Keys, Own);
         IAsyncEnumerable<KeyValuePair<byte[], byte[]>> entries = IsHidden(range.Keys.Start.Span)
             ? Own.MergeAsync(AsyncEnumerable.Empty<KeyValuePair<byte[], byte[]>>(), range, options, cancellationToken)
+            : Owner.Transaction.Writes is { Heads: { } heads } writes && Own == writes.View && Own.HasAny(range.Keys)
+                && WriteJournal.IsStageable(range.Keys.Start.Span)
+            ? heads.ScanAsync(Owner.Client.Context, Owner.Transaction, range, MomentOf(range.Keys.Start.Span), options, cancellationToken)
             : Reads.ScanAsync(range, MomentOf(range.Keys.Start.Span), Own, options, cancellationToken);
         return IsValidated(range.Keys.Start.Span) ? Owner.Transaction.KeepUnchangedAsync(range, options, entries) : entries;
     }

@@ -8,6 +8,7 @@ using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Storage;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Sql.Rows.Transactions;
 
@@ -28,7 +29,8 @@ internal sealed class TransactionStore : StoreView
     private SnapshotCatalog? _snapshotCatalog;
     private uint _rowCount;
     private int _openBatches;
-    private Timestamp _rowVersion, _oldestLeased = Timestamp.Max;
+    private Timestamp _rowVersion;
+    private OpenSnapshots.Registration? _oldestLeased;
 
     /// <summary>Wraps a transaction that takes no locks, because it only reads or relies on validation alone.</summary>
     public TransactionStore(ClientTransaction transaction, StoreClient client)
@@ -223,8 +225,14 @@ internal sealed class TransactionStore : StoreView
     {
         if (!catalogs.IsLeased(planned, CatalogAt))
             return false;
-        if (leased < Transaction.First && leased < _oldestLeased)
-            Transaction.OnEnd += Client.Context.Snapshots.Open(_oldestLeased = leased).Dispose;
+        if (leased < Transaction.First && !(_oldestLeased?.At <= leased))
+        {
+            using OpenSnapshots.Registration? later = _oldestLeased;
+            _oldestLeased = Client.Context.Snapshots.Open(leased);
+            _oldestLeased.Owner = Transaction.Registration.Owner;
+            Transaction.OnEnd += _oldestLeased.Dispose;
+        }
+
         ReadAt = leased;
         IsFresh = HasNoSnapshot = ReadsOneRow = false;
         return true;
@@ -298,6 +306,15 @@ internal sealed class TransactionStore : StoreView
         PrivateAt = Timestamp.Later(PrivateAt, later);
         if (!HidesLaterStorages)
             ReadAt = Timestamp.Later(ReadAt, later);
+    }
+
+    /// <inheritdoc cref="ClientTransaction.RefreshTo"/>
+    public void RefreshTo(Timestamp later)
+    {
+        Transaction.RefreshTo(later);
+        Advance(later);
+        _oldestLeased?.Dispose();
+        (CatalogAt, _oldestLeased) = (Timestamp.Later(CatalogAt, later), null);
     }
 
     // ---- writes

@@ -96,7 +96,9 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
             Remove(session);
         }
 
-        return reports;
+        ILookup<int, long?> held = store.Context.Snapshots.FindOwners(Timestamp.Max).Where(static each => each.Owner.HoldsHistory)
+            .ToLookup(static each => each.Owner.ProcessId, static each => (long?)each.At.Time.ToUnixTimeSeconds());
+        return reports.ConvertAll(report => report with { HistoryFrom = held[report.ProcessId].Min() });
     }
 
     /// <summary>Lists all sessions of the cluster, and the other nodes that have answered.</summary>

@@ -1,0 +1,96 @@
+using ShardForge.Mvcc;
+using ShardForge.Replication.Apply;
+using ShardForge.Storage;
+using ShardForge.Storage.Lsm;
+
+namespace ShardForge.Replication.Upkeep;
+
+/// <summary>Compacts the SSTables of a replica in which much is garbage: versions that a <see cref="VersionFilter"/> would drop.</summary>
+/// <remarks>
+/// The engine compacts in proportion to what is written. But a delete of a gigabyte may write only a few tombstones, and its rows become
+/// garbage only when the history limit passes them. Samples find that garbage without any count that a restart could lose.
+/// One caller at a time.
+/// </remarks>
+internal sealed class GarbageCompaction(ReplicaCore core) : ReplicaPart(core)
+{
+    private const string TaskName = "garbage compaction";
+
+    // This is also the share of dead rows at which PostgreSQL vacuums a table.
+    private const double GarbageShareMin = 0.2;
+
+    private const int GarbageBytesMin = 64 * 1024, RewrittenPerFreedMax = 16;
+    private const int FirstSampleEntries = 24, SecondSampleEntries = 128, PassesPerWindow = 8;
+
+    // The work is followed by a pause that is this many times as long.
+    private const int SamplePauseTimes = 20, CompactionPauseTimes = 2;
+
+    private Timestamp _passedLimit;
+
+    /// <summary>Looks at each SSTable once, if the history limit has moved far enough since the last pass.</summary>
+    public async Task RunAsync(TimeSpan historyWindow, Func<double> random, CancellationToken cancellationToken)
+    {
+        Timestamp limit = Core.Applied.HistoryLimit;
+        if (limit.Milliseconds - _passedLimit.Milliseconds <= historyWindow.TotalMilliseconds / PassesPerWindow)
+            return;
+        _passedLimit = limit;
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
+        try
+        {
+            for (ulong number = ulong.MaxValue; number > 0;)
+            {
+                long begun = TimeProvider.System.GetTimestamp();
+                if (Sample(number, random) is not { } table)
+                    return;
+                bool compacts = IsWorthCompacting(table);
+                if (compacts)
+                    await Options.Tasks.RunAsync(TaskName, detail: null, Shard.Value, _ => CompactAsync(table.Range)).ConfigureAwait(false);
+                TimeSpan pause = TimeProvider.System.GetElapsedTime(begun) * (compacts ? CompactionPauseTimes : SamplePauseTimes);
+                await Task.Delay(pause < historyWindow / PassesPerWindow ? pause : historyWindow / PassesPerWindow, either.Token)
+                    .ConfigureAwait(false);
+                number = table.Number - 1;
+            }
+        }
+        catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException or ShardForgeException or IOException)
+        {
+            // The replica has closed, or its engine has a fault that is reported elsewhere. The other replicas must still get their turn.
+        }
+
+        // The engine is not entered, because a long compaction must not delay closing it.
+        async Task<bool> CompactAsync(KeyRange range)
+        {
+            await Core.Engine.Handle.Engine.CompactAsync(range, either.Token).ConfigureAwait(false);
+            return true;
+        }
+    }
+
+    private static bool IsWorthCompacting(SstSample table) =>
+        table.Share >= GarbageShareMin && table.Share * table.Bytes >= Math.Max(GarbageBytesMin, table.RangeBytes / RewrittenPerFreedMax);
+
+    private SstSample? Sample(ulong numberMax, Func<double> random)
+    {
+        if (!TryEnterEngine(out EngineHandle? handle))
+            return null;
+        try
+        {
+            if (handle.Engine is not LsmEngine engine)
+                return null;
+            EntryTest test = (key, value) => IsGarbage(engine, key, value);
+            SstSample? first = engine.Sample(numberMax, FirstSampleEntries, random, test);
+            return first is not null && IsWorthCompacting(first) ? engine.Sample(first.Number, SecondSampleEntries, random, test) : first;
+        }
+        finally
+        {
+            handle.Exit();
+        }
+    }
+
+    private bool IsGarbage(IStorageEngine engine, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        Timestamp limit = Core.Applied.HistoryLimit;
+        byte[] userKey = new byte[key.Length];
+        return MvccKey.SpaceOf(key) == KeySpace.Version && MvccKey.TryReadVersion(key, userKey, out int length, out Timestamp commit)
+            && commit <= limit
+            && ((commit <= Core.Applied.TombstoneLimit && !VersionHeader.Read(value, out _).IsPresentAt(limit))
+                || MvccReader.ReadHeader(engine, userKey.AsSpan(0, length), limit).Timestamp > commit);
+    }
+}
