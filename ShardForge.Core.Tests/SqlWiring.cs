@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 
 namespace ShardForge.Tests;
@@ -9,4 +10,7 @@ public sealed class SqlWiring
 {
     [OneTimeSetUp]
     public void Connect() => RuntimeHelpers.RunModuleConstructor(typeof(StageWiring).Module.ModuleHandle);
+
+    [OneTimeSetUp]
+    public void ChoosePlacement() => Homes.ColocatesByDefault = static () => !SpreadAttribute.AppliesToCurrentTest();
 }

@@ -11,6 +11,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Admin;
 
 /// <summary>Tests <c>shardforge recover</c> after three of five nodes are lost.</summary>
+[Spread]
 public sealed class ClusterRecoveryTests
 {
     private const int Nodes = 5, Accounts = 200;

@@ -15,6 +15,7 @@ namespace ShardForge.Tests.Backup;
 /// <remarks>CI runs a few rounds. <c>SHARDFORGE_BACKUP_ROUNDS</c> runs more, and <c>SHARDFORGE_SEED</c> repeats a run.</remarks>
 [Category("Seeded")]
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class BackupFaultTests
 {
     private const int AccountCount = 60, StartBalance = 1_000;

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Cluster;
 
 /// <summary>Tests what callers see when a node loses its majority, or a link is cut or bad.</summary>
 [Category("Slow")]
+[Spread]
 public sealed class BadLinkTests
 {
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(40);

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Cluster;
 
 /// <summary>Nodes of one cluster use different storage engines, and send each other snapshots as streams of keys and values.</summary>
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class MixedEngineTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromMinutes(2);

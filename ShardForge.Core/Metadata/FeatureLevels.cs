@@ -41,6 +41,9 @@ internal static class FeatureLevels
     /// <summary>The messages in which nodes tell each other how much of a table has changed.</summary>
     public const int AutoAnalyze = Release04;
 
+    /// <summary>Databases, tables and sequences whose keys lie in a part of the slots (R120).</summary>
+    public const int Homes = Release04;
+
     /// <summary>Stored statistics of the key expressions of indexes.</summary>
     public const int ExpressionStatistics = Release04;
 

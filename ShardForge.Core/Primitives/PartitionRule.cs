@@ -163,7 +163,22 @@ internal readonly record struct SlotRange(ushort First, ushort Last)
 {
     public static SlotRange All => new(0, ushort.MaxValue);
 
+    public int Count => Last - First + 1;
+
+    public static SlotRange Of(Slot slot) => new(slot.Value, slot.Value);
+
     public bool Contains(Slot slot) => slot.Value >= First && slot.Value <= Last;
+
+    public bool Overlaps(SlotRange other) => First <= other.Last && other.First <= Last;
+
+    /// <summary>Returns the smallest range that contains both.</summary>
+    public SlotRange Union(SlotRange other) => new(Math.Min(First, other.First), Math.Max(Last, other.Last));
+
+    /// <summary>Returns the slots that this range has in common with one that it <see cref="Overlaps"/>.</summary>
+    public SlotRange Intersect(SlotRange other) => new(Math.Max(First, other.First), Math.Min(Last, other.Last));
+
+    /// <summary>Scales a hash into this range. Stored keys depend on the result, which for <see cref="All"/> is the hash.</summary>
+    public Slot Place(Slot hash) => new((ushort)(First + ((uint)hash.Value * (uint)Count >> 16)));
 
     /// <summary>The range of the <paramref name="number"/>-th of <paramref name="count"/> equal parts.</summary>
     public static SlotRange Part(int number, int count) =>

@@ -8,6 +8,9 @@ internal readonly record struct PlacedRange(KeyRange Keys, SlotRange? Slots = nu
 {
     public static implicit operator PlacedRange(KeyRange keys) => new(keys);
 
+    /// <summary>Returns what remains of the range after a forward scan has returned a key.</summary>
+    public PlacedRange After(byte[] key) => this with { Keys = Keys.BeginningAt((byte[])[.. key, 0]) };
+
     public bool Contains(ReadOnlySpan<byte> key) => Keys.ContainsOfNamespace(key) && IsWanted(key);
 
     /// <summary>Whether a key of the range is in one of the slots.</summary>

@@ -35,12 +35,14 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         }
     }
 
+    /// <summary>Scans the shards that have any of the range's slots. The range must have no keys in other slots.</summary>
     public async IAsyncEnumerable<IScanResult> RunAsync(
-        KeyRange range, [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken)
+        PlacedRange range, [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Dictionary<Part, Task<Page>> running = new(ReferenceEqualityComparer.Instance);
-        SortedSet<Part> parts = new(await FindPartsAsync(range, SlotRange.All, cancellationToken).ConfigureAwait(false), s_order);
+        SlotRange slots = range.Slots ?? SlotRange.All;
+        SortedSet<Part> parts = new(await FindPartsAsync(range.Keys, slots, cancellationToken).ConfigureAwait(false), s_order);
         try
         {
             StartFirst(parts, running, ending.Token);
@@ -77,7 +79,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
     {
         using Deadline deadline = settings.StartDeadline(cancellationToken);
         ShardMap map = await router.GetMapAsync(deadline).ConfigureAwait(false);
-        return [.. map.Shards.Where(shard => slots.Contains(new Slot(shard.Slots.First))).Select(shard => new Part(shard, range))];
+        return [.. map.FindAll(slots).Select(shard => new Part(shard, range))];
     }
 
     private async Task<Page> ReadAsync(Part part, CancellationToken cancellationToken)

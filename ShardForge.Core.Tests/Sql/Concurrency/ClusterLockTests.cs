@@ -10,6 +10,7 @@ using ShardForge.Transactions.Locks;
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Row, table and advisory locks between sessions on three healthy nodes. Each test has tables of its own.</summary>
+[Spread]
 public sealed class ClusterLockTests
 {
     private ShardForgeTestCluster _cluster = null!;

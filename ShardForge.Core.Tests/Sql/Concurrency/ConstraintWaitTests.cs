@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>Who waits for whom under exclusion constraints and deferrable keys. The expected results are PostgreSQL's.</summary>
 [TestFixture(1)]
 [TestFixture(3)]
+[Spread]
 public sealed class ConstraintWaitTests(int nodes)
 {
     private const string Early = "insert into b values (2, 1, '[10,15)')", Late = "insert into b values (3, 1, '[14,19)')";

@@ -4,6 +4,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>A deferrable primary key stays unique beside other sessions, although its rows are stored under a hidden key.</summary>
+[Spread]
 public sealed class DeferrablePrimaryKeyTests
 {
     [Category("Slow")]

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>Runs <see cref="LockWorkload"/> under pauses, kills, partitions and splits.</summary>
 /// <remarks><c>SHARDFORGE_LONG=1</c> runs many faults, also on five nodes. <c>SHARDFORGE_ROUNDS</c> sets their number.</remarks>
 [Category("Slow")]
+[Spread]
 public sealed class LockChaosTests
 {
     private static readonly bool s_isLong = TestSettings.Text("SHARDFORGE_LONG") == "1";

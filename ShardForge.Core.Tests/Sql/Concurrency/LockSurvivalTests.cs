@@ -6,6 +6,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Tests row and table locks when leadership moves, a shard is split or a node dies.</summary>
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class LockSurvivalTests
 {
     [Category("Slow")]

@@ -6,6 +6,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Tests that a transaction which has lost a lock does not commit, and that one which has not goes on.</summary>
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class LostLockTests
 {
     private static readonly TransactionOptions s_patient = new() { Timeout = SqlCalls.Limit };

@@ -16,6 +16,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 [Category("Slow")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class MigrationHistoryTests
 {
     private const int Writers = 4, FaultsMin = 3, ShardsMax = 10;

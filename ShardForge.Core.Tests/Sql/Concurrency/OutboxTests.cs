@@ -9,6 +9,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>What queues and outbox readers rely on when the other sessions are on other nodes.</summary>
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class OutboxTests
 {
     private const string Table = "create table outbox (n int primary key, writer xid8 default pg_current_xact_id())";

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <summary>Which rows REFRESH reads, and which rows older snapshots see after it. The expected results are PostgreSQL's.</summary>
 [TestFixture(1)]
 [TestFixture(3)]
+[Spread]
 public sealed class RefreshSnapshotTests(int nodes)
 {
     private const string Add = "insert into t values (2);", Refresh = "refresh materialized view";

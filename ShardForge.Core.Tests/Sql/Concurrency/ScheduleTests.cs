@@ -11,9 +11,11 @@ namespace ShardForge.Tests.Sql.Concurrency;
 /// <remarks>The environment variables for long runs and other servers are listed in <c>docs/internals/histories.md</c>.</remarks>
 [Category("Seeded")]
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class ScheduleTests
 {
     [Category("Slow")]
+    [Spread(false)]
     [Test]
     public Task Schedules_on_one_node_run_as_on_PostgreSQL() => CompareClusterAsync(nodes: 1);
 

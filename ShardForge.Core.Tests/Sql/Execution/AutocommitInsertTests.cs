@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Sql.Execution;
 /// <param name="keepsCommand">Whether the command object is reused, which is faster still than a new command with the same text.</param>
 [Parallelizable(ParallelScope.All)]
 [TestFixture(false), TestFixture(true)]
+[Spread]
 public sealed class AutocommitInsertTests(bool keepsCommand)
 {
     private const string Table = "create table t (id int primary key, code int unique check (code >= 0))";

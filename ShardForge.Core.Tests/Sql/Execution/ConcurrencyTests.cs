@@ -4,6 +4,7 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Tests conflicting sessions on several nodes.</summary>
+[Spread]
 public sealed class ConcurrencyTests
 {
     private const int AccountCount = 8;

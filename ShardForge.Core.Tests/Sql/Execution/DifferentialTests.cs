@@ -12,6 +12,7 @@ namespace ShardForge.Tests.Sql.Execution;
 /// </summary>
 /// <remarks><c>SHARDFORGE_SEED</c> and <c>SHARDFORGE_STATEMENTS</c> repeat a run, or make a long one.</remarks>
 [Category("Seeded")]
+[Spread]
 public sealed class DifferentialTests
 {
     private const int DifferencesMax = 10;

@@ -4,6 +4,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Tests pushdown over a large table to which the same transaction has written.</summary>
+[Spread]
 public sealed class OwnWritesPushdownTests
 {
     private static readonly string[] s_queries =

@@ -5,6 +5,7 @@ using ShardForge.Sql;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Tests the behaviour that the documentation of System.Data.Common lets a library expect of any provider.</summary>
+[Spread]
 public sealed class ProviderTests
 {
     private ShardForgeCluster _node = null!;

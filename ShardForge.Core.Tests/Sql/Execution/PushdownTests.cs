@@ -17,6 +17,7 @@ namespace ShardForge.Tests.Sql.Execution;
 /// <summary>
 /// Tests the pushdown of filters, aggregates, joins and top-N sorts to the shards' leaders, including those on other nodes.
 /// </summary>
+[Spread]
 public sealed class PushdownTests
 {
     private const string Rows = "select i as id, i % 7 as grp, nullif(i % 1500, 3) as many, (i * 1.25)::numeric(12, 2) as price, "

@@ -5,6 +5,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>A repeated single-row DML statement must behave like one that is planned for the first time.</summary>
+[Spread]
 public sealed class RepeatedChangeTests
 {
     private const string Tables = """

@@ -7,6 +7,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Repeated statements take fast paths, which must see every change that the general path sees.</summary>
+[Spread]
 public sealed class RepeatedStatementTests
 {
     [Test]

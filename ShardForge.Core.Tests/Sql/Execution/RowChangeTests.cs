@@ -5,6 +5,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>A repeated single-row DML statement takes a fast path, which must behave like the general path.</summary>
+[Spread]
 public sealed class RowChangeTests
 {
     private const string Tables = """

@@ -4,6 +4,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>A serializable commit validates exactly what the transaction has read, whether by pushdown or by a local scan.</summary>
+[Spread]
 public sealed class SerializableScanTests
 {
     [Category("Slow")]

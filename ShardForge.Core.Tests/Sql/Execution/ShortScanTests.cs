@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>A repeated query for a few rows of one index takes a fast path, which must answer as the general path does.</summary>
+[Spread]
 public sealed class ShortScanTests
 {
     private const int RowCount = 1_000;

@@ -4,6 +4,7 @@ using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Grouping, joins and sums that are specialised for integers must return the same results as the general code.</summary>
+[Spread]
 public sealed class SmallKeyTests
 {
     private const string Tables = """

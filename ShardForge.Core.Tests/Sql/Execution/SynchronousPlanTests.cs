@@ -3,6 +3,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Tests deep plans in a function that is computed in place, which must not block a thread for each call.</summary>
+[Spread]
 public sealed class SynchronousPlanTests
 {
     [Category("Slow")]

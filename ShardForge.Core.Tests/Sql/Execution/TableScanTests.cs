@@ -50,8 +50,9 @@ public sealed class TableScanTests
             PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
             stored.Select(static key => KeyValuePair.Create(key, Array.Empty<byte>())).ToAsyncEnumerable();
 
-        public IAsyncEnumerable<IScanResult> TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
+        public IAsyncEnumerable<IScanResult> TryPushDown(PlacedRange placed, IScanPushdown program, CancellationToken cancellationToken)
         {
+            KeyRange range = placed.Keys;
             ProgramCount++;
             IScanResult page = program.Begin();
             foreach (byte[] key in stored.Where(key => range.Contains(key)))

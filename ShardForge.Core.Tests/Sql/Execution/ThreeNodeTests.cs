@@ -5,6 +5,7 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Every node of a cluster can read and write every table.</summary>
+[Spread]
 public sealed class ThreeNodeTests
 {
     [Test]

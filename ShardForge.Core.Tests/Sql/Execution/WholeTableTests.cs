@@ -4,6 +4,7 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Sql.Execution;
 
 /// <summary>Tests aggregates over a whole table, which read local and remote shards in parallel.</summary>
+[Spread]
 public sealed class WholeTableTests
 {
     private const int AccountCount = 5_000;

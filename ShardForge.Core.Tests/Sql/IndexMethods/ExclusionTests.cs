@@ -6,6 +6,7 @@ using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.IndexMethods;
 
+[Spread]
 public sealed class ExclusionTests
 {
     private const string Bookings = """

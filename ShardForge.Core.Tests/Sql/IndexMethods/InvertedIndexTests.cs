@@ -8,6 +8,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.IndexMethods;
 
+[Spread]
 public sealed class InvertedIndexTests
 {
     private const string Posts = """

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.IndexMethods;
 
 /// <summary>An inverted index never changes an answer. <c>SHARDFORGE_SEED</c> selects the rows, the writes and the queries.</summary>
 [Category("Seeded")]
+[Spread]
 public sealed class SameAnswerTests
 {
     private static readonly string[] s_forms =

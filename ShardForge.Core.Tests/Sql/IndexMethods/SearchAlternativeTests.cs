@@ -5,6 +5,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.IndexMethods;
 
 /// <summary>One prepared search takes different indexes for rare and for common words.</summary>
+[Spread]
 public sealed class SearchAlternativeTests
 {
     // Two rows of three have the word "often", and one of 1,000 has "seldom". The first hundred also have "early".

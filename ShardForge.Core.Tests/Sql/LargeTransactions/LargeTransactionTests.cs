@@ -13,6 +13,7 @@ namespace ShardForge.Tests.Sql.LargeTransactions;
 
 /// <summary>Tests statements that stage their writes many times, beside the rest of the system.</summary>
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class LargeTransactionTests
 {
     private const string Sum = "select count(*), sum(v) from t";

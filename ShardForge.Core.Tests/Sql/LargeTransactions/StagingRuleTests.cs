@@ -13,6 +13,7 @@ namespace ShardForge.Tests.Sql.LargeTransactions;
 
 /// <summary>Tests the rules for staged writes, with transactions of a few rows.</summary>
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class StagingRuleTests
 {
     private const string Sum = "select count(*), sum(v) from t";

@@ -33,13 +33,14 @@ public sealed partial class ConfigurationMatrixTests
     [TestCaseSource(typeof(GoldenFile), nameof(GoldenFile.All))]
     public Task Golden_statements_match_PostgreSQL_on_three_nodes(GoldenFile file) =>
         Golden_statements_match_PostgreSQL_in_this_configuration(
-            file, new(HasFastPaths: true, Sending.Repeated, HasTinyWorkMem: false, Nodes: 3));
+            file, new(HasFastPaths: true, Sending.Repeated, HasTinyWorkMem: false, Nodes: 3, IsSpread: true));
 
     [Category("Slow")]
     [Parallelizable(ParallelScope.Children)]
     [TestCaseSource(nameof(GoldenSample))]
     public async Task Golden_statements_match_PostgreSQL_in_this_configuration(GoldenFile file, SqlConfiguration configuration)
     {
+        SpreadAttribute.SetForCurrentTest(configuration.IsSpread);
         await using MatrixDatabase database = await MatrixDatabase.OpenAsync(configuration.Nodes);
         await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
         Assert.That(await SqlAnswers.AnswerAsync(connection, configuration.Settings), Is.EqualTo("done"));
@@ -89,7 +90,7 @@ public sealed partial class ConfigurationMatrixTests
         SqlConfiguration[] always =
         [
             new(HasFastPaths: true, Sending.Repeated, HasTinyWorkMem: true, Nodes: 1),
-            new(HasFastPaths: true, Sending.Prepared, HasTinyWorkMem: false, Nodes: 3),
+            new(HasFastPaths: true, Sending.Prepared, HasTinyWorkMem: false, Nodes: 3, IsSpread: true),
         ];
         SqlConfiguration[] others = [.. SqlConfiguration.All.Except([.. always, SqlConfiguration.Reference])];
         new Random(s_seed).Shuffle(others);
@@ -118,6 +119,7 @@ public sealed partial class ConfigurationMatrixTests
     private static async Task<string[]> AnswerGeneratedAsync(SqlConfiguration configuration)
     {
         bool isPrepared = configuration.Sending == Sending.Prepared;
+        SpreadAttribute.SetForCurrentTest(configuration.IsSpread);
         await using MatrixDatabase database = await MatrixDatabase.OpenAsync(configuration.Nodes, listens: isPrepared);
         await using DbConnection connection =
             isPrepared ? await database.Clients.OpenConnectionAsync() : await database.Node.Sql.OpenConnectionAsync();

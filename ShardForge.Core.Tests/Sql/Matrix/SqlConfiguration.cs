@@ -16,7 +16,7 @@ public enum Sending
 }
 
 /// <summary>One combination of the settings that must not change any answer.</summary>
-public sealed record SqlConfiguration(bool HasFastPaths, Sending Sending, bool HasTinyWorkMem, int Nodes)
+public sealed record SqlConfiguration(bool HasFastPaths, Sending Sending, bool HasTinyWorkMem, int Nodes, bool IsSpread = false)
 {
     private static readonly bool[] s_both = [false, true];
 
@@ -26,7 +26,8 @@ public sealed record SqlConfiguration(bool HasFastPaths, Sending Sending, bool H
            from sending in Enum.GetValues<Sending>()
            from hasTinyWorkMem in s_both
            from isCluster in s_both
-           select new SqlConfiguration(hasFastPaths, sending, hasTinyWorkMem, isCluster ? 3 : 1),
+           from isSpread in s_both
+           select new SqlConfiguration(hasFastPaths, sending, hasTinyWorkMem, isCluster ? 3 : 1, isSpread),
     ];
 
     /// <summary>The general path alone, which defines the behaviour.</summary>
@@ -38,5 +39,6 @@ public sealed record SqlConfiguration(bool HasFastPaths, Sending Sending, bool H
         .Append($"set work_mem = '{(HasTinyWorkMem ? "64kB" : "64MB")}'"));
 
     public override string ToString() =>
-        $"{(HasFastPaths ? "fast" : "general")}-{Sending}-{(HasTinyWorkMem ? "64kB" : "64MB")}-{(Nodes == 1 ? "1node" : "3nodes")}";
+        $"{(HasFastPaths ? "fast" : "general")}-{Sending}-{(HasTinyWorkMem ? "64kB" : "64MB")}-{(Nodes == 1 ? "1node" : "3nodes")}"
+        + (IsSpread ? "-spread" : "");
 }

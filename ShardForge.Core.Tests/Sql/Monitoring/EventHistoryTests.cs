@@ -7,6 +7,7 @@ using static ShardForge.Tests.Sql.Monitoring.MonitoringCalls;
 namespace ShardForge.Tests.Sql.Monitoring;
 
 /// <summary>Tests the cluster's event history.</summary>
+[Spread]
 public sealed class EventHistoryTests
 {
     [Test]

@@ -16,6 +16,7 @@ namespace ShardForge.Tests.Sql.Monitoring;
 /// <summary>Tests the spans and metrics of SQL, and that <c>samples/Monitoring</c> uses only metrics that exist.</summary>
 /// <remarks>A listener switches on the telemetry of all nodes in the process, so these tests run alone.</remarks>
 [NonParallelizable]
+[Spread]
 public sealed partial class SqlTelemetryTests
 {
     private const string Node = "observed";

@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Planning;
 
 /// <summary>Runs lookups on a node that has no replica of most shards, and compares them with those of a single node.</summary>
+[Spread]
 public sealed partial class BatchedLookupTests
 {
     private const string Page = "(select * from customer order by id limit 40) c";

@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Planning;
 
 /// <summary>Tests that a statement of eight times the size does about eight times the work, measured in allocated bytes.</summary>
 /// <remarks>The conditions convert a column to text, so that each evaluation allocates, and is counted.</remarks>
+[Spread]
 public sealed class GrowthTests
 {
     private const int Factor = 8;

@@ -5,6 +5,7 @@ namespace ShardForge.Tests.Sql.Planning;
 
 /// <summary>Compares generated pages with a local PostgreSQL. Each statement is run with values that need different plans.</summary>
 [Category("Slow")]
+[Spread]
 public sealed class PagedQueryTests
 {
     private const int StatementCount = 300, ExecutionCount = 4;

@@ -5,6 +5,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.Planning;
 
 /// <summary>Tests that queries in the shapes of a data mapper read about as many rows as they return.</summary>
+[Spread]
 public sealed class RowsReadTests
 {
     private const int Few = 400;

@@ -6,6 +6,7 @@ using static ShardForge.Tests.Sql.Robustness.GeneratedSql;
 namespace ShardForge.Tests.Sql.Robustness;
 
 /// <summary>Statements that would take minutes or years to plan or run must stop at their timeout or on a cancel request.</summary>
+[Spread]
 public sealed class CancellationTests
 {
     private const string Table = "create table t (a int primary key); insert into t values (1), (2)";

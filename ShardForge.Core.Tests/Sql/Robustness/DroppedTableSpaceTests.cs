@@ -12,6 +12,7 @@ namespace ShardForge.Tests.Sql.Robustness;
 /// <summary>DROP and TRUNCATE give the space of a large table back, also on a full disk.</summary>
 [Category("Slow")]
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class DroppedTableSpaceTests
 {
     private const int Rows = 320, RowBytes = 64 * 1024, LeftBytesMax = 2 * 1024 * 1024;

@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.Wire;
 namespace ShardForge.Tests.Sql.Robustness;
 
 /// <summary>On a full disk a statement that writes fails with 53100 and leaves nothing. It works again when there is room.</summary>
+[Spread]
 public sealed class SqlFullDiskTests
 {
     private static readonly string[] s_writes =

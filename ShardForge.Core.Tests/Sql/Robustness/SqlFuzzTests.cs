@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Robustness;
 /// <summary>Mutated statements end with a result or an SQLSTATE: never with XX000, another exception, a crash or a hang.</summary>
 /// <remarks>See <see cref="FuzzRun"/> for other seeds and longer runs.</remarks>
 [Category("Seeded")]
+[Spread]
 public sealed partial class SqlFuzzTests
 {
     private static readonly string[] s_folders = ["Definitions", "Execution", "Language", "Objects", "Planning", "SystemCatalog", "Types"];

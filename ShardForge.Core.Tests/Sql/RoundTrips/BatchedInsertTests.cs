@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>The inserts of triggers and loops on three nodes: their round trips, and their waits for other sessions.</summary>
+[Spread]
 public sealed class BatchedInsertTests
 {
     private const int Rows = 1_000;

@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>An autocommit insert locks only its parents (R52), and does not wait for the release of those locks (R98).</summary>
+[Spread]
 public sealed class ChildInsertTests
 {
     private ShardForgeTestCluster _cluster = null!;

@@ -13,6 +13,7 @@ using ShardForge.Transactions.Reads;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>Read barriers (R80) and leases (R81, R96) under partitions, silent nodes, leader changes and splits.</summary>
+[Spread]
 public sealed class LocalReadFaultTests
 {
     public enum Fault

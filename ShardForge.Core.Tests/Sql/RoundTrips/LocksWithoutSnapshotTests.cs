@@ -9,6 +9,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>Statements that take no snapshot (R82) or save other round trips block and answer as they do in PostgreSQL.</summary>
+[Spread]
 public sealed class LocksWithoutSnapshotTests
 {
     private ShardForgeTestCluster _cluster = null!;

@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Sql.RoundTrips;
 [Category("Slow")]
 [TestFixture(5, 5, 3)]
 [TestFixture(4, 3, 1)]
+[Spread]
 public sealed class RemoteShardTests(int nodes, int shards, int replicas)
 {
     private const string Schema = """

@@ -19,6 +19,7 @@ namespace ShardForge.Tests.Sql.RoundTrips;
 /// A bound is for the trips that the client's node counts. A commit also waits for trips that its leaders make, and the budget is for both.
 /// A stalled machine adds trips, because a lease lapses or a follower lags, so each measurement is repeated until it is within its bound.
 /// </remarks>
+[Spread]
 public sealed class RoundTripBudgetTests
 {
     // A leader replicates, and before that it asks the oracle. The client's node counts that request if it is the leader itself, which is

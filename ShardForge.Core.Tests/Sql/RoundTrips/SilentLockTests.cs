@@ -5,6 +5,7 @@ using ShardForge.Replication.RowLocks;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>The lock table's part in writes that it is not told of (R94), and in releases that come with a prewrite (R95).</summary>
+[Spread]
 public sealed class SilentLockTests
 {
     private static readonly OperationId s_holder = new(1, 1), s_waiter = new(1, 2);

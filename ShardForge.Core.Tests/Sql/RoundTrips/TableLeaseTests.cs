@@ -11,6 +11,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>A table that is read often and written rarely is read without a message, and never out of date (R96).</summary>
+[Spread]
 public sealed class TableLeaseTests
 {
     private ShardForgeTestCluster _cluster = null!;

@@ -6,6 +6,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 namespace ShardForge.Tests.Sql.RoundTrips;
 
 /// <summary>A query for one value of a unique index takes no snapshot, and still returns only what some moment had (R99).</summary>
+[Spread]
 public sealed class UniqueLookupTests
 {
     private ShardForgeTestCluster _cluster = null!;

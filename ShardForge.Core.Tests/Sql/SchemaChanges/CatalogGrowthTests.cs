@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 
 /// <summary>Tests that DDL and the statements after it do as much work (allocated bytes) in a large catalog as in a small one.</summary>
 [Category("Slow")]
+[Spread]
 public sealed class CatalogGrowthTests
 {
     private const int FewTables = 10, ManyTables = 200, RunsMax = 20;

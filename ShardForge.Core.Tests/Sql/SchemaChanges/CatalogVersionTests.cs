@@ -9,6 +9,7 @@ using ShardForge.Tests.Sql.Execution;
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
 /// <summary>Tests that catalog versions which are built from changes equal the stored ones, and which plans outlive a change.</summary>
+[Spread]
 public sealed class CatalogVersionTests
 {
     private const string Start = """

@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 [Category("Seeded")]
 [FixtureLifeCycle(LifeCycle.InstancePerTestCase)]
 [Parallelizable(ParallelScope.All)]
+[Spread]
 public sealed class HistoryTests
 {
     private static readonly string[] s_levels = ["read committed", "repeatable read", "serializable"];

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 /// <summary>
 /// Tests what query results do not show: which index is used, where its entries are placed, and in which order they are written.
 /// </summary>
+[Spread]
 public sealed class IndexUseTests
 {
     [Test]

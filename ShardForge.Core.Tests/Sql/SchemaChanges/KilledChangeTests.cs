@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 /// Kills the node that runs a schema change in the middle of it. Set <c>SHARDFORGE_SEEDS</c> to any value to test every change in every
 /// phase.
 /// </summary>
+[Spread]
 public sealed class KilledChangeTests
 {
     private const string Table = "create table t (id int unique, a int); insert into t select i, i from generate_series(1, 20) i";

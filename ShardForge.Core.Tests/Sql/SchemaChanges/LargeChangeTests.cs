@@ -7,6 +7,7 @@ using ShardForge.Tests.Replication;
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
 /// <summary>Tests tables that are many times larger than a transaction's write limit, and long-running transactions.</summary>
+[Spread]
 public sealed class LargeChangeTests
 {
     private const string Rows = "select i, i % 7, repeat('x', 60) || i from generate_series";

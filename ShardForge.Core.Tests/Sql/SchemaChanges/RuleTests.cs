@@ -7,6 +7,7 @@ using ShardForge.Sql.Session;
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
 /// <summary>Tests the SQL rules of docs/internals/protocol.md, each with a history that would break without the rule.</summary>
+[Spread]
 public sealed class RuleTests
 {
     private const string Count = "select count(*) from t";

@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.Sessions;
 /// <summary>
 /// Tests the queue order of advisory locks (R70). Sessions a, b and c are on three nodes, and the expected results are PostgreSQL's.
 /// </summary>
+[Spread]
 public sealed class AdvisoryQueueTests
 {
     private ShardForgeTestCluster _cluster = null!;

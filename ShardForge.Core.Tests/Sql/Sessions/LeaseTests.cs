@@ -8,6 +8,7 @@ using ShardForge.Transactions;
 namespace ShardForge.Tests.Sql.Sessions;
 
 /// <summary>Tests advisory locks and temporary tables when their node dies or is partitioned.</summary>
+[Spread]
 public sealed class LeaseTests
 {
     private const string TemporaryTables = "select count(*) from pg_namespace where nspname like 'pg_temp%'";

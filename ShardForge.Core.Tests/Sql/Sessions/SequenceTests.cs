@@ -13,6 +13,7 @@ using ShardForge.Transactions;
 namespace ShardForge.Tests.Sql.Sessions;
 
 /// <summary>Sequences behave on three nodes as on one server. The answers are PostgreSQL's.</summary>
+[Spread]
 public sealed class SequenceTests
 {
     private const string Next = "select nextval('s')";
@@ -293,7 +294,7 @@ public sealed class SequenceTests
     {
         int leader = -1;
         Assert.That(() => leader = Enumerable.Range(0, cluster.Count)
-            .FirstOrDefault(node => cluster[node].Node.Sql.Sequences.Server.IsLeader, -1), Is.AtLeast(0).After(90_000, 20));
+            .FirstOrDefault(node => cluster[node].Node.Sql.Sequences.Server.Leads(stateId: -1), -1), Is.AtLeast(0).After(90_000, 20));
         return leader;
     }
 

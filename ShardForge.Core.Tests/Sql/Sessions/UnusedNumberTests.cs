@@ -8,6 +8,7 @@ namespace ShardForge.Tests.Sql.Sessions;
 /// <summary>A failed statement skips only the sequence numbers of the rows that it has begun. The answers are PostgreSQL's.</summary>
 [TestFixture(1)]
 [TestFixture(3)]
+[Spread]
 public sealed class UnusedNumberTests(int nodes)
 {
     private const string Values = "values (1), (2), (2), (4), (5)", Insert = "insert into t (n) values ($1)";

@@ -37,6 +37,10 @@ internal sealed class DatabaseImport(SqlEngine engine, CatalogImage source, Cata
         long id = await engine.SchemaChanges.Ids.DrawObjectIdsAsync(Math.Max(source.NextId, target.NextId), count: 1, cancellationToken)
             .ConfigureAwait(false);
         DatabaseEntry database = source.Databases.Find(source.Database)! with { Id = DatabaseId.Create(id), Name = name };
+
+        // The rows keep their keys, so the database keeps its home. That of a built-in database need not have been stored.
+        if (source.Home != SlotRange.All)
+            database = database with { Home = source.Home };
         foreach ((byte[] key, byte[]? value) in rows.Select(static row => new StoredEntry(row.Key, row.Value))
             .Concat(moved.Select(static each => each.Row)).Concat(DescriptionOf(database)))
         {

@@ -107,7 +107,8 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
 
         async ValueTask<Sequence> MoveStateAsync(Sequence sequence, CancellationToken token)
         {
-            long state = await engine.SchemaChanges.Ids.TakeForTableAsync(token).ConfigureAwait(false);
+            long state = SequenceState.IdOf(
+                await engine.SchemaChanges.Ids.TakeForTableAsync(token).ConfigureAwait(false), SequenceState.SlotOf(sequence.StateId));
             if (_rows.TryGetValue(SequenceState.KeyOf(sequence.StateId), out byte[]? stands))
                 transaction.Put(SequenceState.KeyOf(state), stands);
             return sequence with { StateId = state };

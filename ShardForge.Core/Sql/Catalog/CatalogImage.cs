@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -72,6 +73,7 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     private CatalogTypes? _types;
     private CatalogObjects? _objects;
     private Table[]? _allTables;
+    private StrongBox<SlotRange?>? _home;
 
     /// <summary>The catalog of a cluster that has never run DDL.</summary>
     public static CatalogImage Empty { get; } = new(Guid.Empty, Oids.FirstUserId, CatalogContents.Empty);
@@ -99,6 +101,14 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     public CatalogImage Cluster { get => field ?? this; init; }
 
     public DatabaseImage Databases => CatalogDependencies.NoteAll(Cluster._contents.Databases);
+
+    /// <summary>The slots of the database's new tables, or null for a built-in database that has no table yet.</summary>
+    /// <remarks>
+    /// A built-in database needs no row, so it lives where its oldest table does. That keeps the database of an upgraded cluster spread,
+    /// and lets the first tables of a new cluster be created in parallel.
+    /// </remarks>
+    public SlotRange? Home => (_home ??= new(Cluster._contents.Databases.Find(Database)?.Home ?? (!Database.IsBuiltIn ? SlotRange.All
+        : _contents.Tables.Values.FirstOrDefault(static table => table.Colocation is null)?.Home))).Value;
 
     /// <summary>The catalogs of other databases that have been built from this version of the <see cref="Cluster"/>.</summary>
     public ConcurrentDictionary<DatabaseId, CatalogImage> OfDatabases =>

@@ -16,6 +16,12 @@ internal sealed record DatabaseEntry(DatabaseId Id, string Name)
 
     /// <summary>The maximum number of concurrent connections, or -1 for no limit.</summary>
     public int ConnectionLimit { get; init; } = -1;
+
+    /// <summary>The home that was chosen for the database, or null if none was. See <see cref="CatalogImage.Home"/>.</summary>
+    public SlotRange? Home { get; init; }
+
+    /// <summary>The slot of its advisory locks, or null for that of the catalog. It never changes, because locks may be held.</summary>
+    public Slot? LockSlot { get; init; }
 }
 
 /// <summary>A row of <c>pg_db_role_setting</c> is for a database and a role, by their OIDs. 0 stands for all.</summary>

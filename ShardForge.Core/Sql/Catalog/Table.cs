@@ -48,6 +48,15 @@ internal sealed record Table
     /// </summary>
     public Guid? Epoch { get; init; }
 
+    /// <summary>The slots into which the hashes of all its keys are scaled. It changes only with the storage (R120).</summary>
+    public SlotRange Home { get; init; } = SlotRange.All;
+
+    /// <summary>The option <c>colocation</c>, or null if the table follows its database. PostgreSQL's tools are not shown it.</summary>
+    public bool? Colocation { get; init; }
+
+    /// <summary>How often the table has changed its home, by which an older snapshot tells a move from another rewrite.</summary>
+    public int MoveCount { get; init; }
+
     /// <summary>The storage parameters of the WITH clause, each as <c>name=value</c>.</summary>
     public IReadOnlyList<string> Options { get; init; } = [];
 

@@ -7,6 +7,7 @@ using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -41,6 +42,8 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
             ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
     };
+
+    public Homes Homes => Schema.Session.Engine.Homes;
 
     public DdlLocks Locks => new(this);
 

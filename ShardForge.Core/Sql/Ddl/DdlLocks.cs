@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Partitions;
+using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -34,7 +35,9 @@ internal sealed class DdlLocks(DdlContext context)
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
         // DROP OWNED and REASSIGN OWNED would hold a role while they wait for a table, and other DDL takes the two the other way round.
+        // A database gets another home only when no open transaction is creating a table in the old one.
         TableLockMode ofCatalog = statement is Alter { Kind: ObjectKind.Role or ObjectKind.Database } or DropOwned or ReassignOwned
+            or AlterDatabase { IsStep: true }
             || (context.Schema.HasOlderNodes && ObjectLocks.RolesOf(statement).Any())
             ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
         if (!IsOfTemporaryTable(statement))
@@ -225,6 +228,7 @@ internal sealed class DdlLocks(DdlContext context)
 
     private static TableLockMode ModeOf(AlterAction action) => action switch
     {
+        SetOptions set when set.Options.Any(Colocation.IsOption) => TableLockMode.AccessExclusive,
         ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetIndexReady
             or SetColumnSetting { Setting.Name: "statistics" } => TableLockMode.ShareUpdateExclusive,
         AttachPartition or DetachPartition { IsConcurrent: true } => TableLockMode.ShareUpdateExclusive,

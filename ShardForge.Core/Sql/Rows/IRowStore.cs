@@ -30,7 +30,7 @@ internal interface IRowStore
 
     /// <summary>Pushes a scan down to the shards. The results arrive in no particular order.</summary>
     /// <returns>The results, or null if pushdown is not possible and the range must be scanned.</returns>
-    IAsyncEnumerable<IScanResult>? TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken) => null;
+    IAsyncEnumerable<IScanResult>? TryPushDown(PlacedRange placed, IScanPushdown program, CancellationToken cancellationToken) => null;
 
     /// <summary>Writes a key, or deletes it if the value is null. Until the commit, only this transaction sees that.</summary>
     void Put(byte[] key, byte[]? value);

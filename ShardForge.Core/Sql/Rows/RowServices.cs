@@ -1,3 +1,4 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Rows.Locks;
@@ -13,7 +14,7 @@ using ShardForge.Transactions.Reads;
 namespace ShardForge.Sql.Rows;
 
 /// <summary>The services that all sessions of a node share for rows: the store, the catalog, locks, leases and sequences.</summary>
-internal class RowServices(StoreClient client, string databaseName, PeerBroadcast broadcast)
+internal class RowServices(StoreClient client, string databaseName, PeerBroadcast broadcast, CatalogVersions versions)
 {
     public StoreClient Client { get; } = client;
 
@@ -25,12 +26,17 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     public DatabaseId Database { get; private set; }
 
+    /// <inheritdoc cref="DatabaseEntry.LockSlot"/>
+    public Slot? LockSlot { get; private set; }
+
     /// <summary>The name under which the database was opened.</summary>
     public string DatabaseName { get; private set; } = databaseName;
 
-    public CatalogReader Catalogs { get; private set; } = new();
+    public CatalogReader Catalogs { get; private set; } = new(versions, default);
 
-    public ClusterSequences Sequences { get; } = new(client, broadcast);
+    public ClusterSequences Sequences { get; } = new(client, broadcast, versions.Version);
+
+    public Homes Homes { get; } = new(client.Context);
 
     /// <summary>This node's leases on tables, or null if it takes none. Set once, before the first statement.</summary>
     public TableLeases? TableLeases { get; set; }
@@ -41,7 +47,7 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     public AdvisoryLocks AdvisoryLocks => Locks.Advisory;
 
-    public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast));
+    public ClusterLocks Locks { get; } = new(client.Context, broadcast, new AdvisoryLocks(client, broadcast, versions));
 
     public TransactionIds TransactionIds => field ?? LazyInitializer.EnsureInitialized(ref field, () => new TransactionIds(Client, Locks));
 
@@ -50,12 +56,13 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
     public NodeLeases Leases { get; } = new(client, broadcast.NodeId);
 
     /// <summary>Returns the same services, with the name and the catalog of another database.</summary>
-    protected RowServices CopyFor(DatabaseId database, string name)
+    protected RowServices CopyFor(DatabaseId database, string name, Slot? lockSlot)
     {
         // The copy shares it, so it has to exist by now.
         _ = TransactionIds;
         RowServices copy = (RowServices)MemberwiseClone();
         (copy.Database, copy.DatabaseName, copy.Catalogs) = (database, name, new CatalogReader(Catalogs.Versions, database));
+        copy.LockSlot = lockSlot;
         return copy;
     }
 }

@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -32,7 +33,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
     public async ValueTask<StatementResult> RunAsync()
     {
         Statement statement = script.Text.Statements[index].Statement;
-        _job = DdlRunner.CanRun(statement) && statement is not CreateTableAs ? new SchemaJob(session.Engine.SchemaChanges) : null;
+        bool isDdl = (DdlRunner.CanRun(statement) && statement is not CreateTableAs) || DatabaseMove.IsAskedBy(statement);
+        _job = isDdl ? new SchemaJob(session.Engine.SchemaChanges) : null;
         try
         {
             StoreClient client = session.Engine.Client;

@@ -68,10 +68,10 @@ internal readonly struct CommitChecks(TransactionStore store)
         }
 
         static (byte[], Timestamp) EpochKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
-            (TableEpoch.KeyOf(fence.Storage.Table.StorageId, part: 0), fence.Moment);
+            (fence.Storage.EpochKeyOf(TableEpoch.PartAtHome(fence.Storage.Table)), fence.Moment);
 
         static (byte[], Timestamp) RetirementKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
-            (fence.Storage.EpochKeyOf(TableEpoch.PartCount), fence.Moment);
+            (fence.Storage.EpochKeyOf(TableEpoch.PartCount + TableEpoch.PartAtHome(fence.Storage.Table)), fence.Moment);
     }
 
     private bool HasOwnMoment(ReadOnlyMemory<byte> key) => store.IsPrivate(key.Span)

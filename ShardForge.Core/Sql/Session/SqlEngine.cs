@@ -25,7 +25,7 @@ namespace ShardForge.Sql.Session;
 /// therefore be in an object of its own, which the copies share.
 /// </remarks>
 internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPeers peers, PeerBroadcast broadcast)
-    : RowServices(client, databaseName, broadcast)
+    : RowServices(client, databaseName, broadcast, versions: new())
 {
     private readonly PeerBroadcast _broadcast = broadcast;
 
@@ -64,19 +64,17 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public StatementShape CommitShape => field ??= new(SqlParser.Parse("COMMIT")[0], parameterNames: null);
 
     /// <summary>Returns the engine for the sessions of a database, which has the name that they have used for it.</summary>
-    public SqlEngine For(DatabaseId database, string name)
+    public SqlEngine For(DatabaseEntry entry)
     {
+        (DatabaseId database, string name) = (entry.Id, entry.Name.Length == 0 ? ClusterName : entry.Name);
         if (database == Database && name == DatabaseName)
             return this;
         // The copy shares the statistics, so they have to exist by now.
         _ = Statistics;
-        SqlEngine engine = (SqlEngine)CopyFor(database, name);
+        SqlEngine engine = (SqlEngine)CopyFor(database, name, entry.LockSlot);
         engine._statements = _statements.For(database);
         return engine;
     }
-
-    /// <summary>Returns the engine for a database in the list of a catalog.</summary>
-    public SqlEngine For(DatabaseEntry database) => For(database.Id, database.Name.Length == 0 ? ClusterName : database.Name);
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
     public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this, _broadcast).RunAsync());

@@ -169,7 +169,7 @@ internal sealed class SnapshotReads(TransactionContext context)
 
     /// <summary>Scans a range with pushdown. The results are not in key order.</summary>
     public IAsyncEnumerable<IScanResult> ComputeAsync(
-        KeyRange range, Timestamp readAt, IScanPushdown program, CancellationToken cancellationToken) =>
+        PlacedRange range, Timestamp readAt, IScanPushdown program, CancellationToken cancellationToken) =>
         new PushdownScan(context.Router, _settings, readAt, program).RunAsync(range, cancellationToken);
 
     /// <summary>
@@ -178,17 +178,18 @@ internal sealed class SnapshotReads(TransactionContext context)
     /// </summary>
     /// <returns>Null if the range has too many buffered writes.</returns>
     public IAsyncEnumerable<IScanResult>? TryCompute(
-        KeyRange range, Timestamp readAt, SortedMap own, IScanPushdown program, CancellationToken cancellationToken) =>
-        own.In(range, reverse: false).Take(OwnWritesOfProgramMax + 1).ToArray() is { Length: <= OwnWritesOfProgramMax } writes
+        PlacedRange range, Timestamp readAt, SortedMap own, IScanPushdown program, CancellationToken cancellationToken) =>
+        own.In(range.Keys, reverse: false).Take(OwnWritesOfProgramMax + 1).ToArray() is { Length: <= OwnWritesOfProgramMax } writes
             ? ComputeAroundAsync(range, readAt, writes, program, cancellationToken) : null;
 
     private async IAsyncEnumerable<IScanResult> ComputeAroundAsync(
-        KeyRange rest, Timestamp readAt, SortedMapEntry[] writes, IScanPushdown program,
+        PlacedRange rest, Timestamp readAt, SortedMapEntry[] writes, IScanPushdown program,
         [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         for (int i = 0; ; i++)
         {
-            if ((i < writes.Length ? KeyRange.Between(rest.Start, writes[i].Key) : rest) is { IsEmpty: false } stored)
+            PlacedRange stored = i < writes.Length ? rest with { Keys = KeyRange.Between(rest.Keys.Start, writes[i].Key) } : rest;
+            if (!stored.Keys.IsEmpty)
             {
                 await foreach (IScanResult page in ComputeAsync(stored, readAt, program, cancellationToken).ConfigureAwait(false))
                     yield return page;
@@ -196,7 +197,7 @@ internal sealed class SnapshotReads(TransactionContext context)
 
             if (i == writes.Length)
                 yield break;
-            rest = MergedScan.RangeAfter(rest, writes[i].Key, reverse: false);
+            rest = rest.After(writes[i].Key);
             if (writes[i].Value is not { } value)
                 continue;
             IScanResult written = program.Begin();

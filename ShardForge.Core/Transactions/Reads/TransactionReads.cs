@@ -93,7 +93,8 @@ internal sealed class TransactionReads(bool isSerializable)
         {
             // The range must not start at a key: a range counts as the transaction's own if it has written its start.
             ReadOnlyMemory<byte> start = keys.Min(ByteOrder.Instance).AsMemory(..^NamespaceKey.SlotBytes);
-            Note(new PlacedRange(KeyRange.Between(start, (byte[])[.. keys.Max(ByteOrder.Instance)!, 0]), SlotRange.All));
+            SlotRange slots = keys.Select(static key => SlotRange.Of(NamespaceKey.SlotOf(key))).Aggregate(static (x, y) => x.Union(y));
+            Note(new PlacedRange(KeyRange.Between(start, (byte[])[.. keys.Max(ByteOrder.Instance)!, 0]), slots));
             _unchanged.ExceptWith(keys);
         }
     }

@@ -165,7 +165,7 @@ internal sealed class DomainDefinitions(DdlContext context)
     private async ValueTask CheckRowsAsync(Table table, Action<SqlValue[]> check)
     {
         await context.Locks.KeepWritersOutAsync(table).ConfigureAwait(false);
-        PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);
+        PlacedRange range = RowSnapshot.RowsOf(table);
         await foreach ((byte[] key, byte[] value) in context.Store.ScanAsync(range, new ScanOptions(), context.Cancellation)
             .ConfigureAwait(false))
             check(table.Storage.Read(key, value));

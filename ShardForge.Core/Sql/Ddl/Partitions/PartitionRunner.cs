@@ -73,7 +73,7 @@ internal sealed class PartitionRunner(DdlContext context)
         table = new PartitionKeyBuilder(context).AddKey(table, create.PartitionBy!);
         foreach (AlterAction action in create.Constraints.Concat(create.Columns.SelectMany(static column => column.Constraints))
             .OfType<CheckConstraint>().Select(AlterAction (check) => new AddConstraint(0, check))
-            .Append(new SetOptions(0, PartitionSteps.ToItems(table.Options))))
+            .Append(new SetOptions(0, [.. PartitionSteps.ToItems(table.Options), .. create.Options.Where(Colocation.IsOption)])))
         {
             if (PartitionAlteration.FindUnfit(table, action, isOnly: false) is var (state, message))
                 throw new SqlException(state, message);

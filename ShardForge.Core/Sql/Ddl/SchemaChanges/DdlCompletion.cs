@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -32,6 +33,8 @@ internal static class DdlCompletion
             VirtualColumnRules.Require(table);
         await NewerExpressions.RequireLevelAsync(context, change.Tables).ConfigureAwait(false);
         await RequireLevelOfVersion18Async(context).ConfigureAwait(false);
+        if (change.Tables.Any(static table => table.Colocation is not null))
+            await Colocation.RequireLevelAsync(context).ConfigureAwait(false);
         if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary))))
             await context.RequireNewestLevelAsync("Deferrable primary keys").ConfigureAwait(false);
         if (change.HasRowTypes || change.UsedObjects.Any(
@@ -118,7 +121,7 @@ internal static class DdlCompletion
     {
         Timestamp now = await context.Store.Client.TakeTimestampAsync(context.Cancellation).ConfigureAwait(false);
         foreach (TableIndex index in old.Indexes.Where(static index => index.IsKey))
-            context.Store.UnchangedRanges.Add((RowSnapshot.RangeOf(old.Storage.GuardPrefixOf(index)), now));
+            context.Store.UnchangedRanges.Add((RowSnapshot.RangeOf(old, old.Storage.GuardPrefixOf(index)), now));
     }
 
     /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
@@ -156,7 +159,8 @@ internal static class DdlCompletion
         foreach ((long id, SequenceState? first) in context.Change.NewStates)
         {
             long state = await context.Schema.Service.Ids.TakeForTableAsync(context.Cancellation).ConfigureAwait(false);
-            Sequence sequence = context.Change.GetSequence(id) with { StateId = state };
+            Slot slot = Homes.SystemSlotOf(context.Homes.ForTable(context.Catalog));
+            Sequence sequence = context.Change.GetSequence(id) with { StateId = SequenceState.IdOf(state, slot) };
             context.Change.Put(sequence);
             await context.Schema.Session.Sequences.CreateAsync(sequence, first ?? new SequenceState(sequence.Start, IsCalled: false),
                 context.Store.Transaction, isOfTruncate: context.Command == "TRUNCATE", context.Cancellation).ConfigureAwait(false);

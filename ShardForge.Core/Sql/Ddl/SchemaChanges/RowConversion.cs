@@ -18,6 +18,9 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <summary>The function that computes a row of the new table definition from a row of the old one, in a table rewrite.</summary>
 internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlValue[]>> Convert)
 {
+    /// <summary>Copies the rows as they are, without computing generated columns or checking constraints again.</summary>
+    public static RowRewrite Unchanged { get; } = new(static (row, _) => new(row));
+
     /// <summary>
     /// Whether the conversion is deterministic. If it uses random or sequence values, the index entries of a row's earlier version cannot
     /// be recomputed, so writers must be blocked during the copy.
@@ -94,7 +97,7 @@ internal sealed class RowConversion : IScanPushdown
     {
         SqlValue[] row = _denial is null ? new SqlValue[_old.Columns.Count] : throw _denial;
         _all.Read(stored.Key, stored.Value, row);
-        if (_rules is null)
+        if (_rules is null || _rewrite == RowRewrite.Unchanged)
             return row;
         SqlValue[] shown = _run.Width == 0 ? [] : new SqlValue[_run.Width];
         if (_rewrite is not null)

@@ -131,7 +131,7 @@ internal sealed class TableCopy(
     private async IAsyncEnumerable<EntryBuffer> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)
     {
         await foreach (IScanResult result in snapshot.Reads
-            .ComputeAsync(RowSnapshot.RowsOf(old).Keys, snapshot.At, conversion, _cancellation).ConfigureAwait(false))
+            .ComputeAsync(RowSnapshot.RowsOf(old), snapshot.At, conversion, _cancellation).ConfigureAwait(false))
         {
             context.Store.Transaction.CheckInTime();
             RowConversion.Page page = (RowConversion.Page)result;

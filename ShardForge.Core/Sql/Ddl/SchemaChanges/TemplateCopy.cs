@@ -1,5 +1,6 @@
-using System.Buffers;
+using System.Buffers.Binary;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Sequences;
@@ -13,9 +14,9 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 
 /// <summary>Copies a database into a new one, as of one snapshot, within the transaction of CREATE DATABASE. Used once.</summary>
 /// <remarks>
-/// Catalog rows are copied without being understood, so all objects keep their ids, as they keep their OIDs in PostgreSQL. Only the ids
-/// of table storage and of sequence states are replaced. A small table is written in the transaction. A large one is written in bulk under
-/// a claim, so that it is deleted if the transaction never commits.
+/// Catalog rows are copied without being understood, so all objects keep their ids, as they keep their OIDs in PostgreSQL. Only the
+/// storage and home of tables and the states of sequences are replaced. A small table is written in the transaction. A large one is written
+/// in bulk under a claim, so that it is deleted if the transaction never commits.
 /// </remarks>
 internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Timestamp snapshot)
 {
@@ -24,22 +25,32 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
     private readonly TransactionStore _store = context.Store;
     private readonly CancellationToken _cancellation = context.Cancellation;
 
-    public async ValueTask RunAsync(DatabaseId target)
+    public async ValueTask RunAsync(DatabaseId target, SlotRange home)
     {
         (Table[] tables, Sequence[] sequences) = ([.. template.Tables], [.. template.Sequences]);
         Queue<long> ids = await context.Schema.Service.Ids.TakeForTablesAsync(tables.Length + sequences.Length, _cancellation)
             .ConfigureAwait(false);
-        Dictionary<long, long> moved = tables.Select(static table => table.StorageId).Concat(sequences.Select(static each => each.StateId))
-            .ToDictionary(static id => id, _ => ids.Dequeue());
+        SlotRange colocated = home != SlotRange.All ? home : context.Homes.ForDatabase(context.Catalog, target, colocation: true);
+        Dictionary<long, Table> copies = tables.ToDictionary(static table => table.Id, table => table with
+        {
+            StorageId = ids.Dequeue(),
+            Epoch = null,
+            Home = table.Colocation switch { null => home, true => colocated, false => SlotRange.All },
+        });
+        Dictionary<long, long> moved =
+            sequences.ToDictionary(static each => each.StateId, _ => SequenceState.IdOf(ids.Dequeue(), Homes.SystemSlotOf(home)));
+        Dictionary<byte[], byte[]?> changed = copies.Values.Select(static table => CatalogRows.Of(table).First())
+            .Concat(sequences.Select(each => CatalogRows.Of(each with { StateId = moved[each.StateId] })))
+            .ToDictionary(static row => row.Key, static row => row.Value, ByteOrder.Instance);
 
         // Nobody else knows the new keys, so they need no validation.
         foreach (SortedMapEntry row in DatabaseTables.OwnRowsOf(template))
         {
             _cancellation.ThrowIfCancellationRequested();
-            _store.WriteDerived(DatabaseTables.Place(target, row.Key), CatalogRows.WithStorage(row.Key, row.Value!, moved));
+            _store.WriteDerived(DatabaseTables.Place(target, row.Key), changed.GetValueOrDefault(row.Key, row.Value));
         }
 
-        await CopyRowsAsync(tables, moved).ConfigureAwait(false);
+        await CopyRowsAsync(tables, copies).ConfigureAwait(false);
 
         // The states are read after the snapshot, so they are beyond every number in the rows.
         SequenceServer server = context.Schema.Session.Engine.Sequences.Server;
@@ -53,16 +64,16 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         }
     }
 
-    private async ValueTask CopyRowsAsync(Table[] tables, Dictionary<long, long> moved)
+    private async ValueTask CopyRowsAsync(Table[] tables, Dictionary<long, Table> copies)
     {
         long room = Math.Min(SmallTablesBytesMax, _store.Client.Context.Limits.TransactionBytesMax / 4);
         foreach (Table[] some in tables.Chunk(ReadsAtOnce))
         {
-            List<StoredEntry>?[] small = await Task.WhenAll(some.Select(table => ReadSmallAsync(table, moved[table.StorageId])))
+            List<StoredEntry>?[] small = await Task.WhenAll(some.Select(table => ReadSmallAsync(table, copies[table.Id])))
                 .ConfigureAwait(false);
             foreach ((Table table, List<StoredEntry>? entries) in some.Zip(small))
             {
-                byte[] prefix = PrefixOf(moved[table.StorageId]);
+                byte[] prefix = copies[table.Id].Storage.TablePrefix;
                 context.Schema.AddPrivate(prefix);
                 if (entries?.Sum(SizeOf) is { } bytes && bytes <= room)
                 {
@@ -72,7 +83,7 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
                 }
 
                 await context.Schema.Job.ClaimAsync(prefix, _cancellation).ConfigureAwait(false);
-                await BulkEntries.WriteAsync(_store.Client.Context, ReadLargeAsync(table, moved[table.StorageId]), deletes: false,
+                await BulkEntries.WriteAsync(_store.Client.Context, ReadLargeAsync(table, copies[table.Id]), deletes: false,
                     _cancellation)
                     .ConfigureAwait(false);
             }
@@ -80,11 +91,11 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
     }
 
     /// <returns>Null if the table is not small.</returns>
-    private async Task<List<StoredEntry>?> ReadSmallAsync(Table table, long storage)
+    private async Task<List<StoredEntry>?> ReadSmallAsync(Table table, Table copy)
     {
         List<StoredEntry> entries = [];
         long bytes = 0;
-        await foreach (StoredEntry entry in ReadAsync(table, storage).ConfigureAwait(false))
+        await foreach (StoredEntry entry in ReadAsync(table, copy).ConfigureAwait(false))
         {
             if ((bytes += SizeOf(entry)) > SmallTableBytesMax)
                 return null;
@@ -94,10 +105,10 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         return entries;
     }
 
-    private async IAsyncEnumerable<EntryBuffer> ReadLargeAsync(Table table, long storage)
+    private async IAsyncEnumerable<EntryBuffer> ReadLargeAsync(Table table, Table copy)
     {
         EntryBuffer entries = new();
-        await foreach (StoredEntry entry in ReadAsync(table, storage).ConfigureAwait(false))
+        await foreach (StoredEntry entry in ReadAsync(table, copy).ConfigureAwait(false))
         {
             entries.Add(entry.Key, entry.Value);
             if (entries.Bytes < BulkBytes)
@@ -110,25 +121,22 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
     }
 
     /// <summary>Reads a table's rows and index entries under their new keys. What a dropped index has left behind is skipped.</summary>
-    private async IAsyncEnumerable<StoredEntry> ReadAsync(Table table, long storage)
+    private async IAsyncEnumerable<StoredEntry> ReadAsync(Table table, Table copy)
     {
-        (byte[] from, byte[] to) = (table.Storage.TablePrefix, PrefixOf(storage));
-        HashSet<long> indexes = [.. table.Indexes.Select(static index => index.StorageId)];
+        (byte[] from, byte[] to) = (table.Storage.TablePrefix, copy.Storage.TablePrefix);
+        Dictionary<long, TableIndex> indexes = copy.Indexes.ToDictionary(static index => index.StorageId);
         await foreach ((byte[] key, byte[] value) in new RowSnapshot(_store.Reads, snapshot, OwnWrites.None)
-            .ScanAsync(RowSnapshot.RangeOf(from), _cancellation).ConfigureAwait(false))
+            .ScanAsync(RowSnapshot.RangeOf(table, from), _cancellation).ConfigureAwait(false))
         {
             ReadOnlySpan<byte> rest = key.AsSpan(NamespaceKey.HeadBytes + from.Length), index = rest;
-            if (indexes.Contains(KeyEncoding.ReadInteger(ref index)))
-                yield return new StoredEntry([.. key.AsSpan(0, NamespaceKey.HeadBytes), .. to, .. rest], value);
+            if (!indexes.TryGetValue(KeyEncoding.ReadInteger(ref index), out TableIndex? owner))
+                continue;
+            byte[] moved = [.. key.AsSpan(0, NamespaceKey.HeadBytes), .. to, .. rest];
+            Slot slot = copy.Home == table.Home ? NamespaceKey.SlotOf(key) : copy.Storage.LayoutOf(owner).SlotOfEntry(moved);
+            BinaryPrimitives.WriteUInt16BigEndian(moved.AsSpan(^NamespaceKey.SlotBytes), slot.Value);
+            yield return new StoredEntry(moved, value);
         }
     }
 
     private static long SizeOf(StoredEntry entry) => entry.Key.Length + entry.Value!.Length;
-
-    private static byte[] PrefixOf(long storage)
-    {
-        ArrayBufferWriter<byte> prefix = new(9);
-        KeyEncoding.AppendInteger(prefix, storage);
-        return prefix.WrittenSpan.ToArray();
-    }
 }

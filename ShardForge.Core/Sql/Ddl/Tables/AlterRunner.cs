@@ -127,7 +127,7 @@ internal sealed class AlterRunner(DdlContext context)
             case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex or SetIndexReady:
                 return Replace(table, new SettingAlterations(context).Apply(table, action));
             case SetOptions set:
-                return Replace(table, table with { Options = StorageOptions.Change(table.Options, set) });
+                return await Colocation.AlterAsync(context, table, set).ConfigureAwait(false);
             case AddIdentity add:
                 return await AlterIdentityAsync(table, add.Column, add).ConfigureAwait(false);
             case SetIdentity set:

@@ -57,6 +57,8 @@ internal sealed class SequenceRunner(DdlContext context)
         }
 
         await AlterAsync(sequence with { IsUnlogged = alter.IsUnlogged ?? sequence.IsUnlogged }, alter.Options).ConfigureAwait(false);
+        if (alter.MovesHome)
+            await Colocation.MoveAsync(context, sequence).ConfigureAwait(false);
         context.Change.Finish();
     }
 

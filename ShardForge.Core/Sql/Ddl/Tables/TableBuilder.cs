@@ -71,10 +71,10 @@ internal sealed class TableBuilder
             Indexes = [.. _indexes.OrderBy(static index => index.Id)],
             Checks = _checks,
             NextPartId = _nextPartId,
-            Options = StorageOptions.Read(create.Options),
             IsUnlogged = IsUnlogged,
             Catalog = _context.Catalog,
         };
+        table = Colocation.Place(_context, table, create.Options);
         foreach ((ExclusionConstraint exclusion, int id) in _exclusions)
         {
             TableIndex index = new IndexBuilder(_context).Build(table, exclusion, id);

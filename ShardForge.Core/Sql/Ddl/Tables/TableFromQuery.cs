@@ -51,7 +51,7 @@ internal static class TableFromQuery
 
         int hiddenId = TableIndex.PrimaryId + 1 + columns.Count;
         (Column hidden, TableIndex key) = Table.CreateHiddenKey(hiddenId);
-        context.Change.Replace(null, new Table
+        Table table = new()
         {
             Id = context.Change.TakeId(),
             Schema = schema,
@@ -59,9 +59,10 @@ internal static class TableFromQuery
             Columns = [.. columns, hidden],
             Indexes = [key],
             NextPartId = hiddenId + 1,
-            Options = StorageOptions.Read(create.Options.Where(static option => option.Name != "placed_by")),
             IsUnlogged = create.Persistence == TablePersistence.Unlogged,
-        });
+        };
+        OptionItem[] options = [.. create.Options.Where(static option => option.Name != StorageOptions.PlacedBy)];
+        context.Change.Replace(null, Colocation.Place(context, table, options));
         context.Change.Finish();
         return create.WithData
             ? new Insert(create.Position, new NamedTable(create.Position, new ObjectName(create.Position, schema, create.Name.Name)), [],

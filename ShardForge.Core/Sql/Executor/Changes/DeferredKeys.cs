@@ -87,7 +87,7 @@ internal static class DeferredKeys
         int[] places = [.. Enumerable.Range(0, table.Columns.Count)];
         SqlValue[] row = new SqlValue[places.Length];
         byte[] last = [];
-        await foreach ((byte[] key, byte[] value) in snapshot.ScanAsync(RowSnapshot.RangeOf(layout.Prefix), cancellationToken)
+        await foreach ((byte[] key, byte[] value) in snapshot.ScanAsync(RowSnapshot.RangeOf(table, layout.Prefix), cancellationToken)
             .ConfigureAwait(false))
         {
             layout.Read(key, value, places, row);

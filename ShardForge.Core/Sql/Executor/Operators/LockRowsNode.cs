@@ -105,7 +105,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
             // Estimate the number of locked rows by assuming that every shard has as many locks as the shard that answered.
             int locksSeen = run.Transaction.Transaction.Rows.LocksSeen;
-            long locks = Math.Max(locksSeen, 1L) * run.Transaction.Client.Context.Router.Maps.Current!.Shards.Count;
+            SlotRange home = clauses is [var first, ..] ? first.Target.Table.Home : SlotRange.All;
+            long locks = Math.Max(locksSeen, 1L) * run.Transaction.Client.Context.Router.Maps.Current!.FindAll(home).Count;
             bool areMany = listing is not { Count: < AttemptsPerProbe } || locksSeen > AttemptsPerProbe || (tried == 0 && lookAhead > 0);
             long width = areMany && rows.Count + finishedNow < Math.Max(tried, 1) ? locks : isBehind ? FirstCatchUpRows / 2 : 0;
             lookAhead = skips && width > 0 && rows.Count < Math.Max(tried, 1) && left < BatchRowsMax

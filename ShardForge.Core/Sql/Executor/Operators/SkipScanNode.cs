@@ -40,7 +40,7 @@ internal sealed class SkipScanNode(TableScanNode scan, PlanNode otherwise, int v
         for (ReadOnlyMemory<byte> start = whole.Start; start.Span.SequenceCompareTo(whole.End.Span) < 0;)
         {
             run.Work += CostModel.ScanOfAllShards;
-            PlacedRange rest = new(KeyRange.Between(start, whole.End), SlotRange.All);
+            PlacedRange rest = new(KeyRange.Between(start, whole.End), layout.Home);
             if ((await run.Store.ScanAsync(rest, s_first, run.Cancellation).FirstOrDefaultAsync(run.Cancellation).ConfigureAwait(false))
                 .Key is not { } key)
                 break;

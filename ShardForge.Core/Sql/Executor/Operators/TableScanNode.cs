@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
-using ShardForge.Routing;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
@@ -597,10 +596,10 @@ internal sealed class TableScanNode : PlanNode
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryPushDownFilter(
         PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
     {
-        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushFilterDown || range.Slots != SlotRange.All)
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushFilterDown || range.Slots is not { Count: > 1 })
             return null;
         PushdownProgram program = new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
-        if (run.Store.TryPushDown(MergedScan.RangeAfter(range.Keys, key, reverse: false), program, run.Cancellation) is not { } results)
+        if (run.Store.TryPushDown(range.After(key), program, run.Cancellation) is not { } results)
             return null;
         run.Store.Instruments.Count(FastPaths.Pushdown);
         return PushdownScans.InKeyOrderAsync(results, run, Scanned);

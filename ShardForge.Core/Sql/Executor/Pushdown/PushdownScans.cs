@@ -27,14 +27,14 @@ internal static class PushdownScans
         StatementRun run = program.Run;
         IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
         store = store.Freeze() ?? store;
-        bool mayCompute = range.Slots == SlotRange.All && store.TryPushDown(range.Keys, program, run.Cancellation) is not null;
+        bool mayCompute = range.Slots is { Count: > 1 } && store.TryPushDown(range, program, run.Cancellation) is not null;
         PushdownProgram.Page page = new(program);
         IAsyncEnumerable<IScanResult>? rest = null;
         long count = 0;
         ScanOptions options = mayCompute ? s_first : s_all;
         if (isLarge && mayCompute && ahead is null && store is StoreView view && view.Reads.IsForLookup(range))
         {
-            rest = store.TryPushDown(range.Keys, program.WithConstants(), run.Cancellation);
+            rest = store.TryPushDown(range, program.WithConstants(), run.Cancellation);
         }
         else if (ahead is null && FirstPage.TryRead(program, store, range) is { } first)
         {
@@ -56,7 +56,7 @@ internal static class PushdownScans
             run.Tally?.Of(scanned).RowsRead += 1;
             page.Add(key, value);
             if (mayCompute && ++count == FirstRows)
-                rest = store.TryPushDown(MergedScan.RangeAfter(range.Keys, key, reverse: false), program.WithConstants(), run.Cancellation);
+                rest = store.TryPushDown(range.After(key), program.WithConstants(), run.Cancellation);
             if (!page.IsFull)
                 continue;
             foreach (List<SqlValue[]> rows in page.Finish())

@@ -192,7 +192,8 @@ internal sealed class InvertedScanNode(
         if (onlyCounts)
             decoder = decoder with { Stored = [] };
         view.Instruments.Count(FastPaths.Pushdown);
-        return view.TryPushDown(rows, new SearchProgram(_layout.Head, _layout.RowHead, RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys,
+        KeyRange reach = RowSnapshot.RangeOf(table.Storage.TablePrefix).Keys;
+        return view.TryPushDown(new PlacedRange(rows, table.Home), new SearchProgram(_layout.Head, _layout.RowHead, reach,
             search.Query, ranked?.Program ?? new PushdownProgram(decoder, recheck, stage, seed, run))
         {
             Preview = preview,

@@ -30,7 +30,7 @@ internal static class StoredStatistics
     public static byte[] KeyOf(Table table, int columnId = WholeTable)
     {
         ArrayBufferWriter<byte> key = PrefixOf(table);
-        Slot slot = Slot.OfPartitionKey(key.WrittenSpan);
+        Slot slot = table.Home.Place(Slot.OfPartitionKey(key.WrittenSpan));
         KeyEncoding.AppendInteger(key, columnId);
         return NamespaceKey.Create(KeyNamespace.Tables, key.WrittenSpan, slot);
     }
@@ -64,7 +64,7 @@ internal static class StoredStatistics
     public static async Task<TableStatistics?> ReadAsync(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
     {
         byte[] prefix = PrefixOf(table).WrittenSpan.ToArray();
-        Slot slot = Slot.OfPartitionKey(prefix);
+        Slot slot = table.Home.Place(Slot.OfPartitionKey(prefix));
         PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), new SlotRange(slot.Value, slot.Value));
         Dictionary<int, ColumnStatistics> columns = [];
         TableStatistics? statistics = null;

@@ -21,7 +21,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     private const double GrowthMax = 100_000;
 
     private readonly PlacedRange _rows =
-        new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.LayoutOf(table.PrimaryKey).Prefix), SlotRange.All);
+        new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.LayoutOf(table.PrimaryKey).Prefix), table.Home);
 
     public delegate IAsyncEnumerable<KeyValuePair<byte[], byte[]>> Scanner(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken);

@@ -55,7 +55,10 @@ internal static class CatalogRows
             table.NumberedParents is [_, _, ..]
                 ? Cell.Array(SqlTypes.Int8, table.NumberedParents.Skip(1).Select(SqlValue.From)) : SqlValue.Null,
             table.DroppedNumbers is [] ? SqlValue.Null
-                : Cell.Array(SqlTypes.Int4, table.DroppedNumbers.Select(static number => Cell.Number(number))));
+                : Cell.Array(SqlTypes.Int4, table.DroppedNumbers.Select(static number => Cell.Number(number))),
+            table.Home == SlotRange.All ? SqlValue.Null : SettingCells.Of(table.Home),
+            table.Colocation is { } colocation ? SqlValue.From(colocation) : SqlValue.Null,
+            table.MoveCount == 0 ? SqlValue.Null : Cell.Number(table.MoveCount));
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];
@@ -108,20 +111,6 @@ internal static class CatalogRows
     private static IEnumerable<SqlValue> ToNumbers(IndexColumn column) =>
         [SqlValue.From((long)column.ColumnId), SqlValue.From((column.IsDescending ? 1L : 0) + (column.IsNullsFirst ? 2 : 0)
             + (column.Collation << 2))];
-
-    /// <summary>Returns the value of any catalog row after tables and sequence states have moved to other storage ids.</summary>
-    public static byte[] WithStorage(byte[] key, byte[] value, IReadOnlyDictionary<long, long> moved)
-    {
-        long id = TableIdOf(key);
-        if (id != SystemTables.Tables.Id && id != SystemTables.Sequences.Id)
-            return value;
-        (Table table, string column) = id == SystemTables.Tables.Id ? (SystemTables.Tables, "storage") : (SystemTables.Sequences, "state");
-        SqlValue[] row = table.Storage.Read(key, value);
-        row[table.FindColumn(column)] = SqlValue.From(moved[row[table.FindColumn(column)].Integer]);
-        if (table.FindColumn("epoch") is >= 0 and int epoch)
-            row[epoch] = SqlValue.Null;
-        return table.Storage.ValueOf(row, transaction: 0);
-    }
 
     public static byte[] KeyOfSequence(long id) => SystemTables.Sequences.Storage.KeyOf([SqlValue.From(id)]);
 

@@ -45,6 +45,12 @@ internal static class SettingCells
     public static BoundDatum[] ToBound(SqlValue cell) =>
         cell.IsNull ? [] : Unpack(cell, static each => new BoundDatum((int)each[0].Integer, each[1].IsNull ? null : each[1].Bytes));
 
+    public static SqlValue Of(SlotRange? home) =>
+        home is { } slots ? Cell.Array(SqlTypes.Int4, [Number(slots.First), Number(slots.Last)]) : SqlValue.Null;
+
+    public static SlotRange? ToHome(SqlValue cell) =>
+        cell.IsNull ? null : new SlotRange((ushort)cell.Array.Elements[0].Integer, (ushort)cell.Array.Elements[1].Integer);
+
     private static SqlValue Of(IReadOnlyList<string> texts) => Cell.Array(SqlTypes.Text, texts.Select(Text));
 
     private static string? TextOf(SqlValue value) => value.IsNull ? null : value.Text;

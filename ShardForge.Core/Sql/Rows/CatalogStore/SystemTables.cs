@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// <remarks><code>
 /// 1 version       (only: 0)         version, next id, number in the log                   every change writes it (R43)
 /// 2 schemas       (name)            oid
-/// 3 tables        (id)              schema, name, next part id, epoch, oid, storage
+/// 3 tables        (id)              schema, name, next part id, epoch, oid, storage, home
 /// 4 columns       (table, id)       position, name, type, modifier, flags, default, missing, sequence, generated
 /// 5 indexes       (table, id)       name, flags, columns, oid, storage, expressions, included columns, condition, placement
 /// 6 constraints   (table, id)       name, condition, oid
@@ -31,8 +31,8 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows
 /// 95 to 97        transaction ids   see TransactionIdRows
 /// </code>
-/// Everything except epochs and row traces is in one slot. A change to the catalog alone is therefore one log entry in one shard, and a
-/// node loads tables 1 to 9 with a single scan.
+/// Everything except epochs, row traces, and the sequence values and advisory locks of colocated databases is in one slot. A change to the
+/// catalog alone is therefore one log entry in one shard, and a node loads tables 1 to 9 with a single scan.
 /// </remarks>
 internal static class SystemTables
 {
@@ -49,7 +49,8 @@ internal static class SystemTables
         ("is_unlogged", SqlTypes.Boolean), ("replica_identity", SqlTypes.Int2), ("statistics", SettingCells.StatisticsType),
         ("strategy", SqlTypes.Int2), ("parent", SqlTypes.Int8), ("bound", StoredLists.ListOf(SqlTypes.Int2, SqlTypes.Bytea)),
         ("inherits", SqlTypes.Int8), ("has_had_heirs", SqlTypes.Boolean), ("also_inherits", SqlTypes.Int8.Array),
-        ("dropped_numbers", SqlTypes.Int4.Array));
+        ("dropped_numbers", SqlTypes.Int4.Array), ("home", SqlTypes.Int4.Array), ("colocation", SqlTypes.Boolean),
+        ("move_count", SqlTypes.Int4));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),

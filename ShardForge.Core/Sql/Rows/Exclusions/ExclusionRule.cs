@@ -61,7 +61,7 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
         bytes.Write(table.Storage.GuardPrefixOf(index));
         KeyEncoding.AppendInteger(bytes, number);
         bytes.Write(rest);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, Slot.OfPartitionKey(bytes.WrittenSpan));
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, table.Home.Place(Slot.OfPartitionKey(bytes.WrittenSpan)));
     }
 
     private byte[] GroupOf(SqlValue[] values)

@@ -36,6 +36,9 @@ internal sealed class InvertedLayout
 
     public TokenColumn[] Columns { get; }
 
+    /// <inheritdoc cref="Table.Home"/>
+    public SlotRange Home => _layout.Home;
+
     /// <summary>The bytes that precede the token in an entry's key.</summary>
     public byte[] Head { get; }
 

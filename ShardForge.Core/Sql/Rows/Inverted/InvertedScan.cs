@@ -26,7 +26,7 @@ internal static class InvertedScan
             await new ThreadPoolYield(waits: turn.IsOver());
             outcome = merge.Step();
             if (outcome == MergeOutcome.Starved)
-                await LoadAsync(merge, store, cancellationToken).ConfigureAwait(false);
+                await LoadAsync(merge, layout.Home, store, cancellationToken).ConfigureAwait(false);
             if (outcome == MergeOutcome.Match)
             {
                 keys.Add(merge.RowKey.ToArray());
@@ -51,11 +51,11 @@ internal static class InvertedScan
         }
     }
 
-    private static async ValueTask LoadAsync(PostingMerge merge, IRowStore store, CancellationToken cancellationToken)
+    private static async ValueTask LoadAsync(PostingMerge merge, SlotRange home, IRowStore store, CancellationToken cancellationToken)
     {
         foreach (PostingList list in merge.Starved)
         {
-            PlacedRange range = new(list.BeginBlock(merge.Row), SlotRange.All);
+            PlacedRange range = new(list.BeginBlock(merge.Row), home);
             await foreach ((byte[] key, byte[] value) in
                 store.ScanAsync(range, new ScanOptions { Limit = list.Wanted }, cancellationToken).ConfigureAwait(false))
             {

@@ -5,12 +5,13 @@ using ShardForge.Network;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Rows.Sequences;
 
 /// <summary>A node's client for the cluster's sequences. Thread-safe.</summary>
 /// <remarks>
-/// Numbers come from the <see cref="SequenceServer"/> of the node that leads the sequences' rows. A node has at most one request in flight
+/// Numbers come from the <see cref="SequenceServer"/> of the node that leads the sequence's row. A node has at most one request in flight
 /// per sequence, and the calls that arrive meanwhile share the next one. With <c>CACHE 1</c> a request asks for exactly the numbers that
 /// these calls need, so numbers follow call order across all nodes (R75). With <c>CACHE n</c> it asks for a multiple of n, and the node
 /// caches the rest.
@@ -25,9 +26,9 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     private readonly PeerBroadcast _peers;
     private long _requestCount;
 
-    public ClusterSequences(StoreClient client, PeerBroadcast peers)
+    public ClusterSequences(StoreClient client, PeerBroadcast peers, SharedKey catalogVersion)
     {
-        (_client, _peers, Server) = (client, peers, new SequenceServer(client, peers));
+        (_client, _peers, Server) = (client, peers, new SequenceServer(client, peers, catalogVersion));
         peers.Register(PeerService.Sequences, this);
         peers.Register(PeerService.SequenceNumbers, Server);
     }
@@ -82,7 +83,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
 
     /// <summary>Offers unused numbers to the node that gave them out. They leave a gap if it cannot take them back.</summary>
     public Task GiveBackAsync(long stateId, NumberRun numbers) =>
-        Server.TryTakeBack(stateId, numbers) || FindOtherLeader() is not { } leader ? Task.CompletedTask
+        Server.TryTakeBack(stateId, numbers) || FindOtherLeader(stateId) is not { } leader ? Task.CompletedTask
             : _peers.AskAsync(leader, PeerService.SequenceNumbers, SequenceMessages.WriteTakeBack(stateId, numbers));
 
     /// <summary>Sets a sequence's state (<c>setval</c>). An unreachable node keeps using the numbers that it has cached.</summary>
@@ -171,7 +172,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     /// </summary>
     private async ValueTask<NumberRun> AskAsync(SequenceRule rule, SequenceScope scope, long count)
     {
-        if (scope != SequenceScope.Private && FindOtherLeader() is { } leader)
+        if (scope != SequenceScope.Private && FindOtherLeader(rule.StateId) is { } leader)
         {
             Interlocked.Increment(ref _requestCount);
             byte[] request = SequenceMessages.WriteTake(rule, scope, count);
@@ -182,8 +183,9 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         return await Server.TakeAsync(rule, scope, count, CancellationToken.None).ConfigureAwait(false);
     }
 
-    /// <summary>Returns the node that serves the sequences, or null if it is this one or cannot be asked.</summary>
-    private string? FindOtherLeader() =>
+    /// <summary>Returns the node that serves a sequence, or null if it is this one or cannot be asked.</summary>
+    private string? FindOtherLeader(long stateId) =>
         _client.Context is var context && context.Features.AreKnown(FeatureLevels.Locks) && context.Router.Maps.Current is { } map
-            && context.Router.GetLeader(map.Find(CatalogRows.VersionKey).Shard) is { } leader && leader != _peers.NodeId ? leader : null;
+            && context.Router.GetLeader(map.Find(SequenceState.SlotOf(stateId)).Shard) is { } leader && leader != _peers.NodeId
+            ? leader : null;
 }

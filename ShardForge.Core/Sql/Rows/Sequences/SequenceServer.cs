@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Rows.Sequences;
 /// last number that n1 handed out. If n1 does not answer, it continues at 33.
 /// <para>When n1 has handed out 16, it moves the end to 48 in the background, and serves 17 to 32 meanwhile (R113).</para>
 /// </remarks>
-internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : IPeerRequestHandler
+internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, SharedKey catalogVersion) : IPeerRequestHandler
 {
     private const int ForgetAtMin = 1_024, UnknownOutcomesMax = 3;
 
@@ -26,10 +26,11 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
     private readonly ConcurrentDictionary<(uint Database, long Id), Definition> _definitions = new();
     private int _forgetAt = ForgetAtMin;
 
-    private sealed record Definition(SharedKey Row, byte[]? Stored, SequenceRule Rule);
+    /// <summary>A sequence's catalog row, with the catalog's version from before it was read, if this node knew that.</summary>
+    private sealed record Definition(SharedKey Row, byte[]? Stored, SequenceRule Rule, byte[]? Version);
 
-    /// <summary>Whether this node leads the shard that has the rows of all sequences.</summary>
-    public bool IsLeader => client.Context.IsLocal(CatalogRows.VersionKey);
+    /// <summary>Whether this node leads the shard that has the row of a state.</summary>
+    public bool Leads(long stateId) => client.Context.IsLocal(_blocks.GetValueOrDefault(stateId)?.Row.Key ?? SequenceState.KeyOf(stateId));
 
     /// <summary>Takes numbers if that needs no wait and no message.</summary>
     public bool TryTakeNow(SequenceRule rule, SequenceScope scope, long count, out NumberRun numbers)
@@ -37,8 +38,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         numbers = default;
         if (scope == SequenceScope.Committed)
         {
-            if (!_definitions.TryGetValue((rule.Database.Number, rule.Id), out Definition? known)
-                || !known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now) || !now.AsSpan().SequenceEqual(known.Stored))
+            if (!_definitions.TryGetValue((rule.Database.Number, rule.Id), out Definition? known) || !IsCurrent(known))
                 return false;
             rule = known.Rule;
         }
@@ -62,16 +62,19 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         rule = await ResolveAsync(rule, scope, cancellationToken).ConfigureAwait(false);
         SequenceBlock block = GetBlock(rule.StateId);
         await block.Reserving.WaitAsync(cancellationToken).ConfigureAwait(false);
+        NumberRun? taken;
         try
         {
-            return await block.Row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false) is { } stored
+            taken = await block.Row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false) is { } stored
                 && block.TryTake(rule, stored, count, out numbers)
-                ? numbers : await ReserveAsync(rule, block, count, cancellationToken).ConfigureAwait(false);
+                ? numbers : await ReserveAsync(rule, scope, block, count, cancellationToken).ConfigureAwait(false);
         }
         finally
         {
             block.Reserving.Release();
         }
+
+        return taken ?? await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
     }
 
     /// <inheritdoc cref="SequenceBlock.TryTakeBack"/>
@@ -86,10 +89,11 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         byte[] key = CatalogRows.KeyOfSequence(rule.Id);
         SharedKey row = _definitions.GetValueOrDefault((rule.Database.Number, rule.Id))?.Row
             ?? new SharedKey(DatabaseTables.Place(rule.Database, key));
+        byte[]? version = catalogVersion.TryGet(client.Context, Timestamp.Max, out byte[]? current) ? current : null;
         byte[] stored = await row.AskNewest(client.Context).WaitAsync(cancellationToken).ConfigureAwait(false)
             ?? throw new SqlException(SqlState.UndefinedTable, "the sequence was dropped by another transaction");
         rule = SequenceRule.Of(CatalogBuilder.ToSequence(SystemTables.Sequences.Storage.Read(key, stored), rule.Database));
-        _definitions[(rule.Database.Number, rule.Id)] = new Definition(row, stored, rule);
+        _definitions[(rule.Database.Number, rule.Id)] = new Definition(row, stored, rule, version);
         return rule;
     }
 
@@ -110,6 +114,19 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
                 return new SequenceState(given, IsCalled: true);
             before = stored;
         }
+    }
+
+    /// <summary>
+    /// Takes a sequence's block from its holder, and returns where the sequence stands. That holds for as long as its row stays as it was
+    /// at the timestamp (R122).
+    /// </summary>
+    public async ValueTask<SequenceState> SurrenderAsync(SequenceRule rule, Timestamp at, CancellationToken cancellationToken)
+    {
+        byte[] key = SequenceState.KeyOf(rule.StateId);
+        (byte[]? value, _) = await client.Context.Reads.AskAsync(key, at, cancellationToken).ConfigureAwait(false);
+        SequenceState stored = SequenceState.Read(rule.StateId, rule.Start, value);
+        long? given = stored.Node is null ? null : await AskLastGivenAsync(rule.StateId, stored, surrenders: true).ConfigureAwait(false);
+        return new SequenceState(given ?? stored.Last, stored.IsCalled);
     }
 
     /// <summary>Stores a new state, which invalidates the block of whichever node has one.</summary>
@@ -164,9 +181,11 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             TryTakeBack(stateId, unused);
         }
 
-        if (message[0] != SequenceMessages.Take || !IsLeader)
+        if (message[0] != SequenceMessages.Take)
             return PeerReply.Empty;
         (SequenceScope scope, SequenceRule rule, long count) = SequenceMessages.ReadTake(message);
+        if (!Leads(rule.StateId))
+            return PeerReply.Empty;
         try
         {
             NumberRun numbers = await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
@@ -193,6 +212,11 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
 
         return true;
     }
+
+    // Where another node leads the catalog, this node's lease on its version shows that no definition has changed (R81).
+    private bool IsCurrent(Definition known) => known.Row.TryGet(client.Context, Timestamp.Max, out byte[]? now)
+        ? now.AsSpan().SequenceEqual(known.Stored)
+        : known.Version is { } then && catalogVersion.TryGet(client.Context, Timestamp.Max, out now) && now.AsSpan().SequenceEqual(then);
 
     /// <summary>Reads a block's row if that needs no wait. The block's own extension is no reason to wait (R113).</summary>
     private byte[]? ReadNow(SequenceBlock block) =>
@@ -230,15 +254,17 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
         }
     }
 
-    private async Task<NumberRun> ReserveAsync(SequenceRule rule, SequenceBlock block, long count, CancellationToken cancellationToken)
+    /// <returns>Null if the sequence has got another state since the rule was resolved.</returns>
+    private async Task<NumberRun?> ReserveAsync(
+        SequenceRule rule, SequenceScope scope, SequenceBlock block, long count, CancellationToken cancellationToken)
     {
         for (int attempt = 1; ; attempt++)
         {
             try
             {
-                (Guid replaced, SequenceState reserved, NumberRun numbers) =
+                (Guid replaced, SequenceState reserved, NumberRun? numbers) =
                     await client.RunSystemTransactionAsync(WriteAsync, SystemTransactions.Options, cancellationToken).ConfigureAwait(false);
-                return numbers.Count == 0 ? numbers : block.Fill(rule, replaced, reserved, numbers, count);
+                return numbers is { Count: > 0 } some ? block.Fill(rule, replaced, reserved, some, count) : numbers;
             }
             catch (OutcomeUnknownException error)
             {
@@ -248,16 +274,20 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers) : 
             }
         }
 
-        async Task<(Guid, SequenceState, NumberRun)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
+        async Task<(Guid, SequenceState, NumberRun?)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
         {
             byte[]? value = (await transaction.GetForUpdateAsync([block.Row.Key], cancellation).ConfigureAwait(false))[0];
+
+            // A move has deleted the row, and the sequence must not begin again here (R122).
+            if (value is null && (await ResolveAsync(rule, scope, cancellation).ConfigureAwait(false)).StateId != rule.StateId)
+                return default;
             SequenceState state = SequenceState.Read(rule.StateId, rule.Start, value);
             Guid before = state.Reservation;
             if (state.Node is not null && await AskLastGivenAsync(rule.StateId, state, surrenders: true).ConfigureAwait(false) is { } given)
                 state = new SequenceState(given, IsCalled: true);
             NumberRun numbers = rule.After(state);
             if (numbers.Count == 0)
-                return default;
+                return (before, state, numbers);
 
             numbers = numbers.Split(Math.Max(count, block.SizeWithin(numbers))).Taken;
             state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };

@@ -92,6 +92,9 @@ internal sealed class IndexLayout
 
     public TableIndex Index { get; }
 
+    /// <inheritdoc cref="Table.Home"/>
+    public SlotRange Home => _table.Home;
+
     /// <summary>The table ordinal of each key column, or -1 for an expression.</summary>
     public int[] Ordinals { get; }
 
@@ -277,10 +280,10 @@ internal sealed class IndexLayout
     public bool IsPlacedWithin(int columnCount) => _placing.Length > 0 && !_placing.ContainsAnyInRange(columnCount, int.MaxValue);
 
     /// <summary>
-    /// Returns the slots that can hold keys with the given leading columns: one slot if they determine it, and otherwise all.
+    /// Returns the slots that can hold keys with the given leading columns: one slot if they determine it, and otherwise the home.
     /// </summary>
     public SlotRange SlotsOf(ReadOnlySpan<byte> columns, int columnCount) =>
-        IsPlacedWithin(columnCount) && SlotOf(columns).Value is var slot ? new SlotRange(slot, slot) : SlotRange.All;
+        IsPlacedWithin(columnCount) && SlotOf(columns).Value is var slot ? new SlotRange(slot, slot) : Home;
 
     /// <summary>
     /// Computes a key's slot. <paramref name="columns"/> must hold the encoded columns at least up to the last partition key column.
@@ -290,7 +293,7 @@ internal sealed class IndexLayout
         if (_table.IsSystemTable)
             return SystemTables.Slot;
         if (_isPlacedAsEncoded)
-            return Slot.OfPartitionKey(columns);
+            return Home.Place(Slot.OfPartitionKey(columns));
         ArrayBufferWriter<byte> placing = s_placing ??= new ArrayBufferWriter<byte>();
         placing.ResetWrittenCount();
         foreach (int position in _placing)
@@ -308,7 +311,7 @@ internal sealed class IndexLayout
                 KeyEncoding.Complement(placing, start);
         }
 
-        return Slot.OfPartitionKey(placing.WrittenSpan);
+        return Home.Place(Slot.OfPartitionKey(placing.WrittenSpan));
     }
 
     private ReadOnlySpan<byte> Skip(ReadOnlySpan<byte> columns, int count)
@@ -319,6 +322,15 @@ internal sealed class IndexLayout
     }
 
     // ---- from an entry
+
+    /// <summary>Computes the slot of a row or an entry from its key, whichever slot that ends with.</summary>
+    public Slot SlotOfEntry(ReadOnlySpan<byte> key)
+    {
+        if (Inverted is not null)
+            return _primary.SlotOfEntry(Inverted.RowKeyOf(key));
+        ReadOnlySpan<byte> columns = ColumnsIn(key), rest = Skip(columns, Columns.Length);
+        return _placing.Length > 0 ? SlotOf(columns[..^rest.Length]) : _primary.SlotOf(rest);
+    }
 
     /// <summary>Returns the key of the row that an entry points to. For a unique index only the entry's value is needed.</summary>
     public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>

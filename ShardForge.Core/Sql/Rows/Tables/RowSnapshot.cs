@@ -9,7 +9,9 @@ internal sealed record RowSnapshot(SnapshotReads Reads, Timestamp At, OwnWrites 
 {
     public static PlacedRange RangeOf(byte[] prefix) => new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), SlotRange.All);
 
-    public static PlacedRange RowsOf(Table table) => RangeOf(table.Storage.PrefixOf(table.PrimaryKey));
+    public static PlacedRange RangeOf(Table table, byte[] prefix) => RangeOf(prefix) with { Slots = table.Home };
+
+    public static PlacedRange RowsOf(Table table) => RangeOf(table, table.Storage.PrefixOf(table.PrimaryKey));
 
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(PlacedRange range, CancellationToken cancellationToken) =>
         Reads.ScanAsync(range, At, Own, new ScanOptions(), cancellationToken);

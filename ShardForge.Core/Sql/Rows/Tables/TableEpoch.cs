@@ -36,10 +36,15 @@ internal static class TableEpoch
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part % PartCount * PartCount)));
     }
 
+    /// <summary>Returns a part whose key is in the table's home.</summary>
+    public static int PartAtHome(Table table) => FirstPartIn(table.Home);
+
+    private static int FirstPartIn(SlotRange slots) => (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
+
     /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys and the parents' retirement keys.</summary>
     public static ShardFence FenceOf(List<TableStorage> tables, List<TableStorage> parents) => slots =>
     {
-        int part = (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
+        int part = FirstPartIn(slots);
         if (part * ClientTransaction.FenceSlots > slots.Last)
             return null;
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count + parents.Count];

@@ -106,7 +106,7 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
         && (present.FindTable(table) is not { } now || !CatalogRows.AreEqual(old, now));
 
     private static bool HasOtherKey(Table old, Table table) => old.StorageId != table.StorageId
-        && old.PrimaryKey.Oid != table.PrimaryKey.Oid;
+        && (old.PrimaryKey.Oid != table.PrimaryKey.Oid || old.MoveCount != table.MoveCount);
 
     /// <summary>Notes that the transaction has copied the latest rows of a table, and keeps writers out of it.</summary>
     public async ValueTask NoteRebuiltAsync(Table old, Table table, CancellationToken cancellationToken)
@@ -136,7 +136,8 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
                 : _first?.FindTable(table.Id) is { } old && HasOtherKey(old, table))
             {
                 throw new TransactionConflictException(
-                    $"The primary key of table \"{table.Name}\" has changed since the transaction's snapshot. Nothing was written.");
+                    $"The primary key or the colocation of table \"{table.Name}\" has changed since the transaction's snapshot. "
+                    + "Nothing was written.");
             }
 
             if (!isOwn && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))

@@ -215,12 +215,13 @@ internal class StoreView(TransactionStore? owner) : IRowStore
     }
 
     /// <remarks>Own writes in the range allow pushdown only if they are frozen, since otherwise they may be newer than the scan.</remarks>
-    public IAsyncEnumerable<IScanResult>? TryPushDown(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
+    public IAsyncEnumerable<IScanResult>? TryPushDown(PlacedRange placed, IScanPushdown program, CancellationToken cancellationToken)
     {
+        KeyRange range = placed.Keys;
         Freed?.RequireScannable(range, Own);
         return IsValidated(range.Start.Span) || IsHidden(range.Start.Span) ? null
-            : !Own.HasAny(range) ? Reads.ComputeAsync(range, MomentOf(range.Start.Span), program, cancellationToken)
+            : !Own.HasAny(range) ? Reads.ComputeAsync(placed, MomentOf(range.Start.Span), program, cancellationToken)
             : Frozen is not { } frozen || frozen.Staged?.Overlaps(range) == true ? null
-            : Reads.TryCompute(range, MomentOf(range.Start.Span), frozen.Buffered, program, cancellationToken);
+            : Reads.TryCompute(placed, MomentOf(range.Start.Span), frozen.Buffered, program, cancellationToken);
     }
 }

@@ -16,7 +16,7 @@ internal sealed class DatabaseOptions
     {
         foreach (OptionItem option in options)
         {
-            bool isKnown = option.Name is "owner" or "tablespace" or "is_template" or "allow_connections" or "connection_limit"
+            bool isKnown = option.Name is "owner" or "tablespace" or "is_template" or "allow_connections" or "connection_limit" or "colocation"
                 || (isNew ? option.Name is "template" or "encoding" or "strategy" or "locale" or "lc_collate" or "lc_ctype" or "icu_locale"
                     or "icu_rules" or "builtin_locale" or "locale_provider" or "collation_version" or "oid" : option.Name == "rename");
             if (!isKnown)
@@ -28,6 +28,9 @@ internal sealed class DatabaseOptions
 
     /// <summary>The value of an option, or null if it is left out or DEFAULT.</summary>
     public string? this[string name] => _options.GetValueOrDefault(name)?.Value;
+
+    /// <summary>Whether the database is to be colocated or spread, or null if that is left out or DEFAULT.</summary>
+    public bool? Colocation => FindFlag("colocation");
 
     /// <summary>Checks the options about text and storage. All databases are alike in these, so other values are refused.</summary>
     public void CheckFixed(SessionNotices notices)

@@ -6,6 +6,8 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Security;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -48,6 +50,12 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         };
         if (name is not null && session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
             throw new SqlException(SqlState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
+        if (DatabaseMove.IsAskedBy(parsed.Statement))
+        {
+            await new DatabaseMove(session, context).RunAsync(parsed).ConfigureAwait(false);
+            return SessionStatements.Done(tag);
+        }
+
         bool isDefault = name is not null && _server.FindDatabase(name) is { Id.IsDefault: true };
         if (isDefault && !session.Engine.Database.IsDefault)
         {
@@ -121,21 +129,28 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         options.CheckFixed(session.Notices);
         if (await FindAsync(create.Name, TableLockMode.AccessExclusive).ConfigureAwait(false) is not null)
             throw Duplicate(create.Name);
+        if (options.Colocation is not null)
+            await Colocation.RequireLevelAsync(context).ConfigureAwait(false);
         if (_server.FindDatabase(create.Name) is not null)
         {
+            if (options.Colocation is not null)
+                database = database with { Home = context.Homes.ForDatabase(context.Catalog, database.Id, options.Colocation) };
             await CreateDefaultAsync(database, owner, template).ConfigureAwait(false);
             return;
         }
 
         (CatalogImage contents, Timestamp snapshot) = await ReadTemplateAsync(template).ConfigureAwait(false);
         database = database with { Id = DatabaseId.Create(context.Change.TakeId()) };
+        SlotRange home = context.Homes.ForDatabase(context.Catalog, database.Id, options.Colocation);
+        if (home != SlotRange.All)
+            database = database with { Home = home, LockSlot = home.Contains(SystemTables.Slot) ? null : Homes.SystemSlotOf(home) };
         Put(DatabaseTables.RowOf(database));
         context.Change.SetOwner(database.Id.Oid, owner.Oid);
         context.Change.UsedRoles.UnionWith(contents.Security.Roles.Select(static role => role.Oid).Where(contents.NeedsRole));
 
         // Waiting for a lock may restart the statement, so the roles are locked before the long part.
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
-        await new TemplateCopy(context, contents, snapshot).RunAsync(database.Id).ConfigureAwait(false);
+        await new TemplateCopy(context, contents, snapshot).RunAsync(database.Id, home).ConfigureAwait(false);
         context.Change.Finish();
     }
 
@@ -233,6 +248,12 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         {
             RequireCreator("change owner of");
             new Ownership(context).Give(NamedObject.Database(old.Id, old.Name), owner);
+        }
+
+        if (alter.IsStep)
+        {
+            CatalogImage contents = session.Engine.Catalogs.Of(context.Catalog, old.Id);
+            database = database with { Home = context.Homes.ForTable(contents, options.Colocation ?? true) };
         }
 
         if (options["rename"] is { } name)

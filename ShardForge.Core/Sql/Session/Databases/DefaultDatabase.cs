@@ -55,7 +55,7 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
     /// <summary>Runs a statement of a session in another database in a session of the default one, which commits by itself.</summary>
     public async ValueTask ForwardAsync(ParsedStatement statement)
     {
-        using SqlSession inner = new(session.Engine.For(default, DatabaseImage.Alias));
+        using SqlSession inner = new(session.Engine.For(new DatabaseEntry(default, DatabaseImage.Alias)));
         inner.Settings.Current = session.Settings.Current;
         inner.Notices.Receiver = notice => session.Notices.Add(notice.Severity, notice.SqlState, notice.Message);
         using ScriptRun script = new(inner, new PreparedText([statement], parameterNames: null), [], context.Cancellation);

@@ -105,7 +105,7 @@ internal sealed class TemporaryObjects(SqlSession session)
             .OrderBy(table => _actions[table.Id] == OnCommitAction.Drop))
         {
             ObjectName name = new(0, Schema, table.Name);
-            PlacedRange rows = new(NamespaceKey.Prefix(KeyNamespace.Tables, table.Storage.PrefixOf(table.PrimaryKey)), SlotRange.All);
+            PlacedRange rows = RowSnapshot.RowsOf(table);
             if (_actions[table.Id] == OnCommitAction.Drop)
             {
                 _actions.Remove(table.Id);

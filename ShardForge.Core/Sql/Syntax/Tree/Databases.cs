@@ -1,7 +1,11 @@
 namespace ShardForge.Sql.Syntax.Tree;
 
 /// <summary>ALTER DATABASE with options. RENAME TO and OWNER TO are the options <c>rename</c> and <c>owner</c>.</summary>
-internal sealed record AlterDatabase(int Position, string Name, IReadOnlyList<OptionItem> Options) : Statement(Position);
+internal sealed record AlterDatabase(int Position, string Name, IReadOnlyList<OptionItem> Options) : Statement(Position)
+{
+    /// <summary>Whether this is the first step of a change of <c>colocation</c>, which only stores the new home.</summary>
+    public bool IsStep { get; init; }
+}
 
 /// <summary>
 /// SET or RESET in ALTER ROLE or ALTER DATABASE. A null <paramref name="Role"/> or <paramref name="Database"/> means all.

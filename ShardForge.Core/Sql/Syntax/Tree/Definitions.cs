@@ -248,6 +248,9 @@ internal sealed record AlterSequence(int Position, ObjectName Name, bool IfExist
 {
     /// <summary>What SET LOGGED or SET UNLOGGED asks for, or null.</summary>
     public bool? IsUnlogged { get; init; }
+
+    /// <summary>Whether this is the step of ALTER DATABASE that moves the sequence to the database's home.</summary>
+    public bool MovesHome { get; init; }
 }
 
 /// <summary>

@@ -200,7 +200,7 @@ internal sealed class ForeignKeyLink
     public PlacedRange RangeOf(SqlValue[] values)
     {
         if (ChildIndex is null)
-            return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, Table.Storage.PrefixOf(Table.PrimaryKey)), SlotRange.All);
+            return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, Table.Storage.PrefixOf(Table.PrimaryKey)), Table.Home);
         ArrayBufferWriter<byte> prefix = new(32);
         prefix.Write(Table.Storage.PrefixOf(ChildIndex));
         KeyColumn[] columns = Table.Storage.KeyColumnsOf(ChildIndex);

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using ShardForge.Metadata;
 using ShardForge.Network;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
@@ -25,10 +26,11 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     private readonly ConcurrentDictionary<AdvisoryRequest, TaskCompletionSource> _waiting = new();
     private readonly StoreClient _client;
     private readonly PeerBroadcast _peers;
+    private readonly CatalogVersions _catalogs;
 
-    public AdvisoryLocks(StoreClient client, PeerBroadcast peers)
+    public AdvisoryLocks(StoreClient client, PeerBroadcast peers, CatalogVersions catalogs)
     {
-        (_client, _peers) = (client, peers);
+        (_client, _peers, _catalogs) = (client, peers, catalogs);
         peers.Register(PeerService.AdvisoryGrants, this);
     }
 
@@ -138,7 +140,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     }
 
     private ValueTask<List<(AdvisoryKey, AdvisoryQueue)>> ReadAllAsync(CancellationToken cancellationToken) =>
-        AdvisoryRows.ReadAllAsync(_client, cancellationToken);
+        AdvisoryRows.ReadAllAsync(_client, _catalogs, cancellationToken);
 
     private bool TryWake(AdvisoryRequest request) => _waiting.GetValueOrDefault(request)?.TrySetResult() is not null;
 

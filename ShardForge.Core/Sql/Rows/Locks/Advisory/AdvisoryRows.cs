@@ -1,5 +1,7 @@
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Staging;
@@ -10,7 +12,7 @@ namespace ShardForge.Sql.Rows.Locks.Advisory;
 /// <remarks><code>
 /// 25 locks    (is pair, number)    holders, waiters; there is no row while nobody holds the lock
 /// 27          retired: older builds note their waits there
-/// 88 locks    (is pair, number, database)    the same, for any other database than the default one
+/// 88 locks    (is pair, number, database)    the same, for any other database than the default one, in the slot that it was created with
 /// </code>
 /// An older version knows only the holders, and drops the waiters when it writes the row. The waiters notice and queue again.
 /// </remarks>
@@ -25,8 +27,12 @@ internal static class AdvisoryRows
     // The claims of schema jobs use the same table id. Their keys start with a uuid and are longer, which tells them apart.
     private static readonly int s_keyBytesMax = KeyOf(new AdvisoryKey(long.MaxValue, IsPair: true)).Length;
 
-    public static byte[] KeyOf(AdvisoryKey key) => (key.Database.IsDefault ? s_locks : s_ofDatabases)
-        .KeyOf([SqlValue.From(key.IsPair), SqlValue.From(key.Value), SqlValue.From((long)key.Database.Number)]);
+    public static byte[] KeyOf(AdvisoryKey key)
+    {
+        byte[] row = (key.Database.IsDefault ? s_locks : s_ofDatabases)
+            .KeyOf([SqlValue.From(key.IsPair), SqlValue.From(key.Value), SqlValue.From((long)key.Database.Number)]);
+        return key.Slot is { } slot ? NamespaceKey.Create(KeyNamespace.Tables, NamespaceKey.BytesOf(row), slot) : row;
+    }
 
     /// <returns>Null if the row is to be deleted.</returns>
     public static byte[]? Write(AdvisoryQueue queue) => queue.Holders.Count == 0 ? null
@@ -37,22 +43,28 @@ internal static class AdvisoryRows
 
     /// <summary>Reads all locks at one timestamp.</summary>
     public static async ValueTask<List<(AdvisoryKey Key, AdvisoryQueue Queue)>> ReadAllAsync(
-        StoreClient client, CancellationToken cancellationToken)
+        StoreClient client, CatalogVersions catalogs, CancellationToken cancellationToken)
     {
         List<(AdvisoryKey Key, AdvisoryQueue Queue)> locks = [];
         ClientTransaction reading = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
         try
         {
             RowSnapshot snapshot = new(client.Context.Reads, reading.Start, OwnWrites.None);
+            CatalogImage cluster = await catalogs.ReadAsync(new TransactionStore(reading, client), cancellationToken).ConfigureAwait(false);
+            SlotRange slots = cluster.Databases.All.Select(static each => SlotRange.Of(each.LockSlot ?? SystemTables.Slot))
+                .Aggregate(static (all, each) => all.Union(each));
             foreach (TableStorage table in (TableStorage[])[s_locks, s_ofDatabases])
             {
                 PlacedRange range = SystemTables.RangeOf(table.Table.Id, table.Table.Id);
+                range = table == s_locks ? range : range with { Slots = slots };
                 await foreach ((byte[] stored, byte[] value) in snapshot.ScanAsync(range, cancellationToken).ConfigureAwait(false))
                 {
                     if (table == s_locks && stored.Length > s_keyBytesMax)
                         continue;
                     SqlValue[] row = table.Read(stored, value);
                     AdvisoryKey key = new(row[1].Integer, row[0].Boolean) { Database = new(table == s_locks ? 0 : (uint)row[2].Integer) };
+                    if (NamespaceKey.SlotOf(stored) != SystemTables.Slot)
+                        key = key with { Slot = NamespaceKey.SlotOf(stored) };
                     locks.Add((key, Read(key, value)));
                 }
             }

@@ -58,7 +58,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public async ValueTask<bool> TakeAsync(
         AdvisoryKey key, bool isShared, bool isOfTransaction, bool waits, CancellationToken cancellationToken)
     {
-        key = key with { Database = session.Engine.Database };
+        key = key with { Database = session.Engine.Database, Slot = session.Engine.LockSlot };
         bool isUpgrade, isDeferred;
         lock (_gate)
         {
@@ -144,7 +144,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     /// <returns>False if the session does not hold the lock, or only for its transaction.</returns>
     public async ValueTask<bool> ReleaseAsync(AdvisoryKey key, bool isShared)
     {
-        key = key with { Database = session.Engine.Database };
+        key = key with { Database = session.Engine.Database, Slot = session.Engine.LockSlot };
         lock (_gate)
         {
             if (!_held.TryGetValue((key, isShared), out HeldLock? held) || !Counts.TryGetValue(held, out long count))

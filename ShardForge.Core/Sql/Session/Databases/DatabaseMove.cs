@@ -1,0 +1,100 @@
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Tables;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
+
+namespace ShardForge.Sql.Session.Databases;
+
+/// <summary>Runs ALTER DATABASE … COLOCATION, which moves a database to another home while its clients write (R121). Used once.</summary>
+/// <remarks><code>
+/// store the new home ─► rewrite a table ─► … ─► move a sequence ─► …          each step is a transaction in a session of that database
+/// </code>
+/// One transaction would keep the writers of the first table waiting until the last was copied. A database works with its tables in any
+/// homes, so an error or a crash leaves nothing to repair, and the same statement continues with what has not moved.
+/// </remarks>
+internal sealed class DatabaseMove(SqlSession session, DdlContext context)
+{
+    public static bool IsAskedBy(Statement statement) =>
+        statement is AlterDatabase { IsStep: false } alter && alter.Options.Any(Colocation.IsOption);
+
+    public async Task RunAsync(ParsedStatement parsed)
+    {
+        AlterDatabase alter = (AlterDatabase)parsed.Statement;
+        SqlEngine engine = session.Engine.For(Check(alter));
+        await Colocation.RequireLevelAsync(context).ConfigureAwait(false);
+        using (SqlSession owner = new(engine))
+        {
+            owner.Settings.Current = session.Settings.Current;
+            await RunAsync(owner, parsed with { Statement = alter with { IsStep = true } }).ConfigureAwait(false);
+        }
+
+        // The owner of a database need not own its tables, so the administrator moves them.
+        using SqlSession mover = new(engine);
+        await RunAsync(mover, SqlParser.Parse($"SET lock_timeout = '{session.Settings.Get("lock_timeout")}'")[0]).ConfigureAwait(false);
+
+        // An object that is renamed before its step is found again in the next round.
+        while (StepsFor(await engine.Catalogs.ReadLatestAsync(engine.Client, context.Cancellation).ConfigureAwait(false)).ToArray()
+            is [_, ..] steps)
+        {
+            foreach (ParsedStatement step in steps)
+                await RunAsync(mover, step).ConfigureAwait(false);
+        }
+    }
+
+    private DatabaseEntry Check(AlterDatabase alter)
+    {
+        _ = new DatabaseOptions(alter.Options, isNew: false).Colocation;
+        if (alter.Options.Count > 1)
+            throw new SqlException(SqlState.FeatureNotSupported, "option \"colocation\" cannot be specified with other options");
+
+        // The steps would wait for the locks of this transaction, which waits for them.
+        if (session.Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false } || context.Evaluation.Frame is not null
+            || session.TableLocks.Shared.Held.Count > 0)
+        {
+            throw new SqlException(SqlState.ActiveTransaction, "ALTER DATABASE COLOCATION cannot run inside a transaction block");
+        }
+
+        ServerView server = context.Evaluation.Server!;
+        DatabaseEntry database = server.FindDatabase(alter.Name) ?? throw DatabaseImage.Missing(alter.Name);
+        return context.Catalog.Security.Owns(server.User, database.Id.Oid) ? database
+            : throw AccessErrors.Denied($"must be owner of database {alter.Name}");
+    }
+
+    private IEnumerable<ParsedStatement> StepsFor(CatalogImage catalog)
+    {
+        Homes homes = session.Engine.Homes;
+        foreach (Table table in catalog.Tables.Where(static each => !SchemaNames.IsTemporary(each.Schema)))
+        {
+            if (table.Home == homes.ForTable(catalog, table.Colocation))
+                continue;
+            string action = table.Colocation is { } own ? $"SET (colocation = {own})" : "RESET (colocation)";
+            yield return SqlParser.Parse($"ALTER TABLE IF EXISTS {Quote(table.Schema, table.Name)} {action}")[0];
+        }
+
+        Slot slot = Homes.SystemSlotOf(homes.ForTable(catalog));
+        foreach (Sequence sequence in catalog.Sequences.Where(static each => !SchemaNames.IsTemporary(each.Schema)))
+        {
+            if (SequenceState.SlotOf(sequence.StateId) == slot)
+                continue;
+            AlterSequence move = new(0, new ObjectName(0, sequence.Schema, sequence.Name), IfExists: true, []) { MovesHome = true };
+            yield return new ParsedStatement(move, $"ALTER SEQUENCE {Quote(sequence.Schema, sequence.Name)}");
+        }
+
+        static string Quote(string schema, string name) => $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
+    }
+
+    private async Task RunAsync(SqlSession inner, ParsedStatement step)
+    {
+        using ScriptRun script = new(inner, new PreparedText([step], parameterNames: null), [], context.Cancellation);
+        while (await script.NextAsync().ConfigureAwait(false) is not null)
+        {
+            // The statement has no rows.
+        }
+    }
+}
