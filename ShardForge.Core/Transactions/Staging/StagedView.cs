@@ -34,7 +34,8 @@ internal readonly record struct OwnWrites(SortedMap Buffered, StagedView? Staged
 }
 
 /// <summary>Reads a transaction's staged writes back from the shards, as far as one sequence number (R86). Thread-safe.</summary>
-internal sealed class StagedView(TransactionContext context, WriteStaging staging, StagedTransaction record, ulong upTo)
+/// <remarks>Only the shards of <paramref name="slots"/> know the transaction, and any other would take it for rolled back.</remarks>
+internal sealed class StagedView(TransactionContext context, WriteStaging staging, StagedTransaction record, ulong upTo, SlotRange slots)
 {
     private const int PageEntriesMax = 1_024;
 
@@ -43,7 +44,7 @@ internal sealed class StagedView(TransactionContext context, WriteStaging stagin
     /// <summary>The highest sequence number that the view shows. Later writes have higher ones.</summary>
     public ulong LastSequence => _upTo.Sequence;
 
-    public bool Covers(ReadOnlySpan<byte> key) => record.Covers(key);
+    public bool Covers(ReadOnlySpan<byte> key) => record.Covers(key) && slots.Contains(NamespaceKey.SlotOf(key));
 
     public bool Overlaps(KeyRange range) => record.Overlaps(range);
 
@@ -77,7 +78,12 @@ internal sealed class StagedView(TransactionContext context, WriteStaging stagin
     }
 
     /// <summary>Merges the staged writes of a range into a scan of the snapshot, which has no limit.</summary>
-    public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> MergeAsync(IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored,
+    public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> MergeAsync(IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored,
+        PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
+        (range.Slots ?? SlotRange.All) is var wanted && wanted.Overlaps(slots)
+            ? MergeWithinAsync(stored, range with { Slots = wanted.Intersect(slots) }, options, cancellationToken) : stored;
+
+    private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> MergeWithinAsync(IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored,
         PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         await staging.SettleAsync(cancellationToken).ConfigureAwait(false);

@@ -9,7 +9,7 @@ namespace ShardForge.Transactions.Staging;
 /// <summary>A staged key, with the timestamp from which it is validated (R62).</summary>
 internal readonly record struct KeyToStage(KeyWrite Write, Timestamp Moment);
 
-/// <summary>Sends a transaction's record to every shard, each with its share of some staged writes. Used once.</summary>
+/// <summary>Sends a transaction's record to the shards of some slots, each with its share of some staged writes. Used once.</summary>
 /// <remarks>A shard that has been split refuses its request, and both halves get it again. Requests are idempotent.</remarks>
 /// <param name="context">The node's transaction context.</param>
 /// <param name="record">The record to send.</param>
@@ -20,10 +20,14 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
     // These keep a request out of the large object heap, and its latches short.
     private const int RequestKeysMax = 1_500, RequestBytesMax = 512 * 1024;
 
-    /// <exception cref="ShardForgeException">Some shard may lack its share. The transaction has not committed by that.</exception>
-    public Task RunAsync(List<KeyToStage> keys) => SendAllAsync(SlotRange.All, keys);
+    /// <summary>The slots whose shards have confirmed an earlier round, and so must not begin a record again (R90).</summary>
+    public SlotRange? Begun { get; init; }
 
-    private Task SendAllAsync(SlotRange slots, List<KeyToStage> keys)
+    /// <summary>The slots that may have staged keys. The record of any other shard has no ranges.</summary>
+    public SlotRange? Written { get; init; }
+
+    /// <exception cref="ShardForgeException">Some shard may lack its share. The transaction has not committed by that.</exception>
+    public Task RunAsync(SlotRange slots, List<KeyToStage> keys)
     {
         ShardMap map = context.Router.Maps.Current!;
         int first = map.IndexOf(slots.First);
@@ -51,7 +55,7 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
         }
         catch (ShardChangedException)
         {
-            await SendAllAsync(route.Slots, [.. share.Skip(next).Select(at => keys[at])]).ConfigureAwait(false);
+            await RunAsync(route.Slots, [.. share.Skip(next).Select(at => keys[at])]).ConfigureAwait(false);
         }
         catch (OutcomeUnknownException error)
         {
@@ -68,7 +72,12 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
 
         KeyWrite[] writes = new KeyWrite[1 + count];
         Timestamp[] moments = new Timestamp[1 + count];
-        writes[0] = StagingRequests.AnchorOf(record, route.Slots);
+        StagedTransaction own = record with
+        {
+            MayBegin = record.MayBegin && Begun?.Overlaps(route.Slots) != true,
+            Ranges = Written?.Overlaps(route.Slots) == true ? record.Ranges : [],
+        };
+        writes[0] = StagingRequests.AnchorOf(own, route.Slots);
         for (int i = 0; i < count; i++)
             (writes[1 + i], moments[1 + i]) = keys[share[first + i]];
         return new WriteRequest

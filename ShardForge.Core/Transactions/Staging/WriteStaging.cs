@@ -46,6 +46,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     private long _round;
     private uint _stagingCount;
     private ulong _highestSent;
+
+    // The slots of all keys that were collected. The other two are guarded by the turn: those that were sent, and confirmed (R123).
+    private SlotRange? _collected, _sentTo, _begunIn;
     private bool _isBegun, _mayCommit, _hasEnded;
 
     /// <summary>Whether any shard may have staged writes of the transaction.</summary>
@@ -83,12 +86,12 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         long recoveries = context.RowLocks.Recoveries;
         List<byte[]> replaced = [];
         Collect(journal, replaced);
-        int keyCount = _keys.Count;
+        (int keyCount, SlotRange slots) = (_keys.Count, _collected ??= SlotRange.All);
         StagedTransaction staged = new() { Id = transaction.Id, Phase = StagedPhase.Open, Ranges = _sentRanges };
         if (mayOverlap && transaction.SkipsRowLocks && _isBegun)
-            _running = Task.Run(() => SendAsync(StagedPhase.Open, _keys, cancellationToken), CancellationToken.None);
+            _running = Task.Run(() => SendAsync(StagedPhase.Open, _keys, slots, cancellationToken), CancellationToken.None);
         else
-            await SendAsync(StagedPhase.Open, _keys, cancellationToken).ConfigureAwait(false);
+            await SendAsync(StagedPhase.Open, _keys, slots, cancellationToken).ConfigureAwait(false);
 
         replaced.AddRange(Writes.Recalled.Where(each => Rows.Find(each.Key).Level.Encoded == each.Value.Level && each.Value.OwnsClaim)
             .Select(static each => each.Key));
@@ -96,7 +99,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         // A new leader may have restored the locks from the claims (R60). They stay then, so that a rollback releases them.
         if (context.RowLocks.Recoveries == recoveries)
             Rows.Forget(replaced);
-        Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent), keyCount);
+        Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent, slots), keyCount);
         transaction.ReleaseUnusedMemory();
     }
 
@@ -128,14 +131,14 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     {
         await _running.WaitAsync(cancellationToken).ConfigureAwait(false);
         if (_rolledBack != _confirmedRollbacks)
-            await SendAsync(StagedPhase.Open, [], cancellationToken).ConfigureAwait(false);
+            await SendAsync(StagedPhase.Open, [], slots: null, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Stages the rest of the buffer, prepares all shards, and adds the outcome key to the writes of the commit.</summary>
     public async ValueTask PrepareAsync(CancellationToken cancellationToken)
     {
         await StageAsync(mayOverlap: false, cancellationToken).ConfigureAwait(false);
-        await SendAsync(StagedPhase.Prepared, [], cancellationToken).ConfigureAwait(false);
+        await SendAsync(StagedPhase.Prepared, [], slots: null, cancellationToken).ConfigureAwait(false);
 
         // The commit validates the key from the current snapshot, but others may have aborted the transaction before that (R90).
         byte[] outcome = StagingRequests.OutcomeKeyOf(transaction.Id);
@@ -194,7 +197,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         }
     }
 
-    private async Task SendAsync(StagedPhase phase, List<KeyToStage> keys, CancellationToken cancellationToken)
+    private async Task SendAsync(StagedPhase phase, List<KeyToStage> keys, SlotRange? slots, CancellationToken cancellationToken)
     {
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
@@ -206,14 +209,21 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                 Phase = phase,
                 Age = age,
                 Round = ++_round,
-                MayBegin = !_isBegun && !Volatile.Read(ref _hasEnded),
+                MayBegin = !Volatile.Read(ref _hasEnded),
                 Commit = phase == StagedPhase.Prepared ? context.Timestamps.LastKnown.Next : default,
                 Ranges = _sentRanges,
                 RolledBack = rolledBack,
             };
-            await new StagingRound(context, record, transaction.First, () => transaction.StartDeadline(cancellationToken)).RunAsync(keys)
-                .ConfigureAwait(false);
-            (_isBegun, _confirmedRollbacks) = (true, rolledBack);
+            StagingRound round = new(context, record, transaction.First, () => transaction.StartDeadline(cancellationToken))
+            {
+                Begun = _begunIn,
+                Written = _sentTo = slots ?? _sentTo,
+            };
+
+            // A recovery from a lost majority does not know the slots, and takes a shard that was not prepared for one that lags.
+            if ((phase == StagedPhase.Prepared ? SlotRange.All : _sentTo) is { } reached)
+                await round.RunAsync(reached, keys).ConfigureAwait(false);
+            (_isBegun, _begunIn, _confirmedRollbacks) = (true, _sentTo, rolledBack);
         }
         finally
         {
@@ -240,6 +250,8 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         {
             (byte[] key, _, int firstSavepoint) = entries.Current;
             KeyClaim claim = Rows.Find(key);
+            SlotRange slot = SlotRange.Of(NamespaceKey.SlotOf(key));
+            _collected = _collected?.Union(slot) ?? slot;
             bytes.ResetWrittenCount();
             bytes.Write<byte>([0]);
             RowLockLevel level;
