@@ -13,18 +13,25 @@ namespace ShardForge.Routing;
 /// The next result always comes from the shard with the lowest unread key. The order therefore depends only on the data, and a consumer
 /// that needs key order buffers at most one page per shard. If a shard is split during the scan, the scan continues in both halves (R40),
 /// as in <see cref="MergedScan"/>.
+/// <para>A range in only a few shards would leave CPUs idle. So the rest of such a shard is divided into key ranges of about a page each
+/// (<see cref="KeyStrides"/>), which are read like so many shards. Its first pages are short, so that a small table is divided too.</para>
 /// </remarks>
 internal sealed class PushdownScan(Router router, ScanSettings settings, Timestamp readAt, IScanPushdown program)
 {
     /// <summary>The limit on concurrent page requests. Each one occupies a thread and buffers a page of results.</summary>
     private const int PagesAtOnceMax = 16;
 
-    private const int PageEntriesMax = 16_384;
+    private const int PageEntriesMax = 16_384, FirstDividedEntries = 2_048;
+
+    // Ranges that were guessed too wide are divided again while later ones hold their results, up to this many in all.
+    private const int DividedPartsMax = 24;
+
+    private static readonly int s_parallelism = Math.Clamp(Environment.ProcessorCount, 6, PagesAtOnceMax);
 
     private static readonly Comparer<Part> s_order = Comparer<Part>.Create(static (x, y) =>
         x.Rest.Start.Span.SequenceCompareTo(y.Rest.Start.Span) is not 0 and int order ? order : x.Shard.Slots.First - y.Shard.Slots.First);
 
-    private sealed record Part(ShardRoute Shard, KeyRange Rest);
+    private sealed record Part(ShardRoute Shard, KeyRange Rest, int EntriesMax = PageEntriesMax);
 
     private sealed record Page(IScanResult? Result, IReadOnlyList<Part> Next)
     {
@@ -42,7 +49,11 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Dictionary<Part, Task<Page>> running = new(ReferenceEqualityComparer.Instance);
         SlotRange slots = range.Slots ?? SlotRange.All;
-        SortedSet<Part> parts = new(await FindPartsAsync(range.Keys, slots, cancellationToken).ConfigureAwait(false), s_order);
+        List<Part> shards = await FindPartsAsync(range.Keys, slots, cancellationToken).ConfigureAwait(false);
+
+        // A search keeps its position in each shard between pages.
+        int ways = program is ISearchPushdown ? 1 : s_parallelism / shards.Count;
+        SortedSet<Part> parts = new(ways > 1 && shards is [var only] ? [only with { EntriesMax = FirstDividedEntries }] : shards, s_order);
         try
         {
             StartFirst(parts, running, ending.Token);
@@ -51,7 +62,8 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
                 Page page = await running[first].ConfigureAwait(false);
                 running.Remove(first);
                 parts.Remove(first);
-                parts.UnionWith(page.Next);
+                parts.UnionWith(ways > 1 && page is { Result: not null, Next: [var rest] }
+                    ? Divide(first, rest.Rest, Math.Min(ways, DividedPartsMax - parts.Count)) : page.Next);
                 StartFirst(parts, running, ending.Token);
                 if (page.Result is null)
                     continue;
@@ -64,6 +76,14 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
             await ending.CancelAsync().ConfigureAwait(false);
             await ((Task)Task.WhenAll(running.Values)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
+    }
+
+    // The last range is the one whose page will be full, and so gives the stride of the next division.
+    private static List<Part> Divide(Part read, KeyRange rest, int count)
+    {
+        List<Part> parts = KeyStrides.Divide(read.Rest.Start.Span, rest, count).ConvertAll(range => new Part(read.Shard, range));
+        parts[^1] = parts[^1] with { EntriesMax = Math.Min(2 * read.EntriesMax, PageEntriesMax) };
+        return parts;
     }
 
     private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, CancellationToken cancellationToken)
@@ -89,7 +109,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
             Range = part.Rest,
             ReadAt = readAt,
             Program = program,
-            EntriesMax = PageEntriesMax,
+            EntriesMax = part.EntriesMax,
             BytesMax = settings.PageBytesMax,
         };
         ShardResponse response;

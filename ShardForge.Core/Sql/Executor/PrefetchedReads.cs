@@ -17,8 +17,9 @@ namespace ShardForge.Sql.Executor;
 /// snapshot. So a row that the statement never needs raises no error, and whatever is missing here is read from the store as usual.
 /// </remarks>
 /// <param name="secondary">The index whose entries point to the rows to fetch, or null if the entries hold everything needed.</param>
+/// <param name="home">The home of the table.</param>
 /// <param name="run">The statement's execution state.</param>
-internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
+internal sealed class PrefetchedReads(IndexLayout? secondary, SlotRange home, StatementRun run)
 {
     /// <summary>The most entries that are read ahead in one range.</summary>
     public const int EntriesMax = 128;
@@ -46,9 +47,9 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
         && (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current is { IsSingleNode: false } shards
             ? Math.Clamp(RequestsMax / shards.All, WindowMin, WindowMax) : 0;
 
-    /// <summary>Returns whether some shards have no replica here, so that each batch of rows to fetch or to join is a trip.</summary>
-    public static bool HasRemoteShards(StatementRun run) =>
-        (run.Context.Server?.Session as IRowsSession)?.Engine.Locality.Current.Remote > 0;
+    /// <summary>Returns whether a shard of a home has no replica here, so that each batch of rows to fetch or join is a trip.</summary>
+    public static bool HasRemoteShards(StatementRun run, SlotRange home) =>
+        (run.Context.Server?.Session as IRowsSession)?.Engine.Locality is { Current.Remote: > 0 } shards && shards.Of(home).Remote > 0;
 
     /// <summary>Reads the start of the ranges with one request to each shard, if one of those has no replica on this node.</summary>
     /// <param name="ranges">The ranges to read.</param>
@@ -93,7 +94,7 @@ internal sealed class PrefetchedReads(IndexLayout? secondary, StatementRun run)
 
     public async ValueTask ReadRangesAsync(List<PlacedRange> ranges, bool isReverse, int entriesMax)
     {
-        bool hasRemote = HasRemoteShards(run);
+        bool hasRemote = HasRemoteShards(run, home);
         if (hasRemote && await TryLookUpAsync(ranges, isReverse, entriesMax, filter: null).ConfigureAwait(false))
             return;
         bool isLocal = !isReverse && TryReadLocally(ranges, entriesMax);

@@ -21,6 +21,9 @@ internal sealed class ShardLocality(IShardMapSource maps, string nodeId)
     public ShardCounts Current => maps.Current is { } map && _last is var last
         ? (ReferenceEquals(last.Map, map) ? last : _last = new Counted(map, Count(map.Shards))).Counts : ShardCounts.Local;
 
+    /// <summary>Counts only the shards of a home.</summary>
+    public ShardCounts Of(SlotRange home) => home != SlotRange.All && maps.Current is { } map ? Count(map.FindAll(home)) : Current;
+
     private ShardCounts Count(IReadOnlyList<ShardRoute> shards) => new(shards.Count,
         shards.Count(shard => !shard.Nodes.Contains(nodeId, StringComparer.Ordinal)),
         shards.All(shard => shard.Nodes is [var only] && only == nodeId));

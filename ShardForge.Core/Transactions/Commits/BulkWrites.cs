@@ -113,6 +113,8 @@ internal sealed class BulkWrites(TransactionContext context)
     {
         if (context.Local?.FindLeader(route.Shard) is { } leader)
         {
+            // The leader evaluates on the caller's thread, and the parts of one shard should not take turns for that.
+            await ThreadPoolYield.Wait();
             WriteRequest request = new()
             {
                 Id = context.NextId(),

@@ -267,7 +267,7 @@ internal sealed class TableScanNode : PlanNode
             }
         }
 
-        PrefetchedReads ahead = new(SecondaryIndex, run);
+        PrefetchedReads ahead = new(SecondaryIndex, _table.Home, run);
         if (LooksUpKeys)
             await ahead.ReadKeysAsync(keys).ConfigureAwait(false);
         else
@@ -280,9 +280,9 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Reads the start of several ranges of one execution at once, as for <c>customer_id = any ($1)</c>.</summary>
     private async ValueTask<PrefetchedReads> ReadAheadAsync(IEnumerable<byte[]> prefixes, StatementRun run, SqlValue[] seed)
     {
-        PrefetchedReads ahead = new(SecondaryIndex, run);
+        PrefetchedReads ahead = new(SecondaryIndex, _table.Home, run);
         List<PlacedRange> ranges = [.. PlacesOf(prefixes, run, seed)];
-        if (PrefetchedReads.HasRemoteShards(run))
+        if (PrefetchedReads.HasRemoteShards(run, _table.Home))
         {
             byte[]? filter = HasFilter && IsFilterStable && !IsIndexOnly
                 ? new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants().Encoded : null;
@@ -535,7 +535,7 @@ internal sealed class TableScanNode : PlanNode
         ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed), IsForChange = KeySlot >= 0 };
         List<SqlValue[]> rows = [];
         List<ReadOnlyMemory<byte>>? keys = null;
-        bool hasRemote = PrefetchedReads.HasRemoteShards(run);
+        bool hasRemote = PrefetchedReads.HasRemoteShards(run, _table.Home);
         int batchRows = Math.Clamp(
             options.Limit ?? (hasRemote ? ScanSizes.CountOf(_limitAbove, run, seed) ?? PrefetchedReads.EntriesMax : 1), 1, BatchRowsMax);
         long batchBytes = 0;

@@ -21,6 +21,8 @@ internal sealed class Estimates(StatisticsCache? cache, ShardLocality? locality 
 
     public ShardCounts Shards { get; } = locality?.Current ?? ShardCounts.Local;
 
+    public ShardCounts ShardsOf(Table table) => Shards.Remote == 0 ? Shards : locality!.Of(table.Home);
+
     public bool AreOutdated => AffectPlan && (_tables.Exists(static each => !ReferenceEquals(each.Entry.Current, each.Used))
         || (locality is not null && locality.Current.Remote != Shards.Remote));
 

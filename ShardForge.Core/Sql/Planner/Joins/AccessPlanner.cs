@@ -209,7 +209,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     {
         TableIndex index = path.Range.Index;
         double rows = Math.Max(_rows, ScannedRowsMin);
-        ShardCounts shards = plan.Estimates.Shards;
+        ShardCounts shards = plan.Estimates.ShardsOf(item.Table);
         double perRow = 1 + (shards.RemoteShare * CostModel.RemoteRow);
         if (path.Range.IsExact && index.IsUnique)
             return perRow * Math.Min(path.PrefixCount * CostModel.KeyRead * (index.IsPrimary ? 1 : 2), rows);
