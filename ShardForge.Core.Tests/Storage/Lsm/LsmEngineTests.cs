@@ -199,6 +199,26 @@ internal sealed class LsmEngineTests
             await engine.DisposeAsync();
     }
 
+    [Test]
+    public async Task A_busy_engine_uses_the_write_buffer_that_idle_ones_leave()
+    {
+        using StorageResources resources = new(new StorageResourceOptions { WriteBufferBytes = 6 * 1024 * 1024 });
+        List<IStorageEngine> engines = [];
+        for (int number = 0; number < 16; number++)
+        {
+            StorageEngineContext context =
+                new() { Directory = "/db", FileSystem = new InMemoryFileSystem(), Resources = resources, WriteAheadLog = false };
+            engines.Add(await StorageEngines.Lsm().OpenAsync(context));
+        }
+
+        // An equal share is 128 KiB. The first engine takes what is unused, which leaves the second one its share.
+        for (int number = 0; number < 1_700; number++)
+            await engines[number / 850].PutAsync(Key(number), new byte[1000]);
+        Assert.That(engines.Take(2).Select(static engine => engine.GetStatistics().Flushes > 0), Is.EqualTo(new[] { false, true }));
+        foreach (IStorageEngine engine in engines)
+            await engine.DisposeAsync();
+    }
+
     [TestCase("BlockBytes")]
     [TestCase("MemtableBytes")]
     [TestCase("BloomBitsPerKey")]

@@ -97,6 +97,7 @@ internal sealed class LsmContents(LsmEnvironment environment)
         if (!Active.IsEmpty)
             _immutables.Insert(0, Active);
         Active = next;
+        environment.Shared.CountActive(environment.Counters, bytes: 0);
         return InstallLocked();
     }
 

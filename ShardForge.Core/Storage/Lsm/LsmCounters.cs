@@ -13,6 +13,9 @@ internal sealed class LsmCounters
 
     private readonly ReadLine[] _reads = new ReadLine[OwnLines + 1];
 
+    /// <summary>The size of the active memtable that <see cref="LsmShared"/> has counted. Guarded by the write latch.</summary>
+    public long CountedActiveBytes { get; set; }
+
     public long Reads => Sum(static (in line) => line.Reads);
 
     public long BlockCacheHits => Sum(static (in line) => line.Hits);

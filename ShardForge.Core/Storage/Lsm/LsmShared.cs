@@ -24,7 +24,7 @@ internal sealed class LsmShared : IDisposable
     private readonly HashSet<LsmCounters> _engines = [];
     private long _earlierHits, _earlierMisses;    // the block cache counts of engines that have been closed
     private int _engineCount;
-    private long _queuedReads;
+    private long _queuedReads, _activeBytes;
 
     public LsmShared(StorageResourceOptions options, long spareBytesMax = long.MaxValue)
     {
@@ -103,6 +103,7 @@ internal sealed class LsmShared : IDisposable
         lock (_gate)
         {
             Invariant.Require(_engines.Remove(counters));
+            CountActive(counters, bytes: 0);
             _earlierHits += counters.BlockCacheHits;
             _earlierMisses += counters.BlockCacheMisses;
             Volatile.Write(ref _engineCount, _engines.Count);
@@ -117,6 +118,27 @@ internal sealed class LsmShared : IDisposable
     {
         long share = _writeBufferBytes / (Math.Max(1, Volatile.Read(ref _engineCount)) * (1L + options.ImmutableMemtablesMax));
         return Math.Min(options.MemtableBytes, Math.Max(share, MemtableBytesMin));
+    }
+
+    /// <summary>Like <see cref="MemtableBytes(LsmOptions)"/>, but lets a busy engine use what the others leave unused.</summary>
+    /// <remarks>
+    /// One shard often takes all writes of a database. Equally busy engines are half full on average, so an engine may grow until all
+    /// active memtables together have that size. It is back at its equal share as soon as the others fill theirs.
+    /// </remarks>
+    public long MemtableBytes(LsmOptions options, LsmCounters engine, long activeBytes)
+    {
+        if (activeBytes - engine.CountedActiveBytes >= MemtableBytesMin)
+            CountActive(engine, activeBytes);
+        long ofOthers = Volatile.Read(ref _activeBytes) - engine.CountedActiveBytes;
+        long unused = (_writeBufferBytes / (2 * (1L + options.ImmutableMemtablesMax))) - ofOthers;
+        return Math.Clamp(unused, MemtableBytes(options), options.MemtableBytes);
+    }
+
+    /// <summary>Notes the size of an engine's active memtable.</summary>
+    public void CountActive(LsmCounters engine, long bytes)
+    {
+        Interlocked.Add(ref _activeBytes, bytes - engine.CountedActiveBytes);
+        engine.CountedActiveBytes = bytes;
     }
 
     public void Dispose()

@@ -307,8 +307,8 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
     {
         if (_isHeld || contents.LevelZeroCount >= _options.LevelZeroStopTables)
             return false;
-        _memtableBytesMax = environment.Shared.MemtableBytes(_options);
         Memtable active = contents.Active;
+        _memtableBytesMax = environment.Shared.MemtableBytes(_options, environment.Counters, active.UsedBytes);
         return active.UsedBytes < _memtableBytesMax || active.IsEmpty || TryRotateLocked(isFull: true);
     }
 
