@@ -383,6 +383,10 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             cancellationToken);
 
     /// <inheritdoc/>
+    public Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.Databases }, AdminJson.Default.IReadOnlyListDatabaseOverview, cancellationToken);
+
+    /// <inheritdoc/>
     public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
         AskAsync(new() { Command = AdminCommand.Tables }, AdminJson.Default.IReadOnlyListTableOverview, cancellationToken);
 

@@ -136,6 +136,7 @@ internal enum AdminCommand
     RestoreDatabase,
 
     FinishUpgrade,
+    Databases,
 }
 
 /// <summary>The result of a backup or restore.</summary>
@@ -230,6 +231,7 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(SqlPart))]
 [JsonSerializable(typeof(KeyLocation))]
 [JsonSerializable(typeof(AdminChanges))]
+[JsonSerializable(typeof(IReadOnlyList<DatabaseOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<TableOverview>))]
 [JsonSerializable(typeof(ClusterListing<StatementOverview>))]
 [JsonSerializable(typeof(ClusterListing<SlowStatement>))]

@@ -185,6 +185,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
             AdminCommand.TablesInDatabase => Answer(
                 await admin.GetTablesInDatabaseAsync(Needed(request.Database, "database"), cancellationToken).ConfigureAwait(false),
                 json.IReadOnlyListTableOverview),
+            AdminCommand.Databases =>
+                Answer(await admin.GetDatabasesAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListDatabaseOverview),
             AdminCommand.Tables =>
                 Answer(await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListTableOverview),
             _ => throw new InvalidOperationException($"The command {request.Command} is not known to this node. Nothing was done."),

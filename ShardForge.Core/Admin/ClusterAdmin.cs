@@ -188,6 +188,9 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         return await LocalSqlSession.OpenAsync(host.Sql, database: null, role, readOnly, cancellationToken).ConfigureAwait(false);
     }
 
+    public Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default) =>
+        DatabaseOverview.ReadAllAsync(host.Sql, cancellationToken);
+
     public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
         TableOverview.ReadAllAsync(host.Sql, database: null, cancellationToken);
 

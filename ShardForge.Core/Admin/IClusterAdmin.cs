@@ -243,6 +243,11 @@ public interface IClusterAdmin
     Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default) =>
         throw new NotSupportedException("Only the node's own process can open a SQL session for a role.");
 
+    /// <summary>Lists the SQL databases with the shards and nodes on which they live, starting with the default one.</summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException("This implementation knows only the default database.");
+
     /// <summary>Lists the SQL tables of the default database with their estimated sizes, sorted by schema and name.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default);

@@ -34,6 +34,9 @@ public sealed record TableOverview
     /// <summary>The estimated number of rows, or null if a shard did not answer.</summary>
     public long? Rows { get; init; }
 
+    /// <summary>The hash slots that have its rows and indexes, or null if it is spread over all slots.</summary>
+    public SlotSpan? Home { get; init; }
+
     /// <summary>Reads all tables of a database, or of the default one, from the committed catalog.</summary>
     internal static async Task<IReadOnlyList<TableOverview>> ReadAllAsync(
         SqlEngine engine, string? database, CancellationToken cancellationToken)
@@ -74,6 +77,7 @@ public sealed record TableOverview
         {
             Schema = table.Schema,
             Name = table.Name,
+            Home = table.Home == SlotRange.All ? null : new SlotSpan(table.Home.First, table.Home.Last),
             Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(static column => new ColumnOverview(
                 column.Name, TypeModifier.Format(column.Type, column.Modifier), !column.IsNotNull, DefaultOf(column)))],
             Indexes = [.. shown.Select(index => new IndexOverview(index.Name, index.IsPrimary, index.IsUnique || index.IsPrimary,

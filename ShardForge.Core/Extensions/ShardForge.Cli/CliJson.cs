@@ -80,6 +80,7 @@ internal sealed class ShardStateConverter() : JsonStringEnumConverter<RecoveredS
 [JsonSerializable(typeof(IReadOnlyList<StatementOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<SlowStatement>))]
 [JsonSerializable(typeof(IReadOnlyList<SessionOverview>))]
+[JsonSerializable(typeof(IReadOnlyList<DatabaseOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<TableOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<ClusterEvent>))]
 [JsonSerializable(typeof(IReadOnlyList<Version>))]

@@ -61,6 +61,7 @@ internal static class Tool
             ClusterCommands.Locks(host),
             ActivityCommands.Sessions(host),
             ActivityCommands.Statements(host),
+            ActivityCommands.Databases(host),
             ActivityCommands.Tables(host),
             ActivityCommands.Events(host),
             EntryCommands.Get(host),

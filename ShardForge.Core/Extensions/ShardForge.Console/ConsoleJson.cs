@@ -8,6 +8,7 @@ namespace ShardForge.WebConsole;
 [JsonSerializable(typeof(ConsoleUser))]
 [JsonSerializable(typeof(ConsoleStatus))]
 [JsonSerializable(typeof(MetricGraphs))]
+[JsonSerializable(typeof(IReadOnlyList<DatabaseOverview>))]
 [JsonSerializable(typeof(TablePage))]
 [JsonSerializable(typeof(TableDefinition))]
 [JsonSerializable(typeof(KeyPage))]

@@ -22,6 +22,7 @@ internal sealed class ConsoleQueries(Func<IClusterAdmin> admin, ShardForgeConsol
                 ConsoleStatus.Of(await admin().GetStatusAsync(token).ConfigureAwait(false), withShards: Number("shards") == 1)),
             "metrics" => Answer(json.MetricGraphs, _ =>
                 Task.FromResult(history.Read(TimeSpan.FromMinutes(Math.Clamp(Number("minutes"), 10, 60)), Number("nodes") == 1))),
+            "databases" => Answer(json.IReadOnlyListDatabaseOverview, token => admin().GetDatabasesAsync(token)),
             "tables" => Answer(json.TablePage, token => TablePage.ReadAsync(admin(), Text("search"), Text("sort"), Number("skip"), token)),
             "table" => Answer(json.TableDefinition, token => TableDefinition.ReadAsync(admin(), Text("schema"), Text("name"), token)),
             "keys" when !options.ShowData => Task.FromResult(ConsoleAccess.Forbid("Keys are shown only with the option ShowData.")),

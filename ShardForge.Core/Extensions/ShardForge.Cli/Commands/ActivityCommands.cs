@@ -58,6 +58,16 @@ internal static class ActivityCommands
         };
     }
 
+    public static Command Databases(ToolHost host) => host.RunOnNode(
+        new("databases", "Lists the SQL databases with their shards and nodes.", "shardforge databases --data /var/lib/orders"),
+        static async (session, admin, token) => await WriteAsync(session,
+            new ClusterListing<DatabaseOverview> { Items = await admin.GetDatabasesAsync(token) },
+            CliJson.Default.IReadOnlyListDatabaseOverview, ["database", "placement", "slots", "shards", "leaders", "nodes"], static each =>
+            [
+                each.Name, each.IsColocated ? "colocated" : "spread", $"{each.Home.First}-{each.Home.Last}",
+                string.Join(' ', each.Shards), string.Join(' ', each.Leaders), string.Join(' ', each.Nodes),
+            ]));
+
     public static Command Tables(ToolHost host)
     {
         Option<string?> database = DatabaseChoice.CreateOption();

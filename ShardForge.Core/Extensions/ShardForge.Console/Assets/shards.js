@@ -84,10 +84,22 @@ function list({ nodes, shards }, choices) {
   }));
 }
 
+function homes({ nodes }, databases) {
+  return card('Databases', { hint: 'A colocated database lives in one shard until that shard splits.' },
+    when(databases, all => table('Databases', [
+      { title: 'Database', sort: each => each.name, cell: each => h('b', each.name) },
+      { title: 'Placement', cell: each => each.isColocated ? 'Colocated' : 'Spread' },
+      { title: 'Slots', sort: each => each.home.first, cell: ({ home }) => muted(`${home.first}–${home.last}`) },
+      { title: 'Shards', cell: ({ shards }) => shards.length > 8 ? plural(shards.length, 'shard') : shards.join(', ') },
+      { title: 'Leaders', cell: each => each.leaders.map(id => h('span.chip', swatch(colorOf(nodes, id)), id)) },
+      { title: 'Nodes', cell: each => each.nodes.map(id => h('span.chip', id)) },
+    ], all, { key: each => each.name, size: 25 })));
+}
+
 export default {
   title: 'Shards',
   icon: 'M4 4h7v7H4zM13 4h7v7h-7zM4 13h7v7H4zM13 13h7v7h-7z',
-  questions: () => ({ status: { query: { shards: 1 } } }),
-  show: ({ status }, choices) => when(status, ({ overview }) =>
-    [map(overview, ['load', 'size'].find(by => by === choices.by)), list(overview, choices)]),
+  questions: () => ({ status: { query: { shards: 1 } }, databases: { every: 5 } }),
+  show: ({ status, databases }, choices) => when(status, ({ overview }) =>
+    [map(overview, ['load', 'size'].find(by => by === choices.by)), list(overview, choices), homes(overview, databases)]),
 };
