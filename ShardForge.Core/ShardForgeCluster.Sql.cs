@@ -49,7 +49,10 @@ public sealed partial class ShardForgeCluster
     /// <summary>Stops the listeners before the node, so that clients are told why and their transactions end cleanly.</summary>
     private void SwitchTo(NodeRuntime storage)
     {
-        if (_node != storage)
+        storage.Sql.Ambient = _ambient;
+
+        // A scope's keys and its session must be on one engine, and a driver's pool still has sessions on the first one.
+        if (_node != storage && !_ambient.Enlists)
             _node.Sql.Successor = storage.Sql;
         try
         {

@@ -4,6 +4,7 @@ using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Node.Clients;
 using ShardForge.Replication.Protocol;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Transactions;
 
 namespace ShardForge;
@@ -42,6 +43,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         _client = node.Client;
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
+        _ambient = node.Sql.Ambient = new AmbientState(node.Sql, node.Config.Enlist);
         Listeners = new NodeListeners(node.Config, node.Sql, WaitUntilReadyAsync, environment.PrivateSocket);
     }
 
@@ -165,7 +167,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <inheritdoc/>
     public ValueTask<byte[]?> GetAsync(
         ReadOnlyMemory<byte> key, ReadOptions? options = null, CancellationToken cancellationToken = default) =>
-        _calls.IsTraced
+        AmbientReads(options) is { } enlisted ? enlisted.GetAsync(key, options, cancellationToken)
+        : _calls.IsTraced
             ? _calls.Begin(DatabaseCall.Get).End(GetInTaskAsync(key, options, cancellationToken))
             : _calls.EndGet(_calls.BeginGet(), _client.GetAsync(key, options, cancellationToken));
 
@@ -191,12 +194,14 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// </remarks>
     public ValueTask<byte[]?[]> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, ReadOptions? options = null, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.GetMany).End(_client.GetManyAsync(keys, options, cancellationToken));
+        AmbientReads(options)?.GetManyAsync(keys, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.GetMany).End(_client.GetManyAsync(keys, options, cancellationToken));
 
     /// <inheritdoc/>
     public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         KeyRange range, ScanOptions? options = null, CancellationToken cancellationToken = default) =>
-        _calls.Measure(DatabaseCall.Scan, _client.ScanAsync(range, options, cancellationToken));
+        AmbientReads(options)?.ScanAsync(range, options, cancellationToken)
+        ?? _calls.Measure(DatabaseCall.Scan, _client.ScanAsync(range, options, cancellationToken));
 
     /// <summary>Scans a range as <see cref="ScanAsync"/> does, and also tells when each value expires.</summary>
     /// <param name="range">The range of keys.</param>
@@ -207,17 +212,20 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// expire.</exception>
     public IAsyncEnumerable<ScanEntry> ScanEntriesAsync(
         KeyRange range, ScanOptions? options = null, CancellationToken cancellationToken = default) =>
-        _calls.Measure(DatabaseCall.Scan, _client.ScanEntriesAsync(range, options, cancellationToken));
+        AmbientReads(options) is not null ? throw new NotSupportedException("A transaction cannot read expiry times. Use ScanAsync.")
+        : _calls.Measure(DatabaseCall.Scan, _client.ScanEntriesAsync(range, options, cancellationToken));
 
     /// <inheritdoc/>
     public ValueTask PutAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, WriteOptions? options = null,
         CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.Put).End(_client.PutAsync(key, value, options, cancellationToken));
+        AmbientWrites()?.PutAsync(key, value, options, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.Put).End(_client.PutAsync(key, value, options, cancellationToken));
 
     /// <inheritdoc/>
     public ValueTask DeleteAsync(ReadOnlyMemory<byte> key, WriteOptions? options = null, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.Delete).End(_client.DeleteAsync(key, options, cancellationToken));
+        AmbientWrites()?.DeleteAsync(key, options, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.Delete).End(_client.DeleteAsync(key, options, cancellationToken));
 
     /// <summary>Writes a batch atomically, across shards: either all of its operations take effect or none.</summary>
     /// <param name="batch">The operations, which are copied. If a key occurs twice, the last operation wins. An empty batch does
@@ -229,7 +237,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <exception cref="ShardUnavailableException">A shard had no leader in time, or other transactions kept the keys locked until the
     /// timeout. Nothing was written. Transient: retry.</exception>
     public ValueTask WriteAsync(WriteBatch batch, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.WriteBatch).End(_client.WriteAsync(batch, cancellationToken));
+        AmbientWrites()?.WriteAsync(batch, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.WriteBatch).End(_client.WriteAsync(batch, cancellationToken));
 
     /// <summary>Atomically writes a value if the key holds the expected one (compare-and-swap, CAS).</summary>
     /// <param name="key">At most <see cref="Limits.KeyBytesMax"/> bytes. Leave it unchanged until the task ends.</param>
@@ -240,7 +249,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <exception cref="OutcomeUnknownException">The write may or may not have happened. Read the key before you try again.</exception>
     public ValueTask<bool> CompareAndSetAsync(
         ReadOnlyMemory<byte> key, byte[]? expected, byte[]? value, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.CompareAndSet).End(_client.CompareAndSetAsync(key, expected, value, options: null, cancellationToken));
+        CompareAndSetAsync(key, expected, value, options: null, cancellationToken);
 
     /// <summary>
     /// Atomically writes a value if the key holds the expected one (compare-and-swap, CAS), optionally with an expiry (TTL).
@@ -258,7 +267,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// </remarks>
     public ValueTask<bool> CompareAndSetAsync(
         ReadOnlyMemory<byte> key, byte[]? expected, byte[]? value, WriteOptions? options, CancellationToken cancellationToken) =>
-        _calls.Begin(DatabaseCall.CompareAndSet).End(_client.CompareAndSetAsync(key, expected, value, options, cancellationToken));
+        AmbientWrites()?.CompareAndSetAsync(key, expected, value, options, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.CompareAndSet).End(_client.CompareAndSetAsync(key, expected, value, options, cancellationToken));
 
     /// <summary>Atomically increments a counter. Concurrent calls for the same key queue up; they never fail with a conflict.</summary>
     /// <param name="key">A key that holds 8 bytes, a signed little-endian number, or is absent, which counts as 0.</param>
@@ -268,7 +278,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <exception cref="ShardForgeException">The key's value is not 8 bytes long. Nothing was written.</exception>
     /// <exception cref="OutcomeUnknownException">The write may or may not have happened.</exception>
     public ValueTask<long> AddAsync(ReadOnlyMemory<byte> key, long amount, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.Change).End(_client.ChangeNumberAsync(key, ValueChange.Add, amount, cancellationToken));
+        AmbientWrites()?.ChangeNumberAsync(key, ValueChange.Add, amount, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.Change).End(_client.ChangeNumberAsync(key, ValueChange.Add, amount, cancellationToken));
 
     /// <summary>
     /// Writes a number if it is smaller than the one that the key holds, or if the key is absent. Errors are those of
@@ -279,7 +290,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <param name="cancellationToken">As for <see cref="AddAsync"/>.</param>
     /// <returns>The number that the key holds now: the smaller of the two.</returns>
     public ValueTask<long> MinAsync(ReadOnlyMemory<byte> key, long number, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.Change).End(_client.ChangeNumberAsync(key, ValueChange.Min, number, cancellationToken));
+        AmbientWrites()?.ChangeNumberAsync(key, ValueChange.Min, number, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.Change).End(_client.ChangeNumberAsync(key, ValueChange.Min, number, cancellationToken));
 
     /// <summary>
     /// Writes a number if it is larger than the one that the key holds, or if the key is absent. Errors are those of
@@ -290,7 +302,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <param name="cancellationToken">As for <see cref="AddAsync"/>.</param>
     /// <returns>The number that the key holds now: the larger of the two.</returns>
     public ValueTask<long> MaxAsync(ReadOnlyMemory<byte> key, long number, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.Change).End(_client.ChangeNumberAsync(key, ValueChange.Max, number, cancellationToken));
+        AmbientWrites()?.ChangeNumberAsync(key, ValueChange.Max, number, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.Change).End(_client.ChangeNumberAsync(key, ValueChange.Max, number, cancellationToken));
 
     /// <summary>
     /// Appends bytes to a value in one atomic step. Calls for the same key wait for each other; they never fail with a conflict.
@@ -303,7 +316,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// The value would be longer than <see cref="Limits.ValueBytesMax"/>. Nothing was written.</exception>
     public ValueTask<int> AppendAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> suffix,
         CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.Change).End(_client.AppendAsync(key, suffix, cancellationToken));
+        AmbientWrites()?.AppendAsync(key, suffix, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.Change).End(_client.AppendAsync(key, suffix, cancellationToken));
 
     /// <summary>
     /// Deletes every key of a range, across shards. The range may be of any size, but a large one is not deleted atomically.
@@ -325,7 +339,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <see cref="ShardForgeConfig.HistoryWindow"/> has passed.</para>
     /// </remarks>
     public ValueTask<long> DeleteRangeAsync(KeyRange range, CancellationToken cancellationToken = default) =>
-        _calls.Begin(DatabaseCall.DeleteRange).End(_client.DeleteRangeAsync(range, cancellationToken));
+        AmbientWrites()?.DeleteRangeAsync(range, cancellationToken)
+        ?? _calls.Begin(DatabaseCall.DeleteRange).End(_client.DeleteRangeAsync(range, cancellationToken));
 
     /// <summary>Begins a transaction on a snapshot of the current state. Commit it, or dispose it to roll it back.</summary>
     /// <param name="options">The isolation level, the timeout and an optional past time to read at, or null for the defaults.</param>
@@ -336,7 +351,9 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         TransactionOptions? options = null, CancellationToken cancellationToken = default)
     {
         StoreClient client = _client;
-        return new(await client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false), client.Context);
+        LeaderTerm? term = TermOfTransaction(options);
+        ClientTransaction transaction = await client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false);
+        return term?.Fence(transaction) ?? new(transaction, client.Context);
     }
 
     /// <summary>
@@ -368,8 +385,9 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     {
         ArgumentNullException.ThrowIfNull(work);
         StoreClient client = _client;
-        return _calls.Begin(DatabaseCall.RunTransaction).End(client.RunInTransactionAsync(
-            (transaction, token) => work(new ShardForgeTransaction(transaction, client.Context), token), options, cancellationToken));
+        Func<ClientTransaction, CancellationToken, Task<T>> attempt = TermOfTransaction(options)?.Fence(work)
+            ?? ((transaction, token) => work(new ShardForgeTransaction(transaction, client.Context), token));
+        return _calls.Begin(DatabaseCall.RunTransaction).End(client.RunInTransactionAsync(attempt, options, cancellationToken));
     }
 
     Task<T> ITransactionalStore.RunInTransactionAsync<T>(

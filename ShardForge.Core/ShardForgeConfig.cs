@@ -141,6 +141,12 @@ public sealed partial record ShardForgeConfig
     public PostgresListenerOptions? Postgres { get; init; }
 
     /// <summary>
+    /// Whether the key-value API and the node's ADO.NET connections take part in the ambient transaction of a <c>TransactionScope</c>, as
+    /// Npgsql does. By default they do not, and the first write in a scope logs a warning. False turns that warning off.
+    /// </summary>
+    public bool? Enlist { get; init; }
+
+    /// <summary>
     /// The initial number of shards, 1 to 4,096, used only when the cluster is formed. Shards are split later as they grow. Default 8.
     /// </summary>
     public int ShardCount { get; init; } = 8;

@@ -21,6 +21,8 @@ internal sealed class TestLog : ILoggerFactory
     /// <summary>Returns whether any logged line contains the text.</summary>
     public bool Has(string text) => _lines.Any(line => line.Contains(text, StringComparison.Ordinal));
 
+    public List<string> With(string text) => [.. _lines.Where(line => line.Contains(text, StringComparison.Ordinal))];
+
     public void Write(string line) =>
         _lines.Enqueue(string.Create(CultureInfo.InvariantCulture, $"{Stopwatch.GetElapsedTime(_started).TotalMilliseconds,8:0} {line}"));
 

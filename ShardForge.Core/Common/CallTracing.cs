@@ -14,6 +14,7 @@ internal static class CallTracing
     public static readonly ActivitySource Source = LoadContext.DisposeOnUnload(new ActivitySource(SourceName));
 
     /// <summary>Starts a span for one shard's step of a commit, as a child of the current call's span.</summary>
-    /// <returns>The span, which the caller disposes when the step ends, or null if there is no listener.</returns>
-    public static Activity? StartStep(string name) => Source.HasListeners() ? Source.StartActivity(name) : null;
+    /// <returns>The span, which the caller disposes when the step ends, or null if there is no listener or no such call.</returns>
+    public static Activity? StartStep(string name) =>
+        Source.HasListeners() && Activity.Current is { IsStopped: false } ? Source.StartActivity(name) : null;
 }

@@ -149,6 +149,7 @@ internal static class SettingsReader
             config with { AdvertisedEndPoint = value.IsNull ? null : value.Parse(AddressSetting.Parse) },
         [nameof(ShardForgeConfig.PeerTls)] = static (config, value) =>
             config with { PeerTls = value.IsNull ? null : value.Read(Tls, new PeerTlsOptions()) },
+        [nameof(ShardForgeConfig.Enlist)] = static (config, value) => config with { Enlist = value.IsNull ? null : value.Flag() },
         [nameof(ShardForgeConfig.LocalAdministration)] = static (config, value) => config with { LocalAdministration = value.Flag() },
         [nameof(ShardForgeConfig.ShareDirectory)] = static (config, value) => config with { ShareDirectory = value.Flag() },
         [nameof(ShardForgeConfig.Postgres)] = static (config, value) =>
@@ -221,7 +222,7 @@ internal static class SettingsReader
         /// </summary>
         public bool IsNull => section.Value is null && !section.GetChildren().Any();
 
-        public bool IsSection => section.Value is null && section.GetChildren().Any();
+        public bool IsSection => string.IsNullOrEmpty(section.Value) && section.GetChildren().Any();
 
         public Setting Child(string key) => new(section.GetSection(key));
 
@@ -268,7 +269,8 @@ internal static class SettingsReader
                 "is empty. Omit the setting if the list has no entries.");
         }
 
-        public IEnumerable<Setting> Children() => section.Value is null ? section.GetChildren().Select(static child => new Setting(child))
+        // WebApplicationFactory passes settings as arguments, which gives each section above them an empty value.
+        public IEnumerable<Setting> Children() => IsNull || IsSection ? section.GetChildren().Select(static child => new Setting(child))
             : throw Refused($"is '{section.Value}', but must be a section.");
 
         /// <summary>Applies each child key to the settings, using its setter in the table.</summary>

@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Diagnostics.CodeAnalysis;
 using System.Diagnostics.Metrics;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -41,7 +42,7 @@ public static class ShardForgeServiceCollectionExtensions
     /// </summary>
     /// <param name="services">The application's services.</param>
     /// <param name="configuration">The section with the settings, or the root configuration, in which case the section <c>ShardForge</c> is
-    /// read. It is read during this call.</param>
+    /// read. It is checked during this call, and read again when the node opens, so that a test host can still change it.</param>
     /// <param name="options">The hosting options, or null for the defaults.</param>
     /// <returns><paramref name="services"/>.</returns>
     /// <exception cref="ConfigurationException">There is no such section, a key is unknown (the message has the nearest name), or a value
@@ -53,8 +54,11 @@ public static class ShardForgeServiceCollectionExtensions
     /// </code>
     /// </example>
     public static IServiceCollection AddShardForge(
-        this IServiceCollection services, IConfiguration configuration, ShardForgeHostingOptions? options = null) =>
-        services.AddShardForge(configuration.GetShardForgeConfig(), options);
+        this IServiceCollection services, IConfiguration configuration, ShardForgeHostingOptions? options = null)
+    {
+        _ = configuration.GetShardForgeConfig();
+        return services.AddShardForge(_ => configuration.GetShardForgeConfig(), options);
+    }
 
     /// <inheritdoc cref="AddShardForge(IServiceCollection, ShardForgeConfig, ShardForgeHostingOptions?)"/>
     /// <param name="services">The application's services.</param>
@@ -81,6 +85,28 @@ public static class ShardForgeServiceCollectionExtensions
         services.AddSingleton<IHostedService>(provider =>
             new NodeHostedService(provider, options ?? new ShardForgeHostingOptions()));
         return services;
+    }
+
+    /// <summary>
+    /// Adds a hosted service that runs on exactly one copy of the application, and moves to another if that copy stops or fails. Once it is
+    /// deposed it cannot commit; see <see cref="ShardForgeCluster.RunAsLeaderAsync"/>.
+    /// </summary>
+    /// <typeparam name="TService">The service. Each term gets a new instance, in a service scope of its own.</typeparam>
+    /// <param name="services">The application's services.</param>
+    /// <param name="name">The name under which the copies elect a leader. The default is the type's name with its namespace, so give
+    /// the old one if you rename the type.</param>
+    /// <returns><paramref name="services"/>.</returns>
+    /// <example><code>builder.Services.AddShardForgeLeaderService&lt;InvoiceSender&gt;();</code></example>
+    public static IServiceCollection AddShardForgeLeaderService<
+        [DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicConstructors)] TService>(
+        this IServiceCollection services, string? name = null)
+        where TService : class, IHostedService
+    {
+        ArgumentNullException.ThrowIfNull(services);
+        name ??= typeof(TService).ToString();
+        ArgumentException.ThrowIfNullOrEmpty(name);
+        return services.AddSingleton<IHostedService>(provider =>
+            new LeaderHostedService(provider, name, static scoped => ActivatorUtilities.CreateInstance<TService>(scoped)));
     }
 
     private static ShardForgeConfig WithDefaults(ShardForgeConfig config, IServiceProvider provider) =>

@@ -39,6 +39,15 @@ public sealed class DeadlockException : ShardForgeException
     public DeadlockException(string message, Exception? innerException = null) : base(message, isTransient: true, innerException) { }
 }
 
+/// <summary>The work of an elected leader tried to commit after it was deposed. Nothing was written; not transient.</summary>
+public sealed class LeadershipLostException : ShardForgeException
+{
+    /// <summary>Creates the exception.</summary>
+    /// <param name="message">The name under which the node has led.</param>
+    /// <param name="innerException">The exception that caused this one, if any.</param>
+    public LeadershipLostException(string message, Exception? innerException = null) : base(message, isTransient: false, innerException) { }
+}
+
 /// <summary>No leader of the shard could be reached in time. Nothing was written; transient.</summary>
 public sealed class ShardUnavailableException : ShardForgeException
 {

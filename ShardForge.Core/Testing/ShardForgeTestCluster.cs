@@ -357,6 +357,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             TimeProvider = _options.TimeProviderOf?.Invoke(index) ?? _options.TimeProvider,
             Limits = _options.Limits,
             Postgres = _options.Postgres,
+            Enlist = _options.Enlist,
             BackupStores = _options.BackupStores,
             ColdStorage = _options.ColdStorage,
         });

@@ -95,6 +95,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>The PostgreSQL listener of every node, on a real socket; use port 0. With null, the default, there is none.</summary>
     public Sql.PostgresListenerOptions? Postgres { get; init; }
 
+    /// <inheritdoc cref="ShardForgeConfig.Enlist"/>
+    public bool? Enlist { get; init; }
+
     /// <summary>Upper bounds of keys, values, transactions and queues.</summary>
     public Limits Limits { get; init; } = Limits.Default;
 

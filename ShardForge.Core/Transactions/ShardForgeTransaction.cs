@@ -218,7 +218,24 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
     /// <exception cref="OutcomeUnknownException">The connection or the leader was lost on the way: the commit may or may not have
     /// happened.</exception>
     public ValueTask CommitAsync(CancellationToken cancellationToken = default) =>
-        _context.Instruments.Calls.Begin(DatabaseCall.Commit).End(_transaction.CommitAsync(cancellationToken));
+        _context.Instruments.Calls.Begin(DatabaseCall.Commit)
+            .End(BeforeCommit is null ? _transaction.CommitAsync(cancellationToken) : CheckAndCommitAsync(cancellationToken));
+
+    /// <summary>A check that may refuse the commit, or add keys for it to validate.</summary>
+    internal Func<ClientTransaction, CancellationToken, ValueTask>? BeforeCommit { get; init; }
+
+    private async ValueTask CheckAndCommitAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            await BeforeCommit!(_transaction, cancellationToken).ConfigureAwait(false);
+            await _transaction.CommitAsync(cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            _transaction.Rollback();
+        }
+    }
 
     /// <summary>Rolls the transaction back. Does nothing if it has already ended.</summary>
     public ValueTask RollbackAsync(CancellationToken cancellationToken = default)

@@ -214,16 +214,16 @@ internal sealed class StoreClient
     /// </summary>
     public IAsyncEnumerable<ChangeSet> WatchAsync(
         PlacedRange range, FeedPosition from, WatchOptions options, CancellationToken cancellationToken) =>
-        WatchAsync(range, from, options, mayOmit: false, cancellationToken);
+        WatchAsync([range], from, options, mayOmit: false, cancellationToken);
 
     /// <summary>Whether a commit's changes of tables were cut short (R92). <see cref="ExportAsync"/> can read them, in key order.</summary>
     public static bool IsOmitted(ChangeSet set) => set.Changes is [.., var last] && last.Key.AsSpan().SequenceEqual(ChangePage.OmittedKey);
 
     /// <summary>
-    /// Streams the changes of a range. With <paramref name="mayOmit"/>, the caller must look for <see cref="IsOmitted"/>.
+    /// Streams the changes of disjoint ranges. With <paramref name="mayOmit"/>, the caller must look for <see cref="IsOmitted"/>.
     /// </summary>
     public async IAsyncEnumerable<ChangeSet> WatchAsync(
-        PlacedRange range, FeedPosition from, WatchOptions options, bool mayOmit,
+        PlacedRange[] ranges, FeedPosition from, WatchOptions options, bool mayOmit,
             [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         Check(cancellationToken);
@@ -238,7 +238,7 @@ internal sealed class StoreClient
             ProgressInterval = options.ProgressInterval,
             MayOmit = () => mayOmit && _context.Features.AreKnown(FeatureLevels.Locks),
             PageBytesMax = _context.Limits.ScanPageBytesMax,
-        }, range);
+        }, ranges);
         using OpenFeeds.Reader reader = _context.Feeds.Open();
         await foreach (ChangeSet changes in feed.RunAsync(from, cancellationToken).ConfigureAwait(false))
         {

@@ -314,7 +314,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     {
         bool hasRows = NamespaceKey.IsReserved(range.Start.Span);
         await foreach (ChangeSet set in _client.WatchAsync(
-            (PlacedRange)range, new FeedPosition(start), WatchOptions.Default, mayOmit: hasRows, cancellationToken).ConfigureAwait(false))
+            [range], new FeedPosition(start), WatchOptions.Default, mayOmit: hasRows, cancellationToken).ConfigureAwait(false))
         {
             if (hasRows && StoreClient.IsOmitted(set))
             {

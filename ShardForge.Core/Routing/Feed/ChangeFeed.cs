@@ -6,7 +6,7 @@ using ShardForge.Replication.Protocol;
 namespace ShardForge.Routing.Feed;
 
 /// <summary>
-/// The client side of the change feed (change data capture, CDC): merges a range's changes from all shards in commit order.
+/// The client side of the change feed (change data capture, CDC): merges the changes of ranges from all shards in commit order.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -24,7 +24,7 @@ namespace ShardForge.Routing.Feed;
 /// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Reliability", "CA2025",
     Justification = "All fetches are awaited before their deadline goes.")]
-internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, PlacedRange range)
+internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, params PlacedRange[] ranges)
 {
     private static readonly TimeSpan s_waitMax = TimeSpan.FromMilliseconds(500), s_retryPause = TimeSpan.FromMilliseconds(50),
         s_followPause = TimeSpan.FromSeconds(4);
@@ -37,8 +37,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
 
     private readonly Router _router = router;
     private readonly ChangeFeedSettings _settings = settings;
-    private readonly PlacedRange _range = range;
-    private readonly OperationId _id = settings.NextId();
+    private readonly (PlacedRange Range, OperationId Id)[] _watches = Array.ConvertAll(ranges, range => (range, settings.NextId()));
     private List<FeedCursor> _cursors = [];
     private TaskCompletionSource _news = NewSignal();
     private Timestamp _position, _told;     // _told is the position last given to the consumer, or the start
@@ -117,14 +116,14 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
     {
         using Deadline deadline = _settings.StartDeadline(cancellationToken);
         ShardMap map = await GetMapAsync(deadline).ConfigureAwait(false);
-        FeedCursor whole = new(_range.SlotsBy(map.PartitionRule), default);
-        List<FeedCursor> opening = _range.Keys.IsEmpty ? [] : [.. whole.SplitBy(map)];
+        List<FeedCursor> opening = [.. _watches.Where(static each => !each.Range.Keys.IsEmpty)
+            .SelectMany(each => new FeedCursor(each.Id, each.Range.Keys, each.Range.SlotsBy(map.PartitionRule), default).SplitBy(map))];
         if (from.IsNow || from.IsBeginning)
         {
             // The leaders buffer changes from now on, so their buffers cover any timestamp that is taken afterwards.
             Timestamp limit = default;
             foreach (ShardResponse opened in await Task.WhenAll(
-                    opening.ConvertAll(cursor => TellAsync(WatchStep.Open, cursor.Slots, deadline))).ConfigureAwait(false))
+                    opening.ConvertAll(cursor => TellAsync(WatchStep.Open, cursor, deadline))).ConfigureAwait(false))
                 limit = Timestamp.Later(limit, opened.Timestamp);
             _position = from.IsBeginning ? limit : await _settings.TakeTimestamp(deadline).ConfigureAwait(false);
         }
@@ -137,7 +136,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         }
 
         _told = _position;
-        _cursors = opening.ConvertAll(cursor => new FeedCursor(cursor.Slots, _position));
+        _cursors = opening.ConvertAll(cursor => new FeedCursor(cursor.Watch, cursor.Keys, cursor.Slots, _position));
     }
 
     private async ValueTask<ShardMap> GetMapAsync(Deadline deadline)
@@ -153,9 +152,9 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
         }
     }
 
-    private Task<ShardResponse> TellAsync(WatchStep step, SlotRange slots, Deadline deadline)
+    private Task<ShardResponse> TellAsync(WatchStep step, FeedCursor cursor, Deadline deadline)
     {
-        WatchRequest request = new() { Step = step, Watch = _id, Slots = slots };
+        WatchRequest request = new() { Step = step, Watch = cursor.Watch, Slots = cursor.Slots };
         return _router.ReadAsync(request, static (request, map) => map.Find(new Slot(request.Slots.First)), deadline).AsTask();
     }
 
@@ -201,8 +200,8 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
     {
         ChangesRequest request = new()
         {
-            Watch = _id,
-            Range = _range.Keys,
+            Watch = cursor.Watch,
+            Range = cursor.Keys,
             Slots = cursor.Slots,
             After = cursor.Resolved,
             UpTo = upTo,
@@ -317,8 +316,8 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
                 WatchRequest request = new()
                 {
                     Step = WatchStep.Wait,
-                    Watch = _id,
-                    Range = _range.Keys,
+                    Watch = cursor.Watch,
+                    Range = cursor.Keys,
                     Slots = cursor.Slots,
                     After = cursor.Resolved,
                     Milliseconds = (int)wait.TotalMilliseconds,
@@ -342,16 +341,16 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
     private Task FollowAsync(FeedCursor cursor, CancellationToken ending)
     {
         cursor.FollowedAt = _settings.TimeProvider.GetTimestamp();
-        return TellReplicasAsync(WatchStep.Follow, cursor.Slots, ending);
+        return TellReplicasAsync(WatchStep.Follow, cursor, ending);
     }
 
-    private async Task TellReplicasAsync(WatchStep step, SlotRange slots, CancellationToken ending)
+    private async Task TellReplicasAsync(WatchStep step, FeedCursor cursor, CancellationToken ending)
     {
         if (_router.Maps.Current is not { } map)
             return;
         using Deadline deadline = _settings.StartDeadline(ending);
-        WatchRequest request = new() { Step = step, Watch = _id, Slots = slots };
-        await _router.TellReplicasAsync(request, map.Find(new Slot(slots.First)), deadline).ConfigureAwait(false);
+        WatchRequest request = new() { Step = step, Watch = cursor.Watch, Slots = cursor.Slots };
+        await _router.TellReplicasAsync(request, map.Find(new Slot(cursor.Slots.First)), deadline).ConfigureAwait(false);
     }
 
     // Resolves the locks that hold the feed back if their transactions are abandoned (R17). Live transactions are left alone.
@@ -378,7 +377,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, Pla
 
     // Lets the replicas free their buffers now. If the message is lost, the watch times out there a little later.
     private Task EndAsync(List<FeedCursor> cursors) =>
-        Task.WhenAll(cursors.ConvertAll(cursor => TellReplicasAsync(WatchStep.End, cursor.Slots, CancellationToken.None)));
+        Task.WhenAll(cursors.ConvertAll(cursor => TellReplicasAsync(WatchStep.End, cursor, CancellationToken.None)));
 
     private static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 }

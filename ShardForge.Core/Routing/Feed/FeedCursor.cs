@@ -6,10 +6,15 @@ namespace ShardForge.Routing.Feed;
 /// <summary>
 /// A change feed's position in one range of slots: its resolved timestamp, and one page of fetched but undelivered changes.
 /// </summary>
-internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
+internal sealed class FeedCursor(OperationId watch, KeyRange keys, SlotRange slots, Timestamp resolved)
 {
     private List<ChangeEvent> _page = [];
     private int _at;
+
+    /// <summary>The id under which the shards know the watch of <see cref="Keys"/>.</summary>
+    public OperationId Watch => watch;
+
+    public KeyRange Keys => keys;
 
     public SlotRange Slots => slots;
 
@@ -70,7 +75,7 @@ internal sealed class FeedCursor(SlotRange slots, Timestamp resolved)
             if (shard.Slots.Last < slots.First || shard.Slots.First > slots.Last)
                 continue;
             SlotRange common = new(Math.Max(shard.Slots.First, slots.First), Math.Min(shard.Slots.Last, slots.Last));
-            FeedCursor part = new(common, Resolved) { Waiting = Waiting, Following = Following };
+            FeedCursor part = new(watch, keys, common, Resolved) { Waiting = Waiting, Following = Following };
             if (isFirst)
                 (part._page, part._at) = (_page, _at);
             isFirst = false;

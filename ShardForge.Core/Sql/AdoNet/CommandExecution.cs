@@ -3,6 +3,7 @@ using System.Runtime.ExceptionServices;
 using ShardForge.Common;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -23,6 +24,7 @@ internal sealed class CommandExecution : IDisposable
     private readonly ScriptRun[] _scripts;
     private readonly SqlSession _session;
     private readonly ShardForgeBatchCommand[]? _batch;
+    private SharedTransaction? _shared;
     private int _current, _describedCount;
     private bool _isCancelledByCaller;
 
@@ -35,6 +37,7 @@ internal sealed class CommandExecution : IDisposable
         ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
     {
         _batch = batch;
+        _shared = connection.BeginCommand();
         SqlSession session = _session = connection.Session;
         session.Activity.Command = _cancel;
         _scripts = new ScriptRun[commands.Length];
@@ -57,6 +60,7 @@ internal sealed class CommandExecution : IDisposable
         {
             _caller.Dispose();
             _clock.Stop();
+            _shared?.Leave();
             if (error is OperationCanceledException or OutOfMemoryException or SqlException)
                 throw End(error)!;
             throw;
@@ -192,5 +196,6 @@ internal sealed class CommandExecution : IDisposable
             script.Dispose();
         _caller.Dispose();
         _clock.Stop();
+        Interlocked.Exchange(ref _shared, null)?.Leave();
     }
 }

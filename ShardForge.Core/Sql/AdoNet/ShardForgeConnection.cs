@@ -6,6 +6,7 @@ using ShardForge.Sql.AdoNet;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -95,7 +96,7 @@ public sealed partial class ShardForgeConnection : DbConnection
     {
         cancellationToken.ThrowIfCancellationRequested();
         if (!TryOpenNow())
-            Begin(await _source.OpenSessionAsync(cancellationToken).ConfigureAwait(false));
+            Begin(FindScope(), await _source.OpenSessionAsync(cancellationToken).ConfigureAwait(false));
     }
 
     /// <returns>False if the connection is still closed, because the catalog has to be read first.</returns>
@@ -104,21 +105,27 @@ public sealed partial class ShardForgeConnection : DbConnection
         if (State == ConnectionState.Open)
             throw new InvalidOperationException("The connection is open already.");
         _source = _source.Successor ?? _source;
+        ScopeEnlistment? scope = FindScope();
         if (_source.TryOpenSessionNow() is not { } session)
             return false;
-        Begin(session);
+        Begin(scope, session);
         return true;
     }
 
-    private void Begin(SqlSession session)
+    private ScopeEnlistment? FindScope() => _source.Engine.Ambient.FindScope();
+
+    private void Begin(ScopeEnlistment? scope, SqlSession session)
     {
         Close();
-        _session = session;
+        if (scope is null)
+            _session = session;
+        else
+            Enlist(scope, session, isUnused: true);
         ConnectNotices();
         OnStateChange(s_opened);
     }
 
-    /// <summary>Closes the connection and ends its session. An open transaction is rolled back.</summary>
+    /// <summary>Closes the connection and ends its session. An open transaction is rolled back, unless it is an ambient one.</summary>
     public override void Close()
     {
         if (_session is null)
@@ -126,8 +133,9 @@ public sealed partial class ShardForgeConnection : DbConnection
         Reader?.Abandon();
         Reader = null;
         Clock.Dispose();
-        _session?.Dispose();
-        _session = null;
+        if (_scope?.RemoveConnection() != false)
+            _session?.Dispose();
+        (_session, _scope) = (null, null);
         OnStateChange(s_closed);
     }
 
@@ -141,10 +149,12 @@ public sealed partial class ShardForgeConnection : DbConnection
     public override async Task ChangeDatabaseAsync(string databaseName, CancellationToken cancellationToken = default)
     {
         _ = Session;
+        LeaveEndedScope();
+        ScopeEnlistment? scope = _scope ?? FindScope();
         ShardForgeDataSource source = _source.ForDatabase(databaseName);
         SqlSession session = await source.OpenSessionAsync(cancellationToken).ConfigureAwait(false);
         _source = source;
-        Begin(session);
+        Begin(scope, session);
     }
 
     /// <summary>
@@ -165,7 +175,8 @@ public sealed partial class ShardForgeConnection : DbConnection
         System.Data.IsolationLevel isolationLevel, CancellationToken cancellationToken = default)
     {
         cancellationToken.ThrowIfCancellationRequested();
-        if (Session.Transaction.Status != TransactionStatus.Idle)
+        LeaveEndedScope();
+        if (IsEnlisted || Session.Transaction.Status != TransactionStatus.Idle)
             throw new InvalidOperationException("A transaction is open already.");
         SqlIsolationLevel? level = isolationLevel switch
         {
@@ -176,6 +187,7 @@ public sealed partial class ShardForgeConnection : DbConnection
             System.Data.IsolationLevel.Serializable => SqlIsolationLevel.Serializable,
             _ => throw new NotSupportedException($"There is no isolation level {isolationLevel}."),
         };
+        Session.NoteTerm(Session.Engine.Ambient.Term);
         Session.Transaction.Begin(new TransactionModes(0, level, IsReadOnly: null, IsDeferrable: null), isImplicit: false);
         try
         {

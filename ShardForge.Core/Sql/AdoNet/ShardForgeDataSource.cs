@@ -14,7 +14,7 @@ namespace ShardForge.Sql;
 /// await using ShardForgeCommand command = cluster.Sql.CreateCommand("select count(*) from users");
 /// long count = (long)(await command.ExecuteScalarAsync())!;
 /// </code></example>
-public sealed class ShardForgeDataSource : DbDataSource
+public sealed partial class ShardForgeDataSource : DbDataSource
 {
     private readonly SqlEngine _engine;
 

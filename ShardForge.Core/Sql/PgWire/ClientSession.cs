@@ -27,6 +27,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private readonly SimpleQuery _simple = new(session, channel.Writer, connection.Running);
     private readonly ExtendedQuery _extended = new(session, channel, connection.Running);
     private readonly SettingReports _reports = new(session.Settings);
+    private readonly BatchContext _batch = new(session, context.Callers);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
@@ -47,6 +48,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     public async Task RunAsync()
     {
         Greet();
+        _batch.Open();
         try
         {
             while (true)
@@ -71,6 +73,8 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 // CopyData, CopyDone and CopyFail are leftovers of a failed COPY. After an error, all messages up to Sync are skipped.
                 if (type is 'd' or 'c' or 'f' || (_skipsToSync && type != 'S'))
                     continue;
+                if (_hasEndedBatch)
+                    await _batch.BeginAsync().ConfigureAwait(false);
                 _hasEndedBatch = _skipsToSync = false;
                 try
                 {
@@ -87,10 +91,12 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                     await _extended.ClosePortalsAsync().ConfigureAwait(false);
                 await session.Locks.Released.ConfigureAwait(false);
                 WriteReady();
+                _batch.End();
             }
         }
         finally
         {
+            await _batch.CloseAsync().ConfigureAwait(false);
             await _extended.ClosePortalsAsync().ConfigureAwait(false);
         }
     }

@@ -17,11 +17,14 @@ internal sealed partial class ListenerContext(
     /// <summary>How long a login waits for the cluster to become ready. A single node is ready sooner than the default.</summary>
     public TimeSpan ReadyLimit { get; init; } = TimeSpan.FromSeconds(1);
 
+    /// <summary>Null unless this is the private listener.</summary>
+    public NpgsqlCallers? Callers { get; init; }
+
     public SqlEngine Engine { get; } = engine;
 
     /// <summary>The context for new connections, which is another one once the engine has a successor.</summary>
-    public ListenerContext Current =>
-        Engine.Successor is { } next ? field ??= new(Options, next, waitUntilReady, logger) { ReadyLimit = ReadyLimit } : this;
+    public ListenerContext Current => Engine.Successor is { } next
+        ? field ??= new(Options, next, waitUntilReady, logger) { ReadyLimit = ReadyLimit, Callers = Callers } : this;
 
     public TimeProvider TimeProvider { get; } = engine.Client.Context.TimeProvider;
 

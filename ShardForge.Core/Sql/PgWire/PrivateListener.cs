@@ -37,6 +37,8 @@ internal sealed class PrivateListener(
     /// <summary>The address that a test cluster has chosen, which stays the same over a restart.</summary>
     public (PrivateSocketDirectory Directory, int Port)? Given { get; init; }
 
+    public NpgsqlCallers Callers { get; } = new(engine);
+
     public static string ConnectionStringOf(string host, int port, string database)
     {
         StringBuilder text = new();
@@ -65,7 +67,11 @@ internal sealed class PrivateListener(
                 SuperuserReservedConnections = limits.SuperuserReservedConnections,
                 StopTimeout = limits.StopTimeout,
             };
-            ListenerContext context = new(options, engine, waitUntilReady, logger) { ReadyLimit = TimeSpan.FromSeconds(ReadySeconds) };
+            ListenerContext context = new(options, engine, waitUntilReady, logger)
+            {
+                ReadyLimit = TimeSpan.FromSeconds(ReadySeconds),
+                Callers = Callers,
+            };
             if (Given is var (directory, port))
                 return Listen(context, directory.GetOrCreate(), port);
             for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common;
@@ -88,6 +94,8 @@ internal sealed class PrivateListener(
 
     private string Listen(ListenerContext context, string directory, int port)
     {
+        Callers.Host = directory;
+
         // The connections must not inherit the ambient state of the request that happened to ask first.
         using (ExecutionContext.SuppressFlow())
             _listener = PostgresListener.Start(context, PrivateSocketDirectory.PathOf(directory, port));
@@ -101,6 +109,7 @@ internal sealed class PrivateListener(
             _isStopped = true;
         if (_listener is not null)
             await _listener.StopAsync(isKill).ConfigureAwait(false);
+        Callers.Dispose();
         _own?.Dispose();
         PrivateSocketDirectory.TryDelete(Interlocked.Exchange(ref _inHome, null), recursive: false);
     }

@@ -40,6 +40,7 @@ internal static class ErrorTranslation
                 + "where the same transaction has created or truncated the table.",
         },
         LimitExceededException => new SqlException(SqlState.LimitExceeded, error.Message, innerException: error),
+        LeadershipLostException => new SqlException(SqlState.ReadOnlyTransaction, error.Message, innerException: error),
         CorruptionException => new SqlException(SqlState.DataCorrupted, error.Message, innerException: error),
         FeatureNotReadyException => new SqlException(SqlState.FeatureNotSupported, error.Message, innerException: error),
         ShardForgeException => new SqlException(SqlState.InternalError, error.Message, innerException: error),

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types.Times;
@@ -35,6 +36,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             value?.Transaction.Registration.Owner = session.Refresh;
         }
     }
+
+    /// <summary>Set while other threads may use the transaction.</summary>
+    public SharedTransaction? Shared { get; set; }
 
     /// <summary>Whether the transaction has read or written anything, after which its isolation level cannot change.</summary>
     public bool IsUsed { get; set; }
@@ -156,6 +160,10 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         Store = new TransactionStore(transaction, session, lockClock) { Level = Level, HasTakenNoTimestamp = true };
     }
 
+    /// <summary>Makes the open transaction, which must be unused, continue one that the key-value API has begun.</summary>
+    public void Adopt(ClientTransaction begun, long lockClock) =>
+        (Store, IsUsed) = (new TransactionStore(begun, session, lockClock) { Level = Level }, true);
+
     /// <summary>Turns the open transaction, which must be unused, into an AS OF SYSTEM TIME transaction.</summary>
     public void ReadPast(ClientTransaction past)
     {
@@ -251,6 +259,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         {
             if (!isGood)
                 return false;
+            if (Shared is { RefusesCommit: true })
+                throw new SqlException(SqlState.InvalidTransactionTermination, "only its TransactionScope can commit this transaction");
             if (store is not null)
             {
                 // A cancellation error promises that nothing was written, so a commit that has begun is not cancelled.
@@ -281,6 +291,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     {
         using TransactionRefresh.Call call = session.Refresh.Enter();
         session.Sequences.DropAhead();
+        Shared?.NoteEnded();
+        Shared = null;
         _restoreSession?.Invoke();
         _restoreSession = null;
         IsUsed = IsReadOnly = IsDeferrable = ReadsPast = false;

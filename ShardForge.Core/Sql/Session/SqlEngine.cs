@@ -5,6 +5,7 @@ using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Notifications;
@@ -57,6 +58,9 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public NotificationFeed Notifications { get; } = new(client);
 
     public ClusterClients Clients { get; } = new(client, peers);
+
+    /// <summary>Set once, before the first call of the application.</summary>
+    public AmbientState Ambient { get => field ??= new(this, enlist: false); set; }
 
     public LoginRoles Roles => new(this);
 

@@ -11,6 +11,7 @@ using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Session.Cursors;
@@ -52,6 +53,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
     private InProcessActivity? _activity;
+    private LeaderTerm? _term;
 
     /// <summary>The options of the transaction in which an autocommit query reads.</summary>
     public static TransactionOptions Reading { get; } = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
@@ -66,6 +68,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     /// <summary>What other sessions see of this one if it has no <see cref="Client"/>.</summary>
     public InProcessActivity Activity => _activity ??= new InProcessActivity(ProcessId, Engine.Database, DatabaseName);
+
+    /// <summary>Whether statements get no span, because a driver in this process sends them for itself.</summary>
+    public bool IsUntraced { get; set; }
 
     public UsageTally Tally => field ??= new UsageTally(Engine.Monitor.Usage);
 
@@ -130,6 +135,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
                 await release.WaitAsync(s_releaseWaitMax).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
+
+    /// <summary>Notes the term in which the next statement's caller leads, if any. It then fences the whole transaction (R142).</summary>
+    public void NoteTerm(LeaderTerm? term) => _term = _term is null || Transaction.Status == TransactionStatus.Idle ? term : _term;
 
     /// <summary>Releases the table locks of a transaction that has committed or rolled back.</summary>
     public void NoteEnded(ClientTransaction transaction, Task idReleased)
@@ -498,6 +506,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         if (store.Transaction.Writes.Count > 0)
             await new CommitChecks(store).PrepareAsync(cancellationToken).ConfigureAwait(false);
         await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
+        if ((_term ?? Transaction.Shared?.Term) is { } term)
+            await term.FenceAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
         if (store.FullId is { } id)
             await id.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
     }

@@ -11,7 +11,7 @@ internal sealed class ChangedRows(StoreClient client, Table table, Timestamp fro
 
     // The feed reports progress after every round, so that a read never has to wait for a new change.
     private readonly IAsyncEnumerator<ChangeSet> _feed = client
-        .WatchAsync(RowSnapshot.RowsOf(table), new FeedPosition(from), new WatchOptions { ProgressInterval = TimeSpan.Zero },
+        .WatchAsync([RowSnapshot.RowsOf(table)], new FeedPosition(from), new WatchOptions { ProgressInterval = TimeSpan.Zero },
             mayOmit: true, CancellationToken.None)
         .GetAsyncEnumerator(CancellationToken.None);
 

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Data.Common;
 using System.Text.Json;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -70,6 +71,19 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
             return;
         session.IsListed = false;
         Interlocked.Decrement(ref _inProcessCount);
+    }
+
+    /// <summary>Returns the session of a driver's transaction, or null if the driver is not connected to this node.</summary>
+    public async Task<SqlSession?> FindSessionAsync(DbTransaction transaction, CancellationToken cancellationToken)
+    {
+        if (transaction.Connection?.CreateCommand() is not { } command)
+            return null;
+        await using (command.ConfigureAwait(false))
+        {
+            (command.CommandText, command.Transaction) = ("select pg_catalog.pg_backend_pid()", transaction);
+            object? processId = await command.ExecuteScalarAsync(cancellationToken).ConfigureAwait(false);
+            return _local.Keys.FirstOrDefault(client => client.ProcessId.Equals(processId))?.Session;
+        }
     }
 
     /// <summary>Runs a request on this node.</summary>

@@ -22,6 +22,8 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
     private long _queryAt;
     private long _stateAt = Now(session);
 
+    public SqlSession Session => session;
+
     public int ProcessId => session.ProcessId;
 
     public IPEndPoint? ServerAddress { get; init; }

@@ -32,7 +32,7 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
     {
         (_session, _shape, _parameters, _begun) = (session, shape, parameters, begun);
         (_user, _logMinDuration) = (session.Settings.Identity.CurrentUser, LogMinDurationOf(session));
-        if (!Meter.IsTraced)
+        if (!Meter.IsTraced || session.IsUntraced)
             return;
         _span = Meter.StartStatement(shape.Summary, shape.Operation, shape.NormalizedText, isOfRemoteClient: session.Client is not null,
             age: Time.GetElapsedTime(begun));

@@ -1,0 +1,151 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Transactions;
+using ShardForge.Transactions.Staging;
+
+namespace ShardForge.Sql.AdoNet.Feed;
+
+/// <summary>Turns the change feed of a table's keys into changes of rows (R140).</summary>
+/// <remarks>
+/// One feed watches the rows and the catalog's version row, so DDL arrives in commit order with the writes. A commit at 70 is decoded with
+/// the catalog at 70, and its old rows are read at 69. If it gives the table other storage, a new feed continues from 70 on that storage.
+/// What an online rewrite has copied there has earlier timestamps, and the sweep of the old storage has later ones, so neither is seen.
+/// </remarks>
+internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPosition from, WatchOptions options) : IAsyncDisposable
+{
+    private const int RowsAtOnce = 256;
+
+    private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(200);
+    private static readonly PlacedRange s_version = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.Version.Id);
+
+    private FeedPosition _position = from;
+    private WatchedTable? _table;
+    private WatchedPart[] _parts = [];
+    private IAsyncEnumerator<ChangeSet>? _keys;
+
+    private StoreClient Client => _table!.Client;
+
+    private bool HasPosition => !_position.IsNow && !_position.IsBeginning;
+
+    public static async IAsyncEnumerable<TableChangeSet> RunAsync(ShardForgeDataSource source, string name, FeedPosition from,
+        WatchOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        TableFeed feed = new(source, name, from, options);
+        await using (feed.ConfigureAwait(false))
+        {
+            while (true)
+                yield return await feed.NextAsync(cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    public static async IAsyncEnumerable<TableRow> ReadAsync(
+        ShardForgeDataSource source, string name, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        WatchedTable table = await WatchedTable.OpenAsync(source, name, cancellationToken).ConfigureAwait(false);
+        Timestamp at = position.IsNow ? table.OpenedAt : position.Timestamp;
+        using IDisposable history = table.Client.Context.Snapshots.Open(table.OpenedAt, at);
+        foreach (WatchedPart part in await table.GetPartsAsync(at, cancellationToken).ConfigureAwait(false))
+        {
+            await foreach ((byte[] key, byte[] value) in table.Client
+                .ScanAsync(part.Rows, new ScanOptions { AtTimestamp = at }, cancellationToken).ConfigureAwait(false))
+            {
+                yield return part.Decode(key, value);
+            }
+        }
+    }
+
+    public ValueTask DisposeAsync() => CloseAsync();
+
+    private ValueTask CloseAsync() => Interlocked.Exchange(ref _keys, null)?.DisposeAsync() ?? default;
+
+    private async Task<TableChangeSet> NextAsync(CancellationToken cancellationToken)
+    {
+        while (true)
+        {
+            try
+            {
+                _keys ??= await OpenAsync(cancellationToken).ConfigureAwait(false);
+                Invariant.Require(await _keys.MoveNextAsync().ConfigureAwait(false));
+                return await TranslateAsync(_keys.Current, cancellationToken).ConfigureAwait(false);
+            }
+            catch (Exception error) when (
+                error is ShardForgeException { IsTransient: true } or ShardForgeSqlException { IsTransient: true })
+            {
+                await CloseAsync().ConfigureAwait(false);
+                await Task.Delay(s_retryPause, cancellationToken).ConfigureAwait(false);
+            }
+        }
+    }
+
+    private async Task<IAsyncEnumerator<ChangeSet>> OpenAsync(CancellationToken cancellationToken)
+    {
+        _table ??= await WatchedTable.OpenAsync(source, name, cancellationToken).ConfigureAwait(false);
+        _parts = await _table.GetPartsAsync(HasPosition ? _position.Timestamp : _table.OpenedAt, cancellationToken).ConfigureAwait(false);
+        return Client.WatchAsync([s_version, .. _parts.Select(static part => part.Rows)], _position, options, mayOmit: true,
+            cancellationToken).GetAsyncEnumerator(cancellationToken);
+    }
+
+    private async Task<TableChangeSet> TranslateAsync(ChangeSet set, CancellationToken cancellationToken)
+    {
+        Timestamp at = set.Position.Timestamp;
+        WatchedPart[] parts = _parts, gone = [], added = [];
+        if (!HasPosition || set.Changes.Any(static change => s_version.Contains(change.Key)))
+        {
+            parts = await _table!.GetPartsAsync(at, cancellationToken).ConfigureAwait(false);
+            (gone, added) = (Except(_parts, parts), Except(parts, _parts));
+        }
+
+        List<TableRowChange>? changes = set.IsProgress ? []
+            : await HaveRowsAsync(gone, at.Previous, cancellationToken).ConfigureAwait(false)
+                || await HaveRowsAsync(added, at, cancellationToken).ConfigureAwait(false) ? null
+            : await DecodeAsync(set, Except(parts, added), cancellationToken).ConfigureAwait(false);
+        (_position, _parts) = (set.Position, parts);
+        if (gone.Length + added.Length > 0)
+            await CloseAsync().ConfigureAwait(false);
+        return new TableChangeSet(set.Position, changes);
+
+        static WatchedPart[] Except(WatchedPart[] all, WatchedPart[] others) => Array.FindAll(all, part => !others.Any(part.HasStorageOf));
+    }
+
+    private ValueTask<bool> HaveRowsAsync(WatchedPart[] parts, Timestamp at, CancellationToken cancellationToken) => parts
+        .ToAsyncEnumerable()
+        .SelectMany(part => Client.ScanAsync(part.Rows, new ScanOptions { AtTimestamp = at, Limit = 1 }, cancellationToken))
+        .AnyAsync(cancellationToken);
+
+    /// <returns>Null if the rows are too large to be held in memory.</returns>
+    private async Task<List<TableRowChange>?> DecodeAsync(ChangeSet set, WatchedPart[] parts, CancellationToken cancellationToken)
+    {
+        RowSnapshot before = new(Client.Context.Reads, set.Position.Timestamp.Previous, OwnWrites.None);
+        List<TableRowChange> deletes = [], others = [];
+        long room = Client.Context.Limits.TransactionBytesMax;
+        foreach (WatchedPart part in parts)
+        {
+            await foreach (KeyChange[] some in ChangesOf(set, part, cancellationToken).Chunk(RowsAtOnce).ConfigureAwait(false))
+            {
+                WatchedPart earlier = _parts.First(part.HasStorageOf);
+                byte[]?[] olds = await before
+                    .GetManyAsync(Array.ConvertAll(some, static each => (ReadOnlyMemory<byte>)each.Key), cancellationToken)
+                    .ConfigureAwait(false);
+                foreach (((byte[] key, byte[]? value), byte[]? old) in some.Zip(olds))
+                {
+                    // A row that one transaction has inserted and deleted leaves only a tombstone.
+                    if (old is null && value is null)
+                        continue;
+                    if ((room -= key.Length + (old?.Length ?? 0) + (value?.Length ?? 0)) < 0)
+                        return null;
+                    (value is null ? deletes : others).Add(
+                        new TableRowChange(old is null ? null : earlier.Decode(key, old), value is null ? null : part.Decode(key, value)));
+                }
+            }
+        }
+
+        return [.. deletes, .. others];
+    }
+
+    private IAsyncEnumerable<KeyChange> ChangesOf(ChangeSet set, WatchedPart part, CancellationToken cancellationToken) =>
+        StoreClient.IsOmitted(set)
+            ? Client.ExportAsync(part.Rows, set.Position.Timestamp.Previous, set.Position.Timestamp, cancellationToken)
+                .Select(static row => new KeyChange(row.Key, row.Version.IsDeleted ? null : row.Value.ToArray()))
+            : set.Changes.Where(change => part.Rows.Contains(change.Key)).ToAsyncEnumerable();
+}

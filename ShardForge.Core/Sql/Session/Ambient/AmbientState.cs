@@ -1,0 +1,68 @@
+using System.Collections.Concurrent;
+using System.Transactions;
+using Microsoft.Extensions.Logging;
+
+namespace ShardForge.Sql.Session.Ambient;
+
+/// <summary>What flows with a node's callers: the transaction of a <see cref="TransactionScope"/>, and leadership. Thread-safe.</summary>
+internal sealed partial class AmbientState(SqlEngine engine, bool? enlist)
+{
+    private readonly ConcurrentDictionary<Transaction, ScopeEnlistment> _scopes = new();
+    private readonly AsyncLocal<LeaderTerm?> _term = new();
+    private bool _mayWarn = enlist is null;
+    private volatile bool _hasLed;
+
+    /// <summary>The engine with which the node was opened.</summary>
+    public SqlEngine Engine => engine;
+
+    public bool Enlists { get; } = enlist == true;
+
+    /// <summary>Whether any caller can have a transaction or a term that concerns this node.</summary>
+    public bool IsInUse => Enlists || _hasLed;
+
+    /// <summary>The term of leadership in which the caller runs, if any.</summary>
+    public LeaderTerm? Term
+    {
+        get => _hasLed ? _term.Value : null;
+        set => (_hasLed, _term.Value) = (true, value);
+    }
+
+    /// <summary>Returns the caller's ambient transaction if the node enlists. Call it before the first await.</summary>
+    public ScopeEnlistment? FindScope()
+    {
+        if (Enlists)
+            return Transaction.Current is { } current ? ScopeOf(current) : null;
+        if (_mayWarn && IsInScope() && Interlocked.Exchange(ref _mayWarn, false))
+            LogIgnoredScope(engine.Monitor.Logger);
+        return null;
+    }
+
+    public ScopeEnlistment ScopeOf(Transaction transaction)
+    {
+        if (_scopes.TryGetValue(transaction, out ScopeEnlistment? known))
+            return known;
+        ScopeEnlistment scope = new(transaction.Clone(), engine);
+        known = _scopes.GetOrAdd(scope.Ambient, scope);
+        if (known == scope)
+            scope.Ambient.TransactionCompleted += (_, _) => _scopes.TryRemove(scope.Ambient, out _);
+        return known;
+    }
+
+    private static bool IsInScope()
+    {
+        try
+        {
+            return Transaction.Current is not null;
+        }
+        catch (InvalidOperationException)
+        {
+            // The scope is complete, but not disposed yet.
+            return true;
+        }
+    }
+
+    [LoggerMessage(EventId = 10301, Level = LogLevel.Warning,
+        Message = "A call ignores its TransactionScope, and commits by itself. Set Enlist to true to take part in such transactions, "
+            + "or to false to go on without this warning")]
+    private static partial void LogIgnoredScope(ILogger logger);
+}
