@@ -1,5 +1,6 @@
 using ShardForge.Backup;
 using ShardForge.Sql;
+using ShardForge.Tests.Sql.Databases;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Backup;
@@ -58,6 +59,20 @@ public sealed class DatabaseRestoreTests
         await db.RunAsync("create role stranger");
         await Assert.ThatAsync(() => db.RestoreAsync(store, s_all with { Database = "shop" }),
             Throws.InvalidOperationException.With.Message.Contains("role clerk"));
+    }
+
+    [Test]
+    public async Task Databases_keep_their_homes_in_a_cluster_with_other_shards()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenWithDatabasesAsync(store);
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+        await db.RestoreAsync(store, s_all);
+        await db.RestoreAsync(store, s_all with { TargetDatabase = "old_default" });
+        Assert.That((await db.HomeAsync("shop")).Home, Is.EqualTo((await source.HomeAsync("shop")).Home));
+        Assert.That((await db.HomeAsync("old_default")).Home, Is.EqualTo((await source.HomeAsync()).Home));
+        Assert.That(await RunAsync(db, "shop", Look), Does.EndWith("|a|1MB"));
+        Assert.That((await db.Admin.CheckAsync()).Problems, Is.Empty);
     }
 
     private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });

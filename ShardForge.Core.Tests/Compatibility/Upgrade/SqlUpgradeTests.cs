@@ -1,4 +1,5 @@
 using Npgsql;
+using ShardForge.Admin;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
@@ -35,6 +36,14 @@ public sealed class SqlUpgradeTests
         await cluster.UntilAsync("n1", static report => report.FeatureLevel < 5, "keeps its feature level");
         await MixedCluster.UntilAsync(() => cluster["n1"].AskAsync<bool>("finish"), "the upgrade is finished");
         await cluster.UntilAsync("n3", static report => report.FeatureLevel == 5, "has feature level 5");
+        await clients.WaitForPaymentsAsync(Payments);
+
+        // The database stays spread, with its new tables too, until it is told otherwise.
+        await MigrateAsync("n3", "create table if not exists later (id int)");
+        await using AdminConnection admin = (await AdminConnection.TryOpenAsync(cluster.DirectoryOf("n1")))!;
+        Assert.That((await admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Null);
+        await MigrateAsync("n3", "alter database postgres colocation true");
+        Assert.That((await admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Not.Null);
         await clients.WaitForPaymentsAsync(Payments);
         await MigrateAsync("n2", """
             begin; alter table account add column copy bigint; update account set copy = balance;

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.Databases;
 using ShardForge.Tests.Sql.Execution;
 using ShardForge.Tests.Sql.LargeTransactions;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -39,6 +40,25 @@ public sealed class ScheduleTests
         for (int node = 0; node < cluster.Count; node++)
             cluster[node].Staging().BufferBytes = 0;
         await CompareAsync(_ => [cluster.ConnectionStrings()], 60);
+    }
+
+    [Category("Slow")]
+    [Spread(false)]
+    [Test]
+    public async Task Schedules_run_as_on_PostgreSQL_while_the_home_splits_and_its_leaders_move()
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 3);
+        await cluster[0].RunAsync("alter database postgres colocation true");
+        await TestContext.Out.WriteLineAsync($"seed {cluster.Seed}");
+        Random random = new(cluster.Seed);
+        Task shaking = Task.CompletedTask;
+        await CompareAsync(_ => [cluster.ConnectionStrings()], 60, seed =>
+        {
+            if (seed % 6 == 0 && shaking.IsCompletedSuccessfully)
+                shaking = cluster.ShakeHomeAsync(random);
+            return ScheduleGenerator.Generate(seed, TestSettings.List("SHARDFORGE_WORKLOADS"));
+        });
+        await shaking;
     }
 
     /// <summary>A write may wait for the leases of the node that is cut off, so this run is slow.</summary>

@@ -3,6 +3,7 @@ using System.Globalization;
 using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Tests.Cluster.Chaos;
+using ShardForge.Tests.Sql.Databases;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -15,10 +16,12 @@ namespace ShardForge.Tests.Sql.SchemaChanges;
 public sealed class HistoryTests
 {
     private static readonly string[] s_levels = ["read committed", "repeatable read", "serializable"];
+    private static readonly string[] s_tables = ["accounts", "transfers", "lists", "parents", "children"];
 
     private readonly ConcurrentQueue<string> _events = new(), _states = new();
     private Task[] _clients = [];
     private volatile bool _isOver;
+    private bool _movesTables;
     private int _done, _changed;
 
     /// <summary>The engine of the tests that name none. The tests of an add-on engine set it.</summary>
@@ -35,6 +38,12 @@ public sealed class HistoryTests
     public Task Histories_hold_under_kills_splits_and_schema_changes(int seed) => RunAsync(seed, s_levels[seed % 3], hasFaults: true);
 
     [Category("Slow")]
+    [Spread(false)]
+    [TestCaseSource(nameof(Seeds), new object[] { 3 })]
+    public Task Histories_hold_while_a_home_splits_and_tables_leave_it(int seed) =>
+        RunAsync(seed, s_levels[seed % 3], hasFaults: true, shakesHome: true);
+
+    [Category("Slow")]
     [TestCaseSource(nameof(Seeds), new object[] { 1 })]
     public Task Histories_hold_on_a_single_node(int seed) => RunAsync(seed, s_levels[(seed + 1) % 3], hasFaults: true, nodes: 1);
 
@@ -46,8 +55,9 @@ public sealed class HistoryTests
         Assert.That(_states.Distinct(), Is.EqualTo(new[] { "done" }));
     }
 
-    private async Task RunAsync(int seed, string level, bool hasFaults, int nodes = 3)
+    private async Task RunAsync(int seed, string level, bool hasFaults, int nodes = 3, bool shakesHome = false)
     {
+        _movesTables = shakesHome;
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {
             Seed = seed,
@@ -71,7 +81,9 @@ public sealed class HistoryTests
             {
                 await GoOnAsync(random.Next(10, 30));
                 await nemesis.StrikeAsync();
-                if (fault == 0)
+                if (shakesHome)
+                    await SqlCalls.UntilAsync(() => ShakeAsync(cluster, random), "the split of the home");
+                else if (fault == 0)
                     await SqlCalls.UntilAsync(() => SplitAsync(cluster[random.Next(nodes)], seed), "the split");
             }
 
@@ -100,6 +112,19 @@ public sealed class HistoryTests
         catch (ShardForgeException error) when (error is OutcomeUnknownException || error.IsTransient)
         {
             return node.GetStatus().Shards.Count > 2;
+        }
+    }
+
+    private static async Task<bool> ShakeAsync(ShardForgeTestCluster cluster, Random random)
+    {
+        try
+        {
+            await cluster.ShakeHomeAsync(random);
+            return true;
+        }
+        catch (ShardForgeException error) when (error is OutcomeUnknownException || error.IsTransient)
+        {
+            return false;
         }
     }
 
@@ -132,7 +157,9 @@ public sealed class HistoryTests
             }
 
             node.Changes().SmallTableRowsMax = random.Next(3) == 0 ? 1_000 : 0;
-            string change = SqlWorkloads.ChooseChange(random);
+            string change = _movesTables && i % 2 == 0
+                ? $"alter table {s_tables[random.Next(s_tables.Length)]} set (colocation = {random.Next(2)})"
+                : SqlWorkloads.ChooseChange(random);
             string outcome = await SqlWorkloads.AttemptAsync(node, session => session.RunAsync(change));
             _events.Enqueue($"{change}: {outcome}");
             Interlocked.Add(ref _changed, outcome == "done" ? 1 : 0);
