@@ -1,9 +1,12 @@
+using System.Collections.Concurrent;
 using System.Net;
 using Npgsql;
 using ShardForge.Admin;
+using ShardForge.Backup;
 using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Cluster;
@@ -209,6 +212,82 @@ public sealed class ClientNodeTests
         Assert.That(client.GetStatus().FeatureLevel, Is.EqualTo(FeatureLevels.ClientNodes));
         Assert.That(await client.RunAsync("begin; lock t in row share mode nowait").StateAsync(), Is.EqualTo("55P03"));
     }
+
+    [Category("Slow")]
+    [Test]
+    public async Task A_client_node_backs_up_restores_and_checks_the_cluster()
+    {
+        using TempFolder folder = new();
+        await using ShardForgeTestCluster source = await StartAsync(nodes: 1, clients: 1), target = await StartAsync(nodes: 1, clients: 1);
+        await source[1].RunAsync("create table t (id int primary key, n int unique); insert into t values (1, 2)");
+        await source[1].BackupAsync(new FolderObjectStore(folder), new() { Chain = "c" });
+        await target[1].RestoreAsync(new FolderObjectStore(folder), new() { Chain = "c" });
+        Assert.That(await target[0].RunAsync("select id from t where n = 2"), Is.EqualTo("1"));
+        Assert.That((await target[1].Admin.CheckAsync()).Problems, Is.Empty);
+    }
+
+    [Category("Slow")]
+    [TestCaseSource(nameof(OneFileOfEachFolder))]
+    public async Task Statements_on_a_client_node_match_PostgreSQL(GoldenFile file)
+    {
+        await using ShardForgeTestCluster cluster =
+            await StartAsync(nodes: 1, clients: 1, new() { Configure = static (_, config) => config with { ClusterName = "shardforge" } });
+        await using ShardForgeConnection connection = await cluster[1].Sql.OpenConnectionAsync();
+        await file.CheckAsync(text => file.AnswerAsync(connection, text), $"{file} on a client node");
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Row_and_table_locks_stay_exclusive_while_client_nodes_are_paused_cut_off_and_killed()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 3);
+        await cluster[0].RunAsync("create table gate (id int primary key); insert into gate values (1); create table ledger (n int)");
+        Random random = new(cluster.Seed);
+        ConcurrentQueue<string> acknowledged = new();
+        for (int round = 0; round < 6; round++)
+        {
+            int victim = 3 + random.Next(3);
+            using CancellationTokenSource stop = new();
+            Task writing = Task.WhenAll(Enumerable.Range(3, 3).Select(node => WriteAsync(cluster[node], random.Next(2) == 0, stop.Token)));
+            await WaitForWritesAsync();
+            if (round % 3 == 0)
+                cluster.Isolate(victim);
+            else
+                await (round % 3 == 1 ? cluster.PauseAsync(victim) : cluster.KillAsync(victim));
+            await WaitForWritesAsync();
+            cluster.Heal();
+            await (round % 3 == 2 ? cluster.RestartAsync(victim) : cluster.ResumeAsync(victim));
+            await stop.CancelAsync();
+            await writing;
+        }
+
+        Assert.That((await cluster[0].RunAsync("select n from ledger")).Split(' '), Is.Unique.And.SupersetOf(acknowledged));
+
+        Task WaitForWritesAsync()
+        {
+            int wanted = acknowledged.Count + 10;
+            return UntilAsync(() => acknowledged.Count >= wanted, "more writes");
+        }
+
+        // Only the lock keeps two transactions from inserting the same number.
+        async Task WriteAsync(ShardForgeCluster node, bool locksTable, CancellationToken stop)
+        {
+            for (string locking = locksTable ? "lock table gate" : "select from gate for update"; !stop.IsCancellationRequested;)
+            {
+                try
+                {
+                    acknowledged.Enqueue((await node.RunAsync(
+                        $"begin; {locking}; insert into ledger select count(*) from ledger returning n; commit")).Trim());
+                }
+                catch (Exception error) when (error is ShardForgeSqlException { SqlState: not "XX000" } or ObjectDisposedException)
+                {
+                    await Task.Delay(20, CancellationToken.None);
+                }
+            }
+        }
+    }
+
+    private static IEnumerable<GoldenFile> OneFileOfEachFolder() => GoldenFile.All.DistinctBy(static file => file.Folder);
 
     private static Task UntilAsync(Func<bool> holds, string what) => SqlCalls.UntilAsync(() => Task.FromResult(holds()), what);
 

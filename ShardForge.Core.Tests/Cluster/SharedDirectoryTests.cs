@@ -1,6 +1,10 @@
 using System.Net;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
 using Npgsql;
 using ShardForge.Sql;
+using ShardForge.Tests.Network;
+using ShardForge.Tests.Processes;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Cluster;
@@ -126,8 +130,18 @@ public sealed class SharedDirectoryTests
     public async Task One_of_three_storage_nodes_is_taken_over()
     {
         using TempFolder folder = new();
-        ShardForgeConfig Of(string name) =>
-            Sharing(Path.Combine(folder, name)) with { NodeId = name, ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = "s" };
+        using X509Certificate2 certificate = TestCertificates.SelfSigned("node");
+        ShardForgeConfig Of(string name) => Sharing(Path.Combine(folder, name)) with
+        {
+            NodeId = name,
+            ListenEndPoint = new(IPAddress.Loopback, 0),
+            ClusterSecret = "secret",
+            PeerTls = new()
+            {
+                Certificate = () => certificate,
+                PinnedThumbprints = () => [certificate.GetCertHashString(HashAlgorithmName.SHA256)],
+            },
+        };
         await using ShardForgeCluster n1 = await OpenAsync(Of("n1"));
         await using ShardForgeCluster n2 = await OpenAsync(Of("n2") with { Join = [n1.ListenEndPoint!] });
         await using ShardForgeCluster n3 = await OpenAsync(Of("n3") with { Join = [n1.ListenEndPoint!] });
@@ -138,6 +152,29 @@ public sealed class SharedDirectoryTests
         await UntilAsync(() => !next.IsClientNode && n2.GetStatus().Health == ClusterHealth.Healthy, "the takeover");
         await n3.DisposeAsync();
         Assert.That((next.NodeId, await next.GetStringAsync("k")), Is.EqualTo(("n1", "v")));
+    }
+
+    [Category("Slow")]
+    [Category("Processes")]
+    [Test]
+    public async Task An_owner_that_is_killed_during_writes_is_taken_over_and_each_write_counts_once()
+    {
+        using TempFolder folder = new();
+        await using NodeProcess old =
+            NodeProcess.Start(new("node-1"), folder, "node-1", shardCount: 2, new Dictionary<string, int>(), sharesDirectory: true);
+        await old.WaitUntilReadyAsync();
+        await using ShardForgeCluster next = await OpenAsync(Sharing(folder));
+        long added = 0;
+        Task writing = Task.WhenAll(Enumerable.Range(0, 4).Select(async _ =>
+        {
+            for (; next.IsClientNode; Interlocked.Increment(ref added))
+                await next.AddAsync("n"u8.ToArray(), 1);
+        }));
+        await UntilAsync(() => Interlocked.Read(ref added) > 50, "writes");
+        await old.KillAsync();
+        await writing.WaitAsync(SqlCalls.Limit);
+        await using ShardForgeCluster third = await OpenAsync(Sharing(folder));
+        Assert.That(await third.AddAsync("n"u8.ToArray(), 0), Is.EqualTo(added));
     }
 
     private static ShardForgeConfig Sharing(string folder) =>

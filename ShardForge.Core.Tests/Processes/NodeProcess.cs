@@ -52,7 +52,7 @@ internal sealed class NodeProcess : IAsyncDisposable
     /// <summary>Starts the process without waiting. All members of a cluster must be started before the first can become ready.</summary>
     public static NodeProcess Start(
         WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports,
-        AddOnEngine? engine = null, int? postgresPort = null)
+        AddOnEngine? engine = null, int? postgresPort = null, bool sharesDirectory = false)
     {
         ProcessStartInfo start = new(DotnetPath())
         {
@@ -63,6 +63,8 @@ internal sealed class NodeProcess : IAsyncDisposable
         };
         start.ArgumentList.Add("exec");
         engine?.AddTo(start);
+        if (sharesDirectory)
+            start.Environment["NODEHOST_SHARE_DIRECTORY"] = "1";
         if (postgresPort is not null)
             start.Environment["NODEHOST_POSTGRES_PORT"] = $"{postgresPort}";
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));

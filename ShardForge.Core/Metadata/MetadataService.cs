@@ -147,7 +147,7 @@ internal sealed class MetadataService : IAsyncDisposable
             if (Current is not null || Rejection is not null)
                 return [];
             string[] joining = [.. _joinWaits.Select(static wait => $"It asks to join at {wait.Key}: {wait.Value}")];
-            return joining.Length > 0 ? joining : Volatile.Read(ref _formation).Waits;
+            return joining.Length > 0 || _options.EnterAsClient is not null ? joining : Volatile.Read(ref _formation).Waits;
         }
     }
 

@@ -124,7 +124,8 @@ internal sealed class StatusReport(
             FeatureLevel = state.FeatureLevel,
             Recommendations = upgrade.Recommend(state),
             Nodes = nodes,
-            ClientNodes = [.. core.Metadata.ClientNodes.Nodes.Select(node => StatusOf(node, ranks))],
+            ClientNodes = [.. core.Metadata.ClientNodes.Nodes.Select(node => core.IsClient ? StatusOf(node, ranks)
+                : StatusOf(node, ranks) with { IsConnected = core.Network.Clients.Find(node.NodeId) is not null })],
             Shards = shards,
             Metadata = metadata,
             IsReady = isReady,

@@ -31,6 +31,7 @@ internal sealed record NodeArguments(string DataDirectory, string NodeId, int Sh
         ShardForgeConfig config = new()
         { DataDirectory = DataDirectory, NodeId = NodeId, ShardCount = ShardCount, OperationTimeout = TimeSpan.FromSeconds(20) };
         config = config with { StorageEngine = Engine ?? config.StorageEngine };
+        config = config with { ShareDirectory = Environment.GetEnvironmentVariable("NODEHOST_SHARE_DIRECTORY") is not null };
         if (Environment.GetEnvironmentVariable("NODEHOST_POSTGRES_PORT") is { } port)
         {
             IPEndPoint address = new(IPAddress.Loopback, int.Parse(port, CultureInfo.InvariantCulture));

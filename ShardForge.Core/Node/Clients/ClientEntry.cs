@@ -56,6 +56,7 @@ internal static class ClientEntry
     private static async Task<ClusterState> AskUntilAdmittedAsync(
         PeerNetwork network, EndPoint address, Action<EndPoint, string> note, CancellationToken cancellationToken)
     {
+        note(address, "no answer has come yet.");
         for (int failures = 1; ; failures++)
         {
             try
