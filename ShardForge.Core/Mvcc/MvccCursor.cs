@@ -24,7 +24,7 @@ internal sealed class MvccCursor : IDisposable
 
     // The numbers of consecutive deleted keys after which the cursor looks for a vacant range to skip, and after which it reports the run
     // for a survey.
-    private const int AbsentBeforeLook = 16, AbsentBeforeSurvey = 256;
+    private const int AbsentBeforeLook = 16, AbsentBeforeSurvey = 64;
 
     private readonly IStorageIterator _versions;
     private readonly Timestamp _readAt;
@@ -32,6 +32,7 @@ internal sealed class MvccCursor : IDisposable
     private byte[] _absentFrom = [];
     private int _absentCount, _absentFromBytes;     // the run of deleted keys since the last value or vacant range
     private bool _hasUnknownVacancy, _isRunNoted, _hasLooked;
+    private byte[]? _jumpedTo;                      // where the last jump has ended, if no value has come since
     // An engine key: the first _prefixBytes bytes are the current user key's prefix, and there is room for a timestamp suffix.
     private byte[] _key = new byte[64];
     private int _prefixBytes;
@@ -121,7 +122,7 @@ internal sealed class MvccCursor : IDisposable
         {
             if (IsPresent(out value))
             {
-                _absentCount = 0;
+                (_absentCount, _jumpedTo) = (0, null);
                 return true;
             }
 
@@ -141,7 +142,7 @@ internal sealed class MvccCursor : IDisposable
         Invariant.Check(!_reverse);
         if (_key.Length < MvccKey.BytesMax(userKey.Length))
             _key = new byte[2 * MvccKey.BytesMax(userKey.Length)];
-        (_ahead, _absentCount) = (default, 0);
+        (_ahead, _absentCount, _jumpedTo) = (default, 0, null);
         _state = _versions.Seek(_key.AsSpan(0, MvccKey.WritePrefix(_key, KeySpace.Version, userKey))) ? State.BeforeKey : State.AfterLast;
     }
 
@@ -163,7 +164,14 @@ internal sealed class MvccCursor : IDisposable
             return true;
         }
 
-        _absentCount = 0;
+        // Two ranges with no value between them can become one.
+        if (_jumpedTo is not null && !_reverse && !_hasUnknownVacancy)
+        {
+            _absentFrom = [.. _jumpedTo, .. key[^MvccKey.SuffixBytes..]];
+            (_absentFromBytes, _hasUnknownVacancy, _isRunNoted) = (_absentFrom.Length, true, true);
+        }
+
+        (_absentCount, _jumpedTo, _hasLooked) = (0, bound, false);
         _state = State.BeforeKey;
         _ahead.Clear();
         return _reverse ? _versions.SeekForPrevious(bound) : _versions.Seek(bound);

@@ -31,6 +31,9 @@ internal sealed class VacantRanges(ExpiredValues expired)
 
     // Stepping over fewer keys than this is as fast as looking up their range.
     private const int RangeKeysMin = 32;
+
+    // The parts of a range that a put has split are kept for longer. In a queue with random keys they are soon joined again.
+    private const int PartKeysMin = 4;
     private const int RangesMax = 1_024, PlacesMax = 1_024, ValuesMax = 4_096;
 
     // The lowest key of every 64 deletes becomes a survey candidate. A survey from there covers the adjacent deletes, and scattered deletes
@@ -274,6 +277,13 @@ internal sealed class VacantRanges(ExpiredValues expired)
 
     private void NoteDelete(ReadOnlySpan<byte> engineKey)
     {
+        // The key may be one whose put has split a range.
+        if (_ranges is [_, ..] ranges && VacantRange.FindStartingBefore(ranges, engineKey) is >= 0 and int before
+            && engineKey[..^MvccKey.SuffixBytes].SequenceEqual(ranges[before].End))
+        {
+            AddPlace(engineKey);
+        }
+
         if (_deletes == 0 || engineKey.SequenceCompareTo(_lowest.AsSpan(0, _lowestBytes)) < 0)
         {
             if (_lowest.Length < engineKey.Length)
@@ -317,8 +327,8 @@ internal sealed class VacantRanges(ExpiredValues expired)
         ReadOnlySpan<byte> prefix = engineKey[..^MvccKey.SuffixBytes];
         VacantRange before = range with { End = prefix.ToArray(), KeyCount = range.KeyCount / 2 },
             after = range with { Start = MvccKey.AfterAllVersions(prefix), KeyCount = range.KeyCount / 2 };
-        VacantRange[] parts = before.KeyCount < RangeKeysMin ? [] : ranges.Length < RangesMax ? [before, after] : [after];
-        return [.. ranges[..at], .. parts, .. ranges[(at + 1)..]];
+        VacantRange[] parts = before.KeyCount < PartKeysMin ? [] : ranges.Length < RangesMax ? [before, after] : [after];
+        return [.. ranges.AsSpan(..at), .. parts, .. ranges.AsSpan((at + 1)..)];
     }
 
     private static VacantRange[] With(VacantRange[] ranges, VacantRange found)
@@ -334,9 +344,13 @@ internal sealed class VacantRanges(ExpiredValues expired)
             at = before;
         }
 
-        if (found.KeyCount < RangeKeysMin)
+        int after = before + 1;
+        bool touchesNext = after < ranges.Length && found.Touches(ranges[after]);
+        if (touchesNext && found.KeyCount + ranges[after].KeyCount <= RangeKeysMax)
+            found = Join(found, ranges[after++]);
+        if (found.KeyCount < RangeKeysMin && !touchesNext)
             return ranges;
-        ranges = [.. ranges[..at], found, .. ranges[(before + 1)..]];
+        ranges = [.. ranges.AsSpan(..at), found, .. ranges.AsSpan(after..)];
         return ranges.Length > RangesMax ? Shrunk(ranges) : ranges;
     }
 
