@@ -47,6 +47,8 @@ if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
 if (args is ["mapper", .. string[] mapperArgs])
     return await new MapperBenchmark(mapperArgs).RunAsync();
+if (args is ["large-values", .. string[] largeArgs])
+    return await LargeValueBenchmark.RunAsync(largeArgs);
 if (args is ["soak", .. string[] soakArgs])
     return await new SoakBenchmark(soakArgs).RunAsync();
 if (args is ["tpch", .. string[] tpchArgs])

@@ -137,6 +137,26 @@ internal sealed class VacantRangeTests
         }
     }
 
+    [Test]
+    public void A_range_that_puts_have_split_is_whole_again_when_their_keys_are_deleted()
+    {
+        VacantRanges vacant = new(new ExpiredValues());
+        using IDisposable held = Own(out IStorageEngine engine);
+        VersionHeader deleted = new() { IsDeleted = true };
+        Write(engine, vacant, 10, Enumerable.Range(0, 2_000).Select(i => (2 * i, deleted)));
+        Survey(engine, vacant, 0, 10);
+        for (int number = 101; number < 4_000; number += 100)
+        {
+            Write(engine, vacant, 20, [(number, default)]);
+            Write(engine, vacant, 30, [(number, deleted)]);
+            while (vacant.TryTakePlace(out _))
+                Survey(engine, vacant, number, 30);
+        }
+
+        Assert.That(vacant.Ranges, Has.Length.EqualTo(1));
+        Assert.That(vacant.Ranges[0].Contains(EngineKey(0)) && vacant.Ranges[0].Contains(EngineKey(3_998)));
+    }
+
     private readonly record struct Step(int Kind, int From, int Count);
 
     [Category("Slow")]

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
@@ -18,6 +19,7 @@ namespace ShardForge.Admin;
 /// <code>
 /// each catalog      <see cref="CatalogCheck"/>; the indexes and constraints that it reports are left out below
 /// each row          NOT NULL, CHECK and domains; look up its entry in each index, and its parent for each foreign key
+/// each large value  compare its chunks with its hash; look up the row of each chunk
 /// each index entry  look up its row, and compute the entry again
 /// </code>
 /// The catalog, rows and entries are read at one snapshot and without locks. A commit is either whole at a snapshot or absent, and an index
@@ -113,12 +115,13 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     {
         ChooseIndexes();
         ChooseConstraints();
-        await ScanAsync(table.PrimaryKey, CheckRowsAsync).ConfigureAwait(false);
+        await ScanAsync(Storage.PrefixOf(table.PrimaryKey), CheckRowsAsync).ConfigureAwait(false);
+        await ScanAsync(Storage.LargeValues.Prefix, CheckChunksAsync).ConfigureAwait(false);
         foreach (TableIndex index in _indexes)
         {
             byte[]? previous = null;
-            await ScanAsync(index, async entries => previous = await CheckEntriesAsync(index, entries, previous).ConfigureAwait(false))
-                .ConfigureAwait(false);
+            await ScanAsync(Storage.PrefixOf(index),
+                async entries => previous = await CheckEntriesAsync(index, entries, previous).ConfigureAwait(false)).ConfigureAwait(false);
         }
     }
 
@@ -169,12 +172,12 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         }
     }
 
-    private async Task ScanAsync(TableIndex index, Func<List<KeyValuePair<byte[], byte[]>>, Task> check)
+    private async Task ScanAsync(byte[] prefix, Func<List<KeyValuePair<byte[], byte[]>>, Task> check)
     {
         List<KeyValuePair<byte[], byte[]>> batch = [];
         long bytes = 0;
         await foreach (KeyValuePair<byte[], byte[]> entry in snapshot
-            .ScanAsync(RowSnapshot.RangeOf(Storage.PrefixOf(index)), cancellationToken).ConfigureAwait(false))
+            .ScanAsync(RowSnapshot.RangeOf(prefix), cancellationToken).ConfigureAwait(false))
         {
             batch.Add(entry);
             bytes += entry.Key.Length + entry.Value.Length;
@@ -194,7 +197,51 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     {
         List<Lookup> lookups = [];
         foreach ((byte[] key, byte[] value) in rows)
-            CheckRow(key, value, lookups);
+        {
+            _rowCount++;
+            if (TryRead(key, value) is not { } row)
+                Report(table.PrimaryKey.Name, "row is corrupt and cannot be decoded", Convert.ToHexString(key));
+            else if (await TryLoadAsync(row, static _ => true).ConfigureAwait(false))
+                CheckRow(key, row, lookups);
+            else
+                Report(table.PrimaryKey.Name, "row's large value is missing or corrupt", row);
+
+            // The lookups keep their rows in memory.
+            if (!RowEncoding.HasLargeValues(value))
+                continue;
+            await LookUpAsync(lookups).ConfigureAwait(false);
+            lookups.Clear();
+        }
+
+        await LookUpAsync(lookups).ConfigureAwait(false);
+    }
+
+    private async Task CheckChunksAsync(List<KeyValuePair<byte[], byte[]>> chunks)
+    {
+        foreach ((byte[] key, _) in chunks)
+        {
+            byte[]? rowKey = Try(() => Storage.LargeValues.RowKeyOf(key));
+            byte[]? row = rowKey is null ? null : (await snapshot.GetManyAsync([rowKey], cancellationToken).ConfigureAwait(false))[0];
+            if (Try(() => RowEncoding.LargeValuesOf(row))?.Any(large => large.HasChunk(rowKey, key)) != true)
+                Report(table.PrimaryKey.Name, "chunk of a large value has no row", Convert.ToHexString(key));
+        }
+    }
+
+    private async ValueTask<bool> TryLoadAsync(SqlValue[] row, Func<int, bool> isWanted)
+    {
+        try
+        {
+            await new LargeValueReader(snapshot, cancellationToken) { Verifies = true }.LoadAsync(row, isWanted).ConfigureAwait(false);
+            return true;
+        }
+        catch (CorruptionException)
+        {
+            return false;
+        }
+    }
+
+    private async Task LookUpAsync(List<Lookup> lookups)
+    {
         byte[]?[] found = await snapshot
             .GetManyAsync(lookups.ConvertAll(static lookup => (ReadOnlyMemory<byte>)lookup.Expected.Key), cancellationToken)
             .ConfigureAwait(false);
@@ -209,15 +256,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         }
     }
 
-    private void CheckRow(byte[] key, byte[] value, List<Lookup> lookups)
+    private void CheckRow(byte[] key, SqlValue[] row, List<Lookup> lookups)
     {
-        _rowCount++;
-        if (TryRead(key, value) is not { } row)
-        {
-            Report(table.PrimaryKey.Name, "row is corrupt and cannot be decoded", Convert.ToHexString(key));
-            return;
-        }
-
         Evaluate(table.PrimaryKey.Name, row,
             () => Storage.KeyOf(row).AsSpan().SequenceEqual(key) ? null : "row is stored under a wrong key");
         for (int i = 0; i < row.Length; i++)
@@ -264,7 +304,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         byte[]? rowKey = TryFindRowKey(index, key, value);
         byte[]? other = rowKey is null ? null : (await snapshot.GetManyAsync([rowKey], cancellationToken).ConfigureAwait(false))[0];
         bool isDuplicate = other is not null && !rowKey.AsSpan().SequenceEqual(Storage.KeyOf(lookup.Row))
-            && TryRead(rowKey!, other) is { } row && HasEntry(index, row, key);
+            && TryRead(rowKey!, other) is { } row && await TryLoadAsync(row, static _ => true).ConfigureAwait(false)
+            && HasEntry(index, row, key);
         Report(index.Name, isDuplicate ? "row duplicates the unique key of another row" : "row's index entry has wrong contents",
             lookup.Row);
     }
@@ -291,7 +332,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
             {
                 Report(index.Name, "index entry has no row", DescribeRowOf(layout, entries.Find(entry => entry.Key == keys[i].Entry)));
             }
-            else if (TryRead(keys[i].Row, value) is not { } row)
+            else if (TryRead(keys[i].Row, value) is not { } row || !await TryLoadAsync(row, layout.DependsOn).ConfigureAwait(false))
             {
                 continue;
             }

@@ -53,6 +53,12 @@ internal static class FeatureLevels
     /// <summary>Stored definitions that call <c>uuidv7</c>.</summary>
     public const int UuidVersion7 = Release04;
 
+    /// <summary>Large values of tables are stored apart from their rows (R147).</summary>
+    public const int LargeValues = Release04;
+
+    /// <summary>VACUUM FULL rewrites tables. An older node would show such a table as empty to an earlier snapshot (R121).</summary>
+    public const int VacuumFull = Release04;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release04;
 

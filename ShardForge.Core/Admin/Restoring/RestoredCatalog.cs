@@ -89,6 +89,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
             long storage = await engine.SchemaChanges.Ids.TakeForTableAsync(cancellationToken).ConfigureAwait(false);
             foreach (TableIndex index in table.Indexes)
                 moves.Add(new PrefixMove(PrefixOf(table.StorageId, index.StorageId), PrefixOf(storage, index.Id)));
+            moves.Add(new PrefixMove(PrefixOf(table.StorageId, LargeValue.IndexId), PrefixOf(storage, LargeValue.IndexId)));
         }
 
         return moves;

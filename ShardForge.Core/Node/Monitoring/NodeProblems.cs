@@ -53,7 +53,8 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
             string time = age.TotalHours >= 2 ? $"{(int)age.TotalHours} hours"
                 : age.TotalMinutes >= 2 ? $"{(int)age.TotalMinutes} minutes" : $"{(int)age.TotalSeconds} seconds";
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node,
-                $"{snapshots.DescribeOldest()} on node {node} has been open for {time}, and every value since then is kept for it.", "Let it finish, or find it with `shardforge sessions list` and terminate it."));
+                $"{snapshots.DescribeOldest()} on node {node} has been open for {time}, and every value since then is kept for it.",
+                "Let it finish, or find it with `shardforge sessions list` and terminate it."));
         }
 
         DateTime now = core.Config.TimeProvider.GetUtcNow().UtcDateTime;

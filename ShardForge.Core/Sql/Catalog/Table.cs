@@ -54,7 +54,7 @@ internal sealed record Table
     /// <summary>The option <c>colocation</c>, or null if the table follows its database. PostgreSQL's tools are not shown it.</summary>
     public bool? Colocation { get; init; }
 
-    /// <summary>How often the table has changed its home, by which an older snapshot tells a move from another rewrite.</summary>
+    /// <summary>How often a new home or VACUUM FULL has moved the rows, by which an older snapshot tells that from a rewrite.</summary>
     public int MoveCount { get; init; }
 
     /// <summary>The storage parameters of the WITH clause, each as <c>name=value</c>.</summary>

@@ -29,6 +29,7 @@ internal sealed class DdlRunner(DdlContext context)
             CreateIndex => "CREATE INDEX",
             Drop { IsConcurrent: true } => "DROP INDEX CONCURRENTLY",
             Reindex { IsConcurrent: true } => "REINDEX CONCURRENTLY",
+            Reindex { RewritesRows: true } => "VACUUM FULL",
             Reindex => "REINDEX",
             Truncate => "TRUNCATE",
             Alter { Actions: [DetachPartition { IsConcurrent: true }] } => "ALTER TABLE ... DETACH CONCURRENTLY",

@@ -51,7 +51,8 @@ internal sealed class ShortScan(TableScanNode scan)
         long bytes = 0;
         for (int i = 0; i < batch.Count; i++)
         {
-            if (!batch.TryGetValue(i, out ReadOnlySpan<byte> value) || (bytes += value.Length) > PlanNode.BatchBytesMax)
+            if (!batch.TryGetValue(i, out ReadOnlySpan<byte> value) || (bytes += value.Length) > PlanNode.BatchBytesMax
+                || scan.NeedsLargeValues(value))
                 return null;
             if (scan.Project(batch.KeyAt(i), value, seed, run) is { } row)
                 rows.Add(row);

@@ -55,6 +55,11 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
 
     public TransactionStore Transaction => View.Owner;
 
+    public LargeValueReader LargeValues => new(Store, Cancellation);
+
+    /// <summary>Whether a scan has left a row to <see cref="LargeValueRows"/>. Until then, no batch has to be searched for one.</summary>
+    public bool HasMetLargeValues { get; set; }
+
     /// <summary>Collects measurements for EXPLAIN ANALYZE. Null in a normal execution.</summary>
     public StatementProfile? Profile { get; set; }
 

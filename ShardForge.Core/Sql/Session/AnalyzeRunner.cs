@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -6,7 +7,9 @@ using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -15,6 +18,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Session;
 
 /// <summary>Runs ANALYZE and VACUUM. Compaction removes old row versions, so VACUUM without ANALYZE only updates the row count.</summary>
+/// <remarks>VACUUM FULL rewrites a table whose rows still have values of dropped columns.</remarks>
 internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, TransactionStore store)
 {
     private readonly ServerView _server = plan.Evaluation.Server!;
@@ -38,10 +42,17 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             Action release = store.Tables!.SetSavepoint();
             if (await LockAsync(planned, cancellationToken).ConfigureAwait(false) is { } table)
             {
-                Column[] described = [.. table.Columns.Where(now => describesColumns && columns.Any(then => then.Id == now.Id))];
+                bool rewrites = IsOn("full") && store.Client.Context.Features.IsAgreed(FeatureLevels.VacuumFull)
+                    && await HasDroppedValuesAsync(table, cancellationToken).ConfigureAwait(false);
+                if (rewrites)
+                    table = await RewriteAsync(table, cancellationToken).ConfigureAwait(false);
+                Column[] described = [.. table.Columns.Where(
+                    now => rewrites || (describesColumns && columns.Any(then => then.Id == now.Id)))];
                 await AnalyzeAsync(table, described, cancellationToken).ConfigureAwait(false);
 
                 // A change of the definition keeps its lock until the commit.
+                if (rewrites)
+                    continue;
                 if (IsOn("full") && IndexReadiness.IsChangedByCopy(table))
                 {
                     await ResetIndexesAsync(table, cancellationToken).ConfigureAwait(false);
@@ -70,6 +81,26 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         CatalogImage catalog =
             await store.ReadCatalogAsync(store.Session.Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
         return catalog.FindTable(table.Id) ?? Omit(table, SqlState.UndefinedTable, "relation no longer exists");
+    }
+
+    private async ValueTask<bool> HasDroppedValuesAsync(Table table, CancellationToken cancellationToken)
+    {
+        HashSet<int> ids = [.. table.Columns.Select(static column => column.Id)];
+        return await store.At(store.PrivateAt).ScanAsync(RowSnapshot.RowsOf(table), new() { IsForChange = true }, cancellationToken)
+            .AnyAsync(row => new RowReader(row.Value).HasValueBesides(ids), cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <returns>The table with its new storage, which has no statistics yet.</returns>
+    private async ValueTask<Table> RewriteAsync(Table table, CancellationToken cancellationToken)
+    {
+        store.LeaveSnapshot();
+        DdlContext context = await new DdlContext(store, plan.Catalog, plan.Evaluation, cancellationToken).ReloadAsync()
+            .ConfigureAwait(false);
+        Reindex step = new(0, ObjectKind.Table, new ObjectName(0, table.Schema, table.Name), IsConcurrent: false) { RewritesRows = true };
+        await context.Schema.BeginAsync(context.Catalog, cancellationToken).ConfigureAwait(false);
+        await context.Locks.TakeBeforeAsync(step).ConfigureAwait(false);
+        await context.RunStepAsync(step).ConfigureAwait(false);
+        return (await context.ReloadAsync().ConfigureAwait(false)).Catalog.GetTable(table.Id);
     }
 
     private async ValueTask ResetIndexesAsync(Table table, CancellationToken cancellationToken)

@@ -161,8 +161,12 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     }
 
     /// <summary>Makes the open transaction, which must be unused, continue one that the key-value API has begun.</summary>
-    public void Adopt(ClientTransaction begun, long lockClock) =>
-        (Store, IsUsed) = (new TransactionStore(begun, session, lockClock) { Level = Level }, true);
+    public void Adopt(ClientTransaction begun, long lockClock)
+    {
+        using TransactionRefresh.Call call = session.Refresh.Enter();
+        Store = new TransactionStore(begun, session, lockClock) { Level = Level };
+        ShareWithKeys();
+    }
 
     /// <summary>Turns the open transaction, which must be unused, into an AS OF SYSTEM TIME transaction.</summary>
     public void ReadPast(ClientTransaction past)

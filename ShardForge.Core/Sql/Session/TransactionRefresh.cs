@@ -91,9 +91,9 @@ internal sealed class TransactionRefresh(SqlSession session) : ISnapshotOwner
         List<(byte[] Key, Timestamp Moment)> keys =
         [
             .. transaction.Rows.Read,
-            .. tables.Fences.Select(static fence => (fence.Storage.EpochKeyOf(0), fence.Moment)),
-            .. tables.ParentFences.Select(static fence => (fence.Storage.EpochKeyOf(TableEpoch.PartCount), fence.Moment)),
-            .. tables.FindExclusive().Select(static each => (each.Table.Storage.EpochKeyOf(0), each.Since)),
+            .. tables.Fences.Select(static fence => (EpochKeyOf(fence.Storage, 0), fence.Moment)),
+            .. tables.ParentFences.Select(static fence => (EpochKeyOf(fence.Storage, TableEpoch.PartCount), fence.Moment)),
+            .. tables.FindExclusive().Select(static each => (EpochKeyOf(each.Table.Storage, 0), each.Since)),
         ];
         if (store.FullId?.Row is { } id)
             keys.Add((id.Key, id.AssignedAt));
@@ -103,6 +103,8 @@ internal sealed class TransactionRefresh(SqlSession session) : ISnapshotOwner
             [.. store.UnchangedRanges, .. tables.FindExclusive().Select(static each => (RowSnapshot.RowsOf(each.Table), each.Since))];
         _isRefreshing = true;
         Context.Background.Track(Task.Run(() => ValidateAsync(store, keys, ranges, now), CancellationToken.None));
+
+        static byte[] EpochKeyOf(TableStorage storage, int first) => storage.EpochKeyOf(first + TableEpoch.PartAtHome(storage.Table));
     }
 
     private async Task ValidateAsync(

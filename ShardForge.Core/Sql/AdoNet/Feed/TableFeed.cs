@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Staging;
@@ -45,12 +46,13 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
         WatchedTable table = await WatchedTable.OpenAsync(source, name, cancellationToken).ConfigureAwait(false);
         Timestamp at = position.IsNow ? table.OpenedAt : position.Timestamp;
         using IDisposable history = table.Client.Context.Snapshots.Open(table.OpenedAt, at);
+        RowSnapshot snapshot = new(table.Client.Context.Reads, at, OwnWrites.None);
         foreach (WatchedPart part in await table.GetPartsAsync(at, cancellationToken).ConfigureAwait(false))
         {
             await foreach ((byte[] key, byte[] value) in table.Client
                 .ScanAsync(part.Rows, new ScanOptions { AtTimestamp = at }, cancellationToken).ConfigureAwait(false))
             {
-                yield return part.Decode(key, value);
+                yield return await part.DecodeAsync(key, value, snapshot, cancellationToken).ConfigureAwait(false);
             }
         }
     }
@@ -117,6 +119,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     private async Task<List<TableRowChange>?> DecodeAsync(ChangeSet set, WatchedPart[] parts, CancellationToken cancellationToken)
     {
         RowSnapshot before = new(Client.Context.Reads, set.Position.Timestamp.Previous, OwnWrites.None);
+        RowSnapshot after = before with { At = set.Position.Timestamp };
         List<TableRowChange> deletes = [], others = [];
         long room = Client.Context.Limits.TransactionBytesMax;
         foreach (WatchedPart part in parts)
@@ -132,10 +135,11 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
                     // A row that one transaction has inserted and deleted leaves only a tombstone.
                     if (old is null && value is null)
                         continue;
-                    if ((room -= key.Length + (old?.Length ?? 0) + (value?.Length ?? 0)) < 0)
+                    if ((room -= key.Length + RowEncoding.WholeBytesOf(old) + RowEncoding.WholeBytesOf(value)) < 0)
                         return null;
-                    (value is null ? deletes : others).Add(
-                        new TableRowChange(old is null ? null : earlier.Decode(key, old), value is null ? null : part.Decode(key, value)));
+                    (value is null ? deletes : others).Add(new TableRowChange(
+                        old is null ? null : await earlier.DecodeAsync(key, old, before, cancellationToken).ConfigureAwait(false),
+                        value is null ? null : await part.DecodeAsync(key, value, after, cancellationToken).ConfigureAwait(false)));
                 }
             }
         }

@@ -80,7 +80,9 @@ internal sealed class WatchedPart(Table table, EvaluationContext context)
 
     public bool HasStorageOf(WatchedPart other) => table.StorageId == other.Table.StorageId;
 
-    public TableRow Decode(byte[] key, byte[] value) => new(this, table.Storage.Read(key, value));
+    /// <summary>Decodes a row, with the large values that it has in a snapshot.</summary>
+    public async ValueTask<TableRow> DecodeAsync(byte[] key, byte[] value, RowSnapshot snapshot, CancellationToken cancellationToken) =>
+        new(this, await new LargeValueReader(snapshot, cancellationToken).ReadAsync(table, key, value).ConfigureAwait(false));
 
     /// <summary>Finds a column as a data reader does: by its exact name, or else without regard to case.</summary>
     public int OrdinalOf(string column) => table.FindColumn(ColumnNames.Contains(column) ? column

@@ -168,7 +168,7 @@ internal sealed class DomainDefinitions(DdlContext context)
         PlacedRange range = RowSnapshot.RowsOf(table);
         await foreach ((byte[] key, byte[] value) in context.Store.ScanAsync(range, new ScanOptions(), context.Cancellation)
             .ConfigureAwait(false))
-            check(table.Storage.Read(key, value));
+            check(await new LargeValueReader(context.Store, context.Cancellation).ReadAsync(table, key, value).ConfigureAwait(false));
         Table changed = table with { Epoch = context.Store.NextRowId() };
         context.Change.Replace(table, changed);
     }

@@ -185,7 +185,8 @@ internal sealed class PartitionAttachment(DdlContext context)
     /// <summary>Reads the rows of a table whose writers are locked out.</summary>
     private IAsyncEnumerable<SqlValue[]> ReadAsync(Table table) =>
         new RowSnapshot(context.Store.Client.Context.Reads, context.Store.ReadAt, context.Store.Transaction.Writes.View)
-            .ScanAsync(RowSnapshot.RowsOf(table), context.Cancellation).Select(row => table.Storage.Read(row.Key, row.Value));
+            .ScanAsync(RowSnapshot.RowsOf(table), context.Cancellation)
+            .Select((row, token) => new LargeValueReader(context.Store, token).ReadAsync(table, row.Key, row.Value));
 
     // ---- DETACH
 

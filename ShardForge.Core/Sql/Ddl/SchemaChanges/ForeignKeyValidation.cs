@@ -52,8 +52,8 @@ internal sealed class ForeignKeyValidation(ForeignKeyLink link, EvaluationContex
             RowSnapshot before = snapshot with { At = Changes.Position };
             byte[][] keys = await (await Changes.NextAsync(snapshot.At, cancellationToken).ConfigureAwait(false)).Take(ChangedKeysMax)
                 .ToArrayAsync(cancellationToken).ConfigureAwait(false);
-            List<SqlValue[]> olds = (await before.FindAsync(keys, cancellationToken).ConfigureAwait(false))
-                .ConvertAll(row => Target.Storage.Read(row.Key, row.Value));
+            List<SqlValue[]> olds = await DecodeAsync(Target, await before.FindAsync(keys, cancellationToken).ConfigureAwait(false), before)
+                .ConfigureAwait(false);
             byte[]?[] now = await snapshot
                 .GetManyAsync(olds.ConvertAll(row => (ReadOnlyMemory<byte>)link.EntryKeyOf(row)), cancellationToken).ConfigureAwait(false);
             _gone.AddRange(olds.Where((_, i) => now[i] is null).Select(link.ValuesOf).OfType<SqlValue[]>());
@@ -77,8 +77,12 @@ internal sealed class ForeignKeyValidation(ForeignKeyLink link, EvaluationContex
                     .FindAsync(Array.ConvertAll(entries, entry => storage.RowKeyOf(link.ChildIndex, entry.Key, entry.Value)),
                         cancellationToken)
                     .ConfigureAwait(false);
-                await CheckAsync(rows.Select(row => storage.Read(row.Key, row.Value)), snapshot).ConfigureAwait(false);
+                await CheckAsync(await DecodeAsync(link.Table, rows, snapshot).ConfigureAwait(false), snapshot).ConfigureAwait(false);
             }
         }
     }
+
+    private ValueTask<List<SqlValue[]>> DecodeAsync(Table table, IEnumerable<KeyValuePair<byte[], byte[]>> rows, RowSnapshot snapshot) =>
+        rows.ToAsyncEnumerable().Select((row, token) => new LargeValueReader(snapshot, token)
+            .ReadAsync(table, row.Key, row.Value, table.Storage.LargeValues.IsKey)).ToListAsync(cancellationToken);
 }

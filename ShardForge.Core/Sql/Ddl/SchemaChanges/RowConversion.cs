@@ -43,7 +43,10 @@ internal sealed class RowConversion : IScanPushdown
     private readonly RowConstraints? _rules;
     private readonly AsyncChecks? _checks;
     private readonly StatementRun _run;
-    private readonly RowDecoder _all;
+    private readonly Func<int, bool>? _isRead;
+
+    // A catch-up computes the old chunks of a row again, so this must not change during the copy.
+    private readonly int _largeKeyBytesMax;
     private readonly RowDecoder _indexed;
     private readonly SqlException? _denial;
 
@@ -66,7 +69,9 @@ internal sealed class RowConversion : IScanPushdown
         _denial = Authorization.FindIndexDenial(
             context.Evaluation.As(context.Catalog.Security.GetOwner(Oids.Of(table.Id))), table, Indexes);
         _run = context.CreateRun(plan);
-        _all = _old.Storage.CreateDecoder([.. Enumerable.Range(0, _old.Columns.Count)]);
+        _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(context.Store.Client.Context);
+        _isRead = rewrite is not null ? null : ordinal => _rules?.HasSlot(ordinal) == true || _rules?.Partition is not null
+            || table.Storage.LargeValues.IsKey(ordinal) || Indexes.Any(index => table.Storage.LayoutOf(index).DependsOn(ordinal));
         _indexed = table.Storage.CreateDecoder([.. table.Columns.Select(
             (column, i) => Indexes.Any(index => index.DependsOn(column)) ? i : -1)]);
     }
@@ -88,15 +93,16 @@ internal sealed class RowConversion : IScanPushdown
 
     public static bool IsNew(Table old, TableIndex index) => !old.Indexes.Any(other => other.StorageId == index.StorageId);
 
-    /// <summary>Returns a row's entry in an index. For the primary key, the entry is the row itself.</summary>
-    public static StoredEntry? EntryOf(TableStorage storage, TableIndex index, SqlValue[] row, uint transaction) =>
-        index.IsPrimary ? new StoredEntry(storage.KeyOf(row), storage.ValueOf(row, transaction)) : storage.EntryOf(index, row);
+    /// <summary>Returns the key of a row's entry in an index. For the primary key, the entry is the row itself.</summary>
+    public byte[]? KeyOf(TableIndex index, SqlValue[] row) =>
+        index.IsPrimary ? Table.Storage.KeyOf(row) : Table.Storage.EntryOf(index, row)?.Key;
 
     /// <exception cref="SqlException">The row violates the new definition.</exception>
-    public async ValueTask<SqlValue[]> ConvertAsync(KeyValuePair<byte[], byte[]> stored)
+    public async ValueTask<SqlValue[]> ConvertAsync(KeyValuePair<byte[], byte[]> stored, RowSnapshot snapshot)
     {
-        SqlValue[] row = _denial is null ? new SqlValue[_old.Columns.Count] : throw _denial;
-        _all.Read(stored.Key, stored.Value, row);
+        SqlValue[] row = _denial is not null ? throw _denial
+            : await new LargeValueReader(snapshot, _run.Cancellation)
+                .ReadAsync(_old, stored.Key, stored.Value, _isRead).ConfigureAwait(false);
         if (_rules is null || _rewrite == RowRewrite.Unchanged)
             return row;
         SqlValue[] shown = _run.Width == 0 ? [] : new SqlValue[_run.Width];
@@ -132,16 +138,27 @@ internal sealed class RowConversion : IScanPushdown
         }
     }
 
-    public void AddEntries(SqlValue[] row, EntryBuffer target)
+    /// <summary>Adds the entries of a converted row. <paramref name="stored"/> is the row before the conversion.</summary>
+    public void AddEntries(SqlValue[] row, byte[] stored, EntryBuffer target)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in Indexes)
         {
             if (Table.Storage.InvertedOf(index) is { } inverted)
                 inverted.AddEntries(row, Table.Storage.KeyOf(row), target.Add);
-            else if (EntryOf(Table.Storage, index, row, _run.TransactionId) is { } entry)
+            else if (index.IsPrimary)
+                AddRow(row, _rewrite == RowRewrite.Unchanged ? new RowReader(stored).Transaction : _run.TransactionId, target);
+            else if (Table.Storage.EntryOf(index, row) is { } entry)
                 target.Add(entry.Key, entry.Value);
         }
+    }
+
+    private void AddRow(SqlValue[] row, uint xmin, EntryBuffer target)
+    {
+        (StoredEntry entry, IEnumerable<StoredEntry> chunks) = Table.Storage.LargeValues.EntriesOf(row, xmin, _largeKeyBytesMax);
+        target.Add(entry.Key, entry.Value);
+        foreach (StoredEntry chunk in chunks)
+            target.Add(chunk.Key, chunk.Value);
     }
 
     public TableIndex IndexOf(ReadOnlySpan<byte> key)
@@ -162,16 +179,20 @@ internal sealed class RowConversion : IScanPushdown
         private const int EntriesMax = 8_000;
 
         // Up to 16 pages exist at once, so wide keys need a limit in bytes too.
-        private const int BytesMax = 1024 * 1024;
+        private const int BytesMax = 1024 * 1024, DeferredRowsMax = 256;
 
         private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
         private readonly IndexLayout[] _layouts = Array.ConvertAll(conversion.Indexes, conversion.Table.Storage.LayoutOf);
 
         public bool IsFull =>
-            Entries.Count >= EntriesMax || Entries.Bytes >= BytesMax || conversion._run.Cancellation.IsCancellationRequested;
+            Entries.Count >= EntriesMax || Entries.Bytes >= BytesMax || Deferred.Count >= DeferredRowsMax
+            || conversion._run.Cancellation.IsCancellationRequested;
 
         /// <summary>The computed entries, which are sorted if no index is unique.</summary>
         public EntryBuffer Entries { get; } = new(EntriesMax);
+
+        /// <summary>The rows whose entries depend on large values, which cannot be read during the scan.</summary>
+        public List<KeyValuePair<byte[], byte[]>> Deferred { get; } = [];
 
         public int RowCount { get; private set; }
 
@@ -186,6 +207,12 @@ internal sealed class RowConversion : IScanPushdown
             if ((Error ??= conversion._denial) is not null)
                 return;
             RowCount++;
+            if (conversion._indexed.NeedsLargeValues(value))
+            {
+                Deferred.Add(new(key.ToArray(), value.ToArray()));
+                return;
+            }
+
             try
             {
                 using Interrupts.Scope interrupts = Interrupts.Watch(conversion._run.Cancellation);

@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -40,7 +41,8 @@ internal sealed class TableCopy(
         }
         else
         {
-            await foreach (List<KeyValuePair<byte[], byte[]>> rows in ReadBatchesAsync(snapshot, range).ConfigureAwait(false))
+            await foreach (List<KeyValuePair<byte[], byte[]>> rows in InBatchesAsync(snapshot.ScanAsync(range, _cancellation))
+                .ConfigureAwait(false))
             {
                 await AddAsync(rows, snapshot).ConfigureAwait(false);
                 progress.RowsDone += rows.Count;
@@ -65,17 +67,17 @@ internal sealed class TableCopy(
             // All old entries are deleted first, because a unique value may have moved from one row to another.
             await foreach (byte[][] some in (conversion.Indexes.Length == 0 ? keys.Take(0) : keys).Chunk(RowsAtOnce).ConfigureAwait(false))
             {
-                EntryBuffer gone = new();
-                foreach (KeyValuePair<byte[], byte[]> row in await before.FindAsync(some, _cancellation).ConfigureAwait(false))
-                    conversion.AddEntries(await conversion.ConvertAsync(row).ConfigureAwait(false), gone);
-                gone.Sort();
-                await BulkEntries.WriteAsync(_client.Context, gone, deletes: true, _cancellation).ConfigureAwait(false);
+                List<KeyValuePair<byte[], byte[]>> rows = await before.FindAsync(some, _cancellation).ConfigureAwait(false);
+                await BulkEntries.WriteAsync(_client.Context, ComputeAsync(rows, before), deletes: true, _cancellation)
+                    .ConfigureAwait(false);
             }
 
             await foreach (byte[][] some in keys.Chunk(RowsAtOnce).ConfigureAwait(false))
             {
                 count += some.Length;
-                await AddAsync(await after.FindAsync(some, _cancellation).ConfigureAwait(false), after).ConfigureAwait(false);
+                List<KeyValuePair<byte[], byte[]>> found = await after.FindAsync(some, _cancellation).ConfigureAwait(false);
+                await foreach (List<KeyValuePair<byte[], byte[]>> rows in InBatchesAsync(found.ToAsyncEnumerable()).ConfigureAwait(false))
+                    await AddAsync(rows, after).ConfigureAwait(false);
             }
             await FlushAsync(after).ConfigureAwait(false);
             foreach (ForeignKeyValidation reference in references)
@@ -111,14 +113,28 @@ internal sealed class TableCopy(
         return !isBulk || (fits && _entries.Bytes < Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax));
     }
 
-    private async IAsyncEnumerable<List<KeyValuePair<byte[], byte[]>>> ReadBatchesAsync(RowSnapshot snapshot, PlacedRange range)
+    /// <summary>Computes the sorted entries of some rows, a batch at a time.</summary>
+    private async IAsyncEnumerable<EntryBuffer> ComputeAsync(List<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
+    {
+        await foreach (List<KeyValuePair<byte[], byte[]>> rows in InBatchesAsync(stored.ToAsyncEnumerable()).ConfigureAwait(false))
+        {
+            EntryBuffer entries = new();
+            foreach (KeyValuePair<byte[], byte[]> row in rows)
+                conversion.AddEntries(await conversion.ConvertAsync(row, snapshot).ConfigureAwait(false), row.Value, entries);
+            entries.Sort();
+            yield return entries;
+        }
+    }
+
+    private static async IAsyncEnumerable<List<KeyValuePair<byte[], byte[]>>> InBatchesAsync(
+        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored)
     {
         List<KeyValuePair<byte[], byte[]>> rows = [];
         long bytes = 0;
-        await foreach (KeyValuePair<byte[], byte[]> row in snapshot.ScanAsync(range, _cancellation).ConfigureAwait(false))
+        await foreach (KeyValuePair<byte[], byte[]> row in stored.ConfigureAwait(false))
         {
             rows.Add(row);
-            if ((bytes += row.Value.Length) < RowBytesAtOnce && rows.Count < RowsAtOnce)
+            if ((bytes += RowEncoding.WholeBytesOf(row.Value)) < RowBytesAtOnce && rows.Count < RowsAtOnce)
                 continue;
             yield return rows;
             (rows, bytes) = ([], 0);
@@ -137,6 +153,8 @@ internal sealed class TableCopy(
             RowConversion.Page page = (RowConversion.Page)result;
             progress.RowsDone += page.RowCount;
             yield return page.Error is null ? page.Entries : throw page.Error;
+            await foreach (EntryBuffer entries in ComputeAsync(page.Deferred, snapshot).ConfigureAwait(false))
+                yield return entries;
         }
     }
 
@@ -159,15 +177,15 @@ internal sealed class TableCopy(
         }
     }
 
-    private async ValueTask AddAsync(IReadOnlyList<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
+    private async ValueTask AddAsync(List<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
     {
         SqlValue[][] rows = new SqlValue[stored.Count][];
         for (int i = 0; i < rows.Length; i++)
         {
             await new ThreadPoolYield(waits: _turn.IsOver());
             _cancellation.ThrowIfCancellationRequested();
-            rows[i] = await conversion.ConvertAsync(stored[i]).ConfigureAwait(false);
-            conversion.AddEntries(rows[i], _entries);
+            rows[i] = await conversion.ConvertAsync(stored[i], snapshot).ConfigureAwait(false);
+            conversion.AddEntries(rows[i], stored[i].Value, _entries);
         }
 
         foreach (ForeignKeyValidation reference in references)
@@ -184,6 +202,7 @@ internal sealed class TableCopy(
         Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
         RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.View);
         foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(0, entries.Count).Select(entries.KeyAt)
+            .Where(key => !conversion.Table.Storage.LargeValues.IsChunk(key.Span))
             .Where(key => conversion.IndexOf(key.Span) is { IsUnique: true, IsHidden: false }).Chunk(RowsAtOnce))
         {
             int found =
@@ -204,8 +223,8 @@ internal sealed class TableCopy(
         await foreach (KeyValuePair<byte[], byte[]> stored in snapshot.ScanAsync(RowSnapshot.RowsOf(old), _cancellation)
             .ConfigureAwait(false))
         {
-            SqlValue[] row = await conversion.ConvertAsync(stored).ConfigureAwait(false);
-            if (key.AsSpan().SequenceEqual(RowConversion.EntryOf(conversion.Table.Storage, index, row, transaction: 0)?.Key))
+            SqlValue[] row = await conversion.ConvertAsync(stored, snapshot).ConfigureAwait(false);
+            if (key.AsSpan().SequenceEqual(conversion.KeyOf(index, row)))
                 return DuplicateKey.OfNewIndex(conversion.Table, index, row, context.Evaluation);
         }
 

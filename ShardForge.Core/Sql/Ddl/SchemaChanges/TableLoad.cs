@@ -42,13 +42,18 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         if (_undoAfter is not null)
             await SettleAsync(run.Cancellation).ConfigureAwait(false);
         TableStorage storage = table.Storage;
-        List<(int Row, TableIndex Index, StoredEntry Entry)> entries = new(rows.Count * table.Indexes.Count);
+        int largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_client.Context);
+
+        // The chunks of large values belong to no index.
+        List<(int Row, TableIndex? Index, StoredEntry Entry)> entries = new(rows.Count * table.Indexes.Count);
         List<ReadOnlyMemory<byte>> unique = [];
         for (int i = 0; i < rows.Count; i++)
         {
             using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
             run.InsertedRow = shown[i];
             run.Observer?.NoteInsert(table, rows[i], run.Transaction);
+            (StoredEntry stored, IEnumerable<StoredEntry> chunks) =
+                storage.LargeValues.EntriesOf(rows[i], run.TransactionId, largeKeyBytesMax);
             for (int at = 0; at < table.Indexes.Count; at++)
             {
                 if (storage.InvertedOf(table.Indexes[at]) is { } inverted)
@@ -58,12 +63,15 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                     continue;
                 }
 
-                if (RowConversion.EntryOf(storage, table.Indexes[at], rows[i], run.TransactionId) is not { } entry)
+                if ((table.Indexes[at].IsPrimary ? stored : storage.EntryOf(table.Indexes[at], rows[i])) is not { } entry)
                     continue;
                 entries.Add((i, table.Indexes[at], entry));
                 if (MayCollide(table.Indexes[at]))
                     unique.Add(entry.Key);
             }
+
+            foreach (StoredEntry chunk in chunks)
+                entries.Add((i, null, chunk));
         }
 
         // A bulk write costs each statement an fsync, so statements with few rows use the write buffer as long as they can.
@@ -83,10 +91,10 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.PrivateAt), store.Transaction.Writes.View);
         byte[]?[] found = await snapshot.GetManyAsync(unique, run.Cancellation).ConfigureAwait(false);
         int next = 0;
-        foreach ((int row, TableIndex index, StoredEntry entry) in entries)
+        foreach ((int row, TableIndex? index, StoredEntry entry) in entries)
         {
             run.InsertedRow = shown[row];
-            if (MayCollide(index) && (found[next++] is not null || !_pendingKeys.Add(entry.Key)))
+            if (index is not null && MayCollide(index) && (found[next++] is not null || !_pendingKeys.Add(entry.Key)))
                 throw DuplicateKey.OfNewRow(table, index, rows[row], run.Context);
             _client.Context.Limits.CheckKey(entry.Key);
             _client.Context.Limits.CheckValue(entry.Value!.Length);

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -182,7 +183,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         await foreach ((byte[] key, byte[] value) in SnapshotAt(_store.ReadAt).ScanAsync(RowSnapshot.RowsOf(old), _cancellation)
             .ConfigureAwait(false))
         {
-            bytes += key.Length + value.Length;
+            bytes += key.Length + RowEncoding.WholeBytesOf(value);
             if (++rows > _work.Service.SmallTableRowsMax || bytes > bytesMax)
                 return true;
         }

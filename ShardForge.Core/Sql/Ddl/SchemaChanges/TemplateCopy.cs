@@ -120,7 +120,7 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         yield return entries;
     }
 
-    /// <summary>Reads a table's rows and index entries under their new keys. What a dropped index has left behind is skipped.</summary>
+    /// <summary>Reads a table's rows, chunks and index entries under their new keys. What a dropped index has left is skipped.</summary>
     private async IAsyncEnumerable<StoredEntry> ReadAsync(Table table, Table copy)
     {
         (byte[] from, byte[] to) = (table.Storage.TablePrefix, copy.Storage.TablePrefix);
@@ -129,10 +129,12 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
             .ScanAsync(RowSnapshot.RangeOf(table, from), _cancellation).ConfigureAwait(false))
         {
             ReadOnlySpan<byte> rest = key.AsSpan(NamespaceKey.HeadBytes + from.Length), index = rest;
-            if (!indexes.TryGetValue(KeyEncoding.ReadInteger(ref index), out TableIndex? owner))
+            if (!indexes.TryGetValue(KeyEncoding.ReadInteger(ref index), out TableIndex? owner) && !table.Storage.LargeValues.IsChunk(key))
                 continue;
             byte[] moved = [.. key.AsSpan(0, NamespaceKey.HeadBytes), .. to, .. rest];
-            Slot slot = copy.Home == table.Home ? NamespaceKey.SlotOf(key) : copy.Storage.LayoutOf(owner).SlotOfEntry(moved);
+            Slot slot = copy.Home == table.Home ? NamespaceKey.SlotOf(key)
+                : owner is null ? NamespaceKey.SlotOf(copy.Storage.LargeValues.RowKeyOf(moved))
+                : copy.Storage.LayoutOf(owner).SlotOfEntry(moved);
             BinaryPrimitives.WriteUInt16BigEndian(moved.AsSpan(^NamespaceKey.SlotBytes), slot.Value);
             yield return new StoredEntry(moved, value);
         }

@@ -26,6 +26,14 @@ internal sealed class ReindexRunner(DdlContext context)
             .DistinctBy(static table => table.Id))
         {
             Table table = context.Change.GetCurrent(found.Id);
+            if (reindex.RewritesRows)
+            {
+                // This counts as a move, so that an older snapshot fails instead of finding the table empty (R121).
+                Table moved = IndexReadiness.AfterCopy(table) with { MoveCount = table.MoveCount + 1 };
+                await new TableChange(context).RebuildAsync(table, moved, RowRewrite.Unchanged).ConfigureAwait(false);
+                continue;
+            }
+
             if (table.Indexes.Any(index => IsWanted(index) && IndexReadiness.IsCleared(index)))
                 table = new TableChange(context).Replace(table, IndexReadiness.With(table, IsWanted, isReady: true));
             if (table.Storage.LayoutOf(table.PrimaryKey).Refusal is not null)

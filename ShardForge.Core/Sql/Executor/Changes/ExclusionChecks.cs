@@ -82,7 +82,8 @@ internal static class ExclusionChecks
         await run.YieldIfDue();
         byte[] key = each.Table.Storage.KeyOf(each.Row);
         return await latest.GetManyAsync([key], run.Cancellation).ConfigureAwait(false) is [{ } value]
-            ? (key, each.Table.Storage.Read(key, value)) : null;
+            ? (key, await new LargeValueReader(latest, run.Cancellation)
+                .ReadAsync(each.Table, key, value, each.Table.Storage.LargeValues.IsIndexed).ConfigureAwait(false)) : null;
     }
 
     // The guards are locked in key order, so that two commits cannot deadlock.

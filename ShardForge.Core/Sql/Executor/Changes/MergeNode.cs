@@ -163,7 +163,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
                 reopened.Add(row);
                 run.Transaction.Rows.KeepLockOnly(newest.Key);
                 if (newest.State == RowState.Changed)
-                    target.Of(row).ReplaceVersion(newest.Key, newest.Value!, row);
+                    await target.Of(row).ReplaceVersionAsync(newest, row, run).ConfigureAwait(false);
                 if (newest.State == RowState.Changed && await recheck.HoldsAsync(row, run).ConfigureAwait(false))
                     continue;
                 RowRecheck.SetNull([target.Names], row);

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -20,6 +21,8 @@ namespace ShardForge.Sql.Executor.Changes;
 internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode, IRowChange
 {
     private static readonly RowLockLevel s_keepingKeys = new(RowLockMode.NoKeyUpdate, Writes: true);
+
+    private readonly Func<int, bool> _needsOld = update.NeedsOld;
 
     public override IReadOnlyList<PlanNode> Inputs => [found.Source];
 
@@ -99,7 +102,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
                 await run.Transaction.Rows.StrengthenAsync(Table, [(row.Key, DeleteNode.Level)], run.Cancellation).ConfigureAwait(false);
             await update.WriteAsync([row], new TableWriter(Table, run), run).ConfigureAwait(false);
             changed.Add(shown[i]);
-            bytes += StatementMemory.SizeOf(row.New);
+            bytes += SizeOf(row);
         }
 
         return changed;
@@ -114,7 +117,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
         ExceptionDispatchInfo? failure = null;
         try
         {
-            for (long bytes = 0; rows.Count < shown.Count && bytes < 2 * BatchBytesMax; bytes += StatementMemory.SizeOf(rows[^1].New))
+            for (long bytes = 0; rows.Count < shown.Count && bytes < 2 * BatchBytesMax; bytes += SizeOf(rows[^1]))
                 rows.Add(await ComputeAsync(shown[rows.Count], run).ConfigureAwait(false));
             if (rows.Count < shown.Count)
                 rest!.AddRange(shown.Skip(rows.Count));
@@ -155,10 +158,13 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     // The new row is null if a BEFORE trigger has skipped it.
     private async ValueTask<ChangedRow> ComputeAsync(SqlValue[] shown, StatementRun run)
     {
-        SqlValue[] old = found.ColumnsOf(shown);
+        SqlValue[] old = await found.ColumnsOfAsync(shown, _needsOld, run).ConfigureAwait(false);
         return new ChangedRow(found.KeyOf(shown), shown[found.Target.ValueSlot].Bytes, old,
             (await update.ComputeAsync(old, shown, run).ConfigureAwait(false))!);
     }
+
+    private static long SizeOf(ChangedRow row) =>
+        StatementMemory.SizeOf(row.New) + (RowEncoding.HasLargeValues(row.Stored) ? StatementMemory.SizeOf(row.Old) : 0);
 
     private RowLockLevel LevelOf(ChangedRow row) =>
         update.KeepsUniqueKeys || RowVersions.KeepsKeys(Table, row.Old, row.New) ? s_keepingKeys : DeleteNode.Level;
@@ -222,7 +228,19 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
         if (Triggers?.HasBeforeRow == true)
             return await DeleteEachAsync(shown, Triggers, run).ConfigureAwait(false);
         found.RequireUnchangedInMerge(shown, run);
-        await WriteAsync(shown.ConvertAll(row => (found.KeyOf(row), found.ColumnsOf(row))), run).ConfigureAwait(false);
+        Func<int, bool>? isWanted = Triggers is null ? Table.Storage.LargeValues.IsIndexed : null;
+        List<(byte[] Key, byte[] Stored, SqlValue[] Row)> rows = new(shown.Count);
+        long largeBytes = 0;
+        foreach (SqlValue[] row in shown)
+        {
+            rows.Add((found.KeyOf(row), found.StoredOf(row), await found.ColumnsOfAsync(row, isWanted, run).ConfigureAwait(false)));
+            if (!RowEncoding.HasLargeValues(rows[^1].Stored) || (largeBytes += StatementMemory.SizeOf(rows[^1].Row)) < BatchBytesMax)
+                continue;
+            await WriteAsync(rows, run).ConfigureAwait(false);
+            (rows, largeBytes) = ([], 0);
+        }
+
+        await WriteAsync(rows, run).ConfigureAwait(false);
         return shown;
     }
 
@@ -233,21 +251,22 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
         {
             await run.YieldIfDue();
             found.RequireUnchanged(shown, run);
-            if (await triggers.BeforeRowAsync(found.ColumnsOf(shown), row: null, run).ConfigureAwait(false) is not { } old)
+            SqlValue[] columns = await found.ColumnsOfAsync(shown, isWanted: null, run).ConfigureAwait(false);
+            if (await triggers.BeforeRowAsync(columns, row: null, run).ConfigureAwait(false) is not { } old)
             {
                 run.Transaction.Rows.KeepLockOnly(found.KeyOf(shown));
                 continue;
             }
 
             found.RequireUnchanged(shown, run);
-            await WriteAsync([(found.KeyOf(shown), old)], run).ConfigureAwait(false);
+            await WriteAsync([(found.KeyOf(shown), found.StoredOf(shown), old)], run).ConfigureAwait(false);
             deleted.Add(shown);
         }
 
         return deleted;
     }
 
-    private async ValueTask WriteAsync(List<(byte[] Key, SqlValue[] Row)> rows, StatementRun run)
+    private async ValueTask WriteAsync(List<(byte[] Key, byte[] Stored, SqlValue[] Row)> rows, StatementRun run)
     {
         Triggers?.Watch(run);
         await new TableWriter(Table, run).DeleteAsync(rows).ConfigureAwait(false);

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Partitions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -39,6 +40,9 @@ internal sealed class RowConstraints(
 
         names.ComputeVirtual(target);
     }
+
+    /// <summary>Whether any expression of the statement reads a column.</summary>
+    public bool HasSlot(int ordinal) => names.Columns[ordinal].UsedSlot >= 0;
 
     public void SetXmin(uint transaction, SqlValue[] target)
     {
@@ -102,7 +106,7 @@ internal sealed class RowConstraints(
     {
         IEnumerable<string> shown = values.Select((value, i) => (value, column: table.Columns[i]))
             .Where(static each => !each.column.IsHidden)
-            .Select(each => each.column.IsVirtual ? "virtual"
+            .Select(each => each.column.IsVirtual ? "virtual" : UnreadValue.Is(each.value) ? "..."
                 : each.value.IsNull ? "null" : each.column.Type.Format.Format(each.value, run.Context));
         return $"Failing row contains ({string.Join(", ", shown)}).";
     }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -25,9 +26,13 @@ internal sealed record LockedTable(Table Table, ScopeTable Names, int KeySlot, i
     public LockedTable Of(SqlValue[] row) => Leaves is null ? this : Leaves[row[OidSlot].Integer];
 
     /// <summary>Replaces the version that was read with another version of the stored row.</summary>
-    public void ReplaceVersion(byte[] key, byte[] value, SqlValue[] row)
+    public async ValueTask ReplaceVersionAsync(LockedRow newest, SqlValue[] row, StatementRun run) =>
+        ReplaceVersion(newest.Key, newest.Value!, row, await new LargeValueReader(run, newest.Written)
+            .ReadAsync(Table, newest.Key, newest.Value!, ordinal => Names.Columns[ordinal].UsedSlot >= 0).ConfigureAwait(false));
+
+    /// <summary>Does the same with a version whose columns are decoded.</summary>
+    public void ReplaceVersion(byte[] key, byte[] value, SqlValue[] row, SqlValue[] columns)
     {
-        SqlValue[] columns = Table.Storage.Read(key, value);
         for (int i = 0; i < columns.Length; i++)
         {
             if (Names.Columns[i].UsedSlot is >= 0 and int slot)

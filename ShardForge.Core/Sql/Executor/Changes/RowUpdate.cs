@@ -49,6 +49,10 @@ internal sealed record RowUpdate(
     public bool AssignsKey => _assignsKey ??=
         Table.Indexes.Any(index => index.IsKey && !index.Columns.All(column => KeepsColumn(column.ColumnId)));
 
+    /// <summary>Whether the update must read a column's old value if that is stored apart. Under a new key it is stored anew.</summary>
+    public bool NeedsOld(int ordinal) => Triggers is not null || Table.Storage.LargeValues.IsIndexed(ordinal)
+        || (Values[ordinal] is null && (Rules.HasSlot(ordinal) || !Keeps(Table.PrimaryKey)));
+
     /// <summary>Computes the row of ON CONFLICT DO UPDATE, or null if its condition does not hold.</summary>
     public async ValueTask<SqlValue[]?> ComputeIfQualifiesAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
     {

@@ -156,7 +156,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
             return ((await lookup.RunAsync(run, seed).FirstOrDefaultAsync(run.Cancellation).ConfigureAwait(false))?[0], false);
         return lookup.SingleKeyOf(run, seed) is { } key
             && (await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0] is { } value
-            ? (lookup.RowOf(key, value, run, seed), false) : default;
+            ? (await lookup.RowOfAsync(key, value, run, seed).ConfigureAwait(false), false) : default;
     }
 
     /// <summary>Locks the row of a lookup without a filter and reads it in the same request, which needs no snapshot.</summary>
@@ -172,13 +172,13 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         RowLockResult result = (await run.Transaction.Rows
             .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
         if (!result.IsBlocked)
-            return result.Value is { } value ? (lookup.RowOf(key, value, run, seed), true) : default;
+            return result.Value is { } value ? (await lookup.RowOfAsync(key, value, run, seed).ConfigureAwait(false), true) : default;
         if (result.Value is null || !run.Transaction.HasNoSnapshot || run.Transaction.Transaction.Writes.Contains(key))
             throw new StatementOutdatedException();
 
         // The version that came with the refusal serves as the snapshot. The caller waits for the lock, and rechecks a newer version (R45).
         run.Transaction.Advance(result.Written);
-        return (lookup.RowOf(key, result.Value, run, seed), false);
+        return (await lookup.RowOfAsync(key, result.Value, run, seed).ConfigureAwait(false), false);
     }
 
     public void RequireUnchanged(SqlValue[] row, StatementRun run) =>
@@ -193,7 +193,11 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
 
     public byte[] KeyOf(SqlValue[] row) => row[target.KeySlot].Bytes;
 
-    public SqlValue[] ColumnsOf(SqlValue[] row) => target.Table.Storage.Read(KeyOf(row), row[target.ValueSlot].Bytes);
+    public byte[] StoredOf(SqlValue[] row) => row[target.ValueSlot].Bytes;
+
+    /// <inheritdoc cref="LargeValueReader.ReadAsync"/>
+    public ValueTask<SqlValue[]> ColumnsOfAsync(SqlValue[] row, Func<int, bool>? isWanted, StatementRun run) =>
+        run.LargeValues.ReadAsync(target.Table, KeyOf(row), StoredOf(row), isWanted);
 
     /// <summary>
     /// Locks the first rows, one for each entry of <paramref name="levels"/>. A row that has changed and still qualifies is replaced by its
@@ -231,7 +235,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         {
             if ((states[places[i]] = locked[i].State) != RowState.Changed)
                 continue;
-            target.ReplaceVersion(locked[i].Key, locked[i].Value!, rows[places[i]]);
+            await target.ReplaceVersionAsync(locked[i], rows[places[i]], run).ConfigureAwait(false);
             if (await recheck!.HoldsAsync(rows[places[i]], run).ConfigureAwait(false))
                 continue;
             states[places[i]] = RowState.Gone;

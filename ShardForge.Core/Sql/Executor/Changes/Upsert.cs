@@ -172,6 +172,9 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
     private static IEnumerable<SqlValue[]> ValuesAfter(List<NewRow> rows, int at) => rows.Skip(at + 1).Select(static row => row.Values);
 
+    private bool NeedsOld(int ordinal) =>
+        action.Update is { } update ? rules.HasSlot(ordinal) || update.NeedsOld(ordinal) : table.Storage.LargeValues.IsIndexed(ordinal);
+
     private void NoteTouched(byte[] key)
     {
         if (action.Update is not null && _touchedAfter is null)
@@ -209,7 +212,8 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
 
         // The index entry was read without a lock, so the row may have given up that value since.
         RowLockResult found = Keys[key];
-        SqlValue[]? old = found.Value is null ? null : table.Storage.Read(key, found.Value);
+        SqlValue[]? old = found.Value is null ? null
+            : await new LargeValueReader(run, found.Written).ReadAsync(table, key, found.Value, NeedsOld).ConfigureAwait(false);
         if (old is null || (!conflict.Index.IsPrimary && !UniqueKeys.IsSame(Keys.EntryOf(conflict.Index, old)?.Key, conflict.Key)))
         {
             _writer.Exclusions?.End();

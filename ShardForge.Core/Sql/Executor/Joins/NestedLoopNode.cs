@@ -96,9 +96,10 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                     continue;
             }
 
-            if (right is TableScanNode { IsKeyLookup: true } table && table.FindOldRows(run) is null)
+            if (right is TableScanNode { IsKeyLookup: true } table && table.FindOldRows(run) is null
+                && await table.JoinEachAsync(run, rows, isOuter, Matched).ConfigureAwait(false) is { } found)
             {
-                if (await table.JoinEachAsync(run, rows, isOuter, Matched).ConfigureAwait(false) is { Count: > 0 } found)
+                if (found.Count > 0)
                     yield return found;
                 continue;
             }
@@ -127,7 +128,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                         }
 
                         joined.AddRange(matches);
-                        if (joined.Count < batchRowsMin)
+                        if (joined.Count < (run.HasMetLargeValues ? 1 : batchRowsMin))
                             continue;
                         yield return joined;
                         (joined, before) = ([], null);

@@ -78,7 +78,7 @@ internal sealed class FreedRowScan(TableScanNode scan, SortedMap old, RowDecoder
         {
             if (entries[i].IsOld)
                 old.TryGet(keys[i], out values[i]);
-            if (values[i] is not { } value || scan.RowOf(keys[i], value, run, seed) is not { } row)
+            if (values[i] is not { } value || await scan.RowOfAsync(keys[i], value, run, seed).ConfigureAwait(false) is not { } row)
                 continue;
             bool isTied = lastPassed >= 0 && entries[lastPassed].Key.AsSpan().SequenceEqual(entries[i].Key) && scan.Order.Count > 0;
             bool isBefore = isTied && await IsBeforeAsync(entries[i], entries[lastPassed]).ConfigureAwait(false);
@@ -109,7 +109,7 @@ internal sealed class FreedRowScan(TableScanNode scan, SortedMap old, RowDecoder
         byte[]? value = entry.IsOld && old.TryGet(key, out byte[]? kept) ? kept
             : (await _view.GetManyAsync([key], run.Cancellation).ConfigureAwait(false))[0];
         SqlValue[] row = [.. seed];
-        ordering.Read(key, value, row);
-        return row;
+        (ordering with { KeepsPointers = true }).Read(key, value, row);
+        return await run.LargeValues.LoadAsync(row).ConfigureAwait(false);
     }
 }

@@ -2,6 +2,7 @@ using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
@@ -150,10 +151,10 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     // Whether a lock request would certainly not return the row.
     private bool IsLost(SqlValue[] row, LockedRow now, StatementRun run)
     {
-        if (now.State != RowState.Changed)
+        if (now.State != RowState.Changed || RowEncoding.HasLargeValues(now.Value))
             return now.State == RowState.Gone;
         SqlValue[] newest = Copy(row);
-        clauses[0].Target.ReplaceVersion(now.Key, now.Value!, newest);
+        clauses[0].Target.ReplaceVersion(now.Key, now.Value!, newest, Table.Storage.Read(now.Key, now.Value));
         return recheck.FailsWithoutEffects(newest, run);
     }
 
@@ -191,8 +192,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 deleted += locked[i] is { State: RowState.Gone, Written.IsZero: false } ? 1 : 0;
                 if (locked[i].State != RowState.Changed)
                     continue;
-                some[i % some.Length].Target.Of(rows[i / some.Length])
-                    .ReplaceVersion(locked[i].Key, locked[i].Value!, rows[i / some.Length]);
+                await some[i % some.Length].Target.Of(rows[i / some.Length])
+                    .ReplaceVersionAsync(locked[i], rows[i / some.Length], run).ConfigureAwait(false);
                 changed.Add(rows[i / some.Length]);
             }
 

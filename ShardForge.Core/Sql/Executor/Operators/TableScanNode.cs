@@ -166,6 +166,8 @@ internal sealed class TableScanNode : PlanNode
 
     private RowDecoder Decoder => field ??= DecoderOf(Slots);
 
+    private RowDecoder PointerDecoder => field ??= Decoder with { KeepsPointers = true };
+
     private RowDecoder DecoderOf(int[] places) => _table.Storage.CreateDecoder(places) with { XminSlot = _names.TransactionSlot };
 
     public IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
@@ -387,8 +389,11 @@ internal sealed class TableScanNode : PlanNode
             long rowBytes = rowKeys is null ? ScanSizes.MeanBytesOf(entries)
                 : await AddRowsAsync(rows, rowKeys, ahead, run, seed).ConfigureAwait(false);
             (first, batchRows) = (first + keys.Length, ScanSizes.NextBatchRows(BatchRowsMax, rows, rowBytes));
-            if (rows.Count > 0)
+            if (!run.HasMetLargeValues && rows.Count > 0)
                 yield return rows;
+            else if (run.HasMetLargeValues)
+                await foreach (List<SqlValue[]> some in FinishAsync(rows, run))
+                    yield return some;
         }
     }
 
@@ -421,10 +426,10 @@ internal sealed class TableScanNode : PlanNode
     /// A batched key lookup join: fetches the matches of all outer rows in parallel. The outer rows may be modified and returned.
     /// </summary>
     /// <remarks>If <paramref name="isOuter"/> is true, unmatched outer rows are returned too.</remarks>
-    public async ValueTask<List<SqlValue[]>> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter, MatchedRows matched)
+    /// <returns>Null if a match needs a large value, so that the rows have to be joined one by one.</returns>
+    public async ValueTask<List<SqlValue[]>?> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter, MatchedRows matched)
     {
         Invariant.Check(IsKeyLookup);
-        CountScans(run, seeds.Count);
 
         // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
         FetchedRows? known = run.FindResult<FetchedRows>(this);
@@ -447,6 +452,9 @@ internal sealed class TableScanNode : PlanNode
             asked.ConvertAll(static each => (ReadOnlyMemory<byte>)each.Key), run.Cancellation).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
             known.Bytes += (asked[i].Value.Value = values[i])?.Length ?? 0;
+        if (wanted.Exists(each => NeedsLargeValues(each.Value.Value)))
+            return null;
+        CountScans(run, seeds.Count);
         List<SqlValue[]> joined = new(seeds.Count);
         int foundCount = 0;
         bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // otherwise the seeds must stay intact
@@ -513,12 +521,19 @@ internal sealed class TableScanNode : PlanNode
 
     private void AddRow(List<SqlValue[]> rows, ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed)
     {
-        if (RowOf(key, value, run, seed) is { } row)
+        if (Fill(Copy(seed), key, value, run) is { } row)
             rows.Add(row);
     }
 
     /// <summary>Returns a copy of the seed with a stored row decoded into it, or null if the filter rejects the row.</summary>
-    public SqlValue[]? RowOf(ReadOnlySpan<byte> key, byte[] value, StatementRun run, SqlValue[] seed) => Fill(Copy(seed), key, value, run);
+    public ValueTask<SqlValue[]?> RowOfAsync(byte[] key, byte[] value, StatementRun run, SqlValue[] seed) =>
+        Fill(Copy(seed), key, value, run) is var row && run.HasMetLargeValues ? LargeValueRows.FinishAsync(row, _filter, run) : new(row);
+
+    /// <summary>Whether the scan needs a value that is stored apart from this row. No fast path can read that.</summary>
+    public bool NeedsLargeValues(ReadOnlySpan<byte> value) => !IsIndexOnly && Decoder.NeedsLargeValues(value);
+
+    private ConfiguredCancelableAsyncEnumerable<List<SqlValue[]>> FinishAsync(List<SqlValue[]> rows, StatementRun run) =>
+        LargeValueRows.FinishAllAsync(rows, _filter, run).ConfigureAwait(false);
 
     private SqlValue[]? Fill(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value, StatementRun run)
     {
@@ -527,7 +542,11 @@ internal sealed class TableScanNode : PlanNode
         run.Tally?.Of(Scanned).RowsRead += 1;
         if (KeySlot >= 0)
             (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
-        return TryRead(key, value, row, run) ? row : null;
+        if (!NeedsLargeValues(value))
+            return TryRead(key, value, row, run) ? row : null;
+        PointerDecoder.Read(key, value, row);
+        run.HasMetLargeValues = true;
+        return row;
     }
 
     private async IAsyncEnumerable<List<SqlValue[]>> ScanAsync(List<byte[]> prefixes, StatementRun run, SqlValue[] seed)
@@ -569,8 +588,11 @@ internal sealed class TableScanNode : PlanNode
                     {
                         long rowBytes = keys is null ? 0 : await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
                         batchRows = ScanSizes.NextBatchRows(batchRows, rows, rowBytes);
-                        if (rows.Count > 0)
+                        if (!run.HasMetLargeValues && rows.Count > 0)
                             yield return rows;
+                        else if (run.HasMetLargeValues)
+                            await foreach (List<SqlValue[]> some in FinishAsync(rows, run))
+                                yield return some;
                         (rows, keys, batchBytes) = ([], null, 0);
                     }
 
@@ -585,8 +607,11 @@ internal sealed class TableScanNode : PlanNode
 
         if (keys is not null)
             await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
-        if (rows.Count > 0)
+        if (!run.HasMetLargeValues && rows.Count > 0)
             yield return rows;
+        else if (run.HasMetLargeValues)
+            await foreach (List<SqlValue[]> some in FinishAsync(rows, run))
+                yield return some;
     }
 
     /// <summary>

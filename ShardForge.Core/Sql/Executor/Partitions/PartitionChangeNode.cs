@@ -102,7 +102,7 @@ internal sealed class RowMover(
         if (triggers is null)
             return next;
         int[] ordinals = [.. found.Target.Table.Columns.Take(values.Length).Select(column => column.OrdinalIn(leaf.Target.Table))];
-        SqlValue[] old = leaf.ColumnsOf(shown), row = [.. old];
+        SqlValue[] old = await leaf.ColumnsOfAsync(shown, isWanted: null, run).ConfigureAwait(false), row = [.. old];
         for (int i = 0; i < ordinals.Length; i++)
             row[ordinals[i]] = next[i];
         leaf.RequireUnchanged(shown, run);

@@ -4,6 +4,7 @@ using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -124,6 +125,10 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         private readonly CancellationToken _cancellation = program.Run.Cancellation;
         private readonly bool _givesEntries = program.Stage is null;
 
+        // The rows from the first one that needs a large value on. Only the statement can read that, so they bypass the sink.
+        private List<SqlValue[]>? _deferred;
+        private long _deferredBytes;
+
         public PushdownProgram Program { get; } = program;
 
         /// <summary>The number of entries that were read into the page on this node.</summary>
@@ -132,15 +137,30 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         /// <summary>The number of entries that another node has read for the page.</summary>
         public int RemoteCount { get; init; }
 
-        public bool IsFull => _sink.IsFull;
+        public bool IsFull => _sink.IsFull || _deferredBytes >= PlanNode.BatchBytesMax;
+
+        public bool HasDeferred => _deferred is not null;
 
         /// <summary>See <see cref="IScanResult.NoteRest"/>.</summary>
         public ReadOnlyMemory<byte>? Rest { get; private set; }
 
         public IEnumerable<List<SqlValue[]>>? Received { private get; init; }
 
-        /// <summary>Returns the page's result rows. May be called only once.</summary>
-        public IEnumerable<List<SqlValue[]>> Finish() => (Received ?? [_sink.Finish()]).Where(static rows => rows.Count > 0);
+        /// <summary>Returns the result rows of a page that has deferred none. May be called only once.</summary>
+        public IEnumerable<List<SqlValue[]>> Finish()
+        {
+            Invariant.Require(_deferred is null);
+            return (Received ?? [_sink.Finish()]).Where(static rows => rows.Count > 0);
+        }
+
+        /// <summary>Returns the result rows of any page. May be called only once.</summary>
+        public IAsyncEnumerable<List<SqlValue[]>> FinishAsync()
+        {
+            (List<SqlValue[]>? deferred, _deferred) = (_deferred, null);
+            IAsyncEnumerable<List<SqlValue[]>> ready = Finish().ToAsyncEnumerable();
+            return deferred is null ? ready
+                : ready.Concat(Program.Stage!.ApplyAsync(LargeValueRows.FinishAllAsync(deferred, Program.Filter, _run), _run));
+        }
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(key, entry: null, value);
 
@@ -151,6 +171,12 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         {
             _cancellation.ThrowIfCancellationRequested();
             Count++;
+            if (_deferred is not null || Program.Decoder.NeedsLargeValues(value))
+            {
+                Defer(entry is null ? key : entry.Key, value);
+                return;
+            }
+
             foreach (Step step in _steps)
             {
                 step.Decoder.Read(entry is null || step.Decoder.Key.Length == 0 ? key : entry.Key, value, _row);
@@ -159,6 +185,23 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
             }
 
             _sink.Add(_givesEntries ? EntryOf(entry is null ? key : entry.Key, value) : _row);
+        }
+
+        // An entry that cannot be filtered here is passed on, and its reader filters it.
+        private void Defer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            if (_givesEntries)
+            {
+                _sink.Add(EntryOf(key, value));
+                return;
+            }
+
+            SqlValue[] row = [.. Program.Seed];
+            (Program.Decoder with { KeepsPointers = true }).Read(key, value, row);
+            if (!Program.Decoder.NeedsLargeValues(value) && !FilterNode.Holds(Program.Filter, row, _run))
+                return;
+            (_deferred ??= []).Add(row);
+            _deferredBytes += StatementMemory.SizeOf(row) + key.Length;
         }
 
         private static SqlValue[] EntryOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
@@ -192,6 +235,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
             try
             {
                 _page.Add(key, value);
+                _hasFailed |= _page.HasDeferred;
             }
             catch (SqlException)
             {

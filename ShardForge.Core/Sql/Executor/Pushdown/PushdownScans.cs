@@ -41,7 +41,7 @@ internal static class PushdownScans
             await run.YieldIfDue(first.Page.Count);
             run.Work += count = first.Page.Count;
             run.Tally?.Of(scanned).RowsRead += count;
-            foreach (List<SqlValue[]> rows in first.Page.Finish())
+            await foreach (List<SqlValue[]> rows in first.Page.FinishAsync().ConfigureAwait(false))
                 yield return rows;
             if (first.Rest is not { } unread)
                 yield break;
@@ -59,13 +59,13 @@ internal static class PushdownScans
                 rest = store.TryPushDown(range.After(key), program.WithConstants(), run.Cancellation);
             if (!page.IsFull)
                 continue;
-            foreach (List<SqlValue[]> rows in page.Finish())
+            await foreach (List<SqlValue[]> rows in page.FinishAsync().ConfigureAwait(false))
                 yield return rows;
             page = new(program);
         }
 
         Invariant.Require(count < FirstRows || rest is not null);
-        foreach (List<SqlValue[]> rows in page.Finish())
+        await foreach (List<SqlValue[]> rows in page.FinishAsync().ConfigureAwait(false))
             yield return rows;
         if (rest is null)
             yield break;
@@ -74,7 +74,7 @@ internal static class PushdownScans
         {
             run.Work += result.Count;
             run.Tally?.Of(scanned).RowsRead += result.Count + result.RemoteCount;
-            foreach (List<SqlValue[]> rows in result.Finish())
+            await foreach (List<SqlValue[]> rows in result.FinishAsync().ConfigureAwait(false))
             {
                 await run.YieldIfDue(rows.Count);
                 yield return rows;

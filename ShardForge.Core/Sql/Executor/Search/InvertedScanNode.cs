@@ -209,7 +209,7 @@ internal sealed class InvertedScanNode(
         {
             run.Work += page.Count * CostModel.KeyRead;
             run.Tally?.Of(_scanned).RowsRead += page.Count + page.RemoteCount;
-            foreach (List<SqlValue[]> rows in page.Finish())
+            await foreach (List<SqlValue[]> rows in page.FinishAsync().ConfigureAwait(false))
             {
                 await run.YieldIfDue(rows.Count);
                 if (ReferenceEquals(page.Program, ranked?.Program))
@@ -235,13 +235,15 @@ internal sealed class InvertedScanNode(
             Stored = Array.FindAll(Decoder.Stored, stored => SlotFinder.All(pushed.Recheck).Contains(stored.Slot)),
         };
         return OrderCheck.Apply(TryPushDown(pushed, decoder, stage: null, run, seed, out _) is { } pages
-            ? DecodeAsync(PushdownScans.InKeyOrderAsync(pages, run, _scanned), search.Filter[filter.Length..], run, seed)
+            ? DecodeAsync(PushdownScans.InKeyOrderAsync(pages, run, _scanned), search.Filter[filter.Length..], run, seed,
+                [.. pushed.Recheck, .. search.Filter[filter.Length..]])
             : DecodeAsync(InvertedScan.RunAsync(run.Store.Freeze() ?? run.Store, _layout, search.Query, run.Cancellation), search.Recheck,
                 run, seed), Order, run);
     }
 
-    private async IAsyncEnumerable<List<SqlValue[]>> DecodeAsync(
-        IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored, BoundExpression[] filter, StatementRun run, SqlValue[] seed)
+    // The shards do not recheck a row that needs a large value, so such a row has a filter of its own.
+    private async IAsyncEnumerable<List<SqlValue[]>> DecodeAsync(IAsyncEnumerable<KeyValuePair<byte[], byte[]>> stored,
+        BoundExpression[] filter, StatementRun run, SqlValue[] seed, BoundExpression[]? largeFilter = null)
     {
         List<SqlValue[]> rows = [];
         (int batchRows, long bytes) = (1, 0);
@@ -251,13 +253,15 @@ internal sealed class InvertedScanNode(
             run.Work += CostModel.KeyRead;
             run.Tally?.Of(_scanned).RowsRead += 1;
             SqlValue[] row = Copy(seed);
-            Decoder.Read(key, value, row);
+            bool isLarge = Decoder.NeedsLargeValues(value);
+            (isLarge ? Decoder with { KeepsPointers = true } : Decoder).Read(key, value, row);
             if (fallback.KeySlot >= 0)
                 (row[fallback.KeySlot], row[fallback.ValueSlot]) = (SqlValue.From(key), SqlValue.From(value));
-            if (!FilterNode.Holds(filter, row, run))
+            if (isLarge ? await LargeValueRows.FinishAsync(row, largeFilter ?? filter, run).ConfigureAwait(false) is null
+                : !FilterNode.Holds(filter, row, run))
                 continue;
             rows.Add(row);
-            if ((bytes += value.Length) < BatchBytesMax && rows.Count < batchRows)
+            if ((bytes += isLarge ? StatementMemory.SizeOf(row) : value.Length) < BatchBytesMax && rows.Count < batchRows)
                 continue;
             yield return rows;
             (rows, batchRows, bytes) = ([], Math.Min(4 * batchRows, BatchRowsMax), 0);

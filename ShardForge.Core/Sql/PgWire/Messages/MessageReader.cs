@@ -13,8 +13,8 @@ namespace ShardForge.Sql.PgWire.Messages;
 /// </remarks>
 internal sealed class MessageReader(Stream stream) : IDisposable
 {
-    /// <summary>The maximum message size after login. A value may have 64 MiB, and twice that as hexadecimal text.</summary>
-    public const int BytesMax = 160 * 1024 * 1024;
+    /// <summary>The maximum message size after login. A value may have 256 MiB, and twice that as hexadecimal text.</summary>
+    public const int BytesMax = 544 * 1024 * 1024;
 
     private const int BufferBytes = 8 * 1024;
     private const int KeptBytesMax = 64 * 1024;

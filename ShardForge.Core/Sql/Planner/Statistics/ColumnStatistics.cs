@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Statistics;
@@ -30,8 +31,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
     /// <summary>Computes statistics from a uniform sample of a table that has <paramref name="rows"/> rows.</summary>
     public static ColumnStatistics Compute(SqlType type, IReadOnlyList<SqlValue> sample, double rows, CancellationToken cancellationToken)
     {
-        SqlValue[] values = [.. sample.Where(static value => !value.IsNull)];
-        ColumnStatistics plain = new(type, 1 - ((double)values.Length / sample.Count), WidthOf(type, values), Distinct: 0);
+        (ColumnStatistics plain, SqlValue[] values) = Begin(type, sample);
         if (values.Length == 0 || !IsComparable(type))
             return plain;
         List<SqlValue[]> sorted = [.. values.Select(static value => new[] { value })];
@@ -72,8 +72,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
     /// </summary>
     public static ColumnStatistics Extrapolate(SqlType type, IReadOnlyList<SqlValue> first, double rows)
     {
-        SqlValue[] values = [.. first.Where(static value => !value.IsNull)];
-        ColumnStatistics plain = new(type, 1 - ((double)values.Length / first.Count), WidthOf(type, values), Distinct: 0);
+        (ColumnStatistics plain, SqlValue[] values) = Begin(type, first);
         if (values.Length < 2 || !IsComparable(type))
             return plain;
 
@@ -85,6 +84,14 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         return plain with { Distinct = hashes.Count * Math.Pow(rows / first.Count, growth * growth) };
     }
 
+    // Large values are not read. They count only for the width, and as not being NULL.
+    private static (ColumnStatistics Plain, SqlValue[] Values) Begin(SqlType type, IReadOnlyList<SqlValue> sample)
+    {
+        SqlValue[] values = [.. sample.Where(static value => !value.IsNull)];
+        return (new(type, 1 - ((double)values.Length / sample.Count), WidthOf(type, values), Distinct: 0),
+            Array.FindAll(values, static value => !UnreadValue.Is(value)));
+    }
+
     private static bool IsComparable(SqlType type) => type.Format.HasOrder && type.Element?.Format.HasOrder != false;
 
     private static int WidthOf(SqlType type, SqlValue[] values) => type.Length > 0 ? type.Length
@@ -92,6 +99,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         {
             string text => text.Length + 1,
             byte[] bytes => bytes.Length + 1,
+            UnreadValue large => large.Pointer.Length,
             _ => value.HeapBytes / 2,
         });
 }

@@ -91,7 +91,8 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         {
             try
             {
-                return layout.DependsOnSession ? [] : Array.ConvertAll(ends, rows => new TokenSample(layout.Inverted!, rows));
+                return layout.DependsOnSession ? []
+                    : Array.ConvertAll(ends, rows => new TokenSample(layout.Inverted!, rows.FindAll(row => !layout.DependsOnUnread(row))));
             }
             catch (SqlException error)
             {
@@ -173,7 +174,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
 
         foreach ((int id, IndexLayout layout, int position) in withExpressions ? TableStatistics.ExpressionsOf(table) : [])
         {
-            if (rows.Count > 0 && TryEvaluate(layout, position, rows) is { } values)
+            if (TryEvaluate(layout, position, rows.FindAll(row => !layout.DependsOnUnread(row))) is [_, ..] values)
                 columns[id] = ColumnStatistics.Compute(layout.Columns[position].Type, values, count, cancellationToken);
         }
 

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.Intrinsics;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 
@@ -41,6 +42,15 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
     /// <summary>The slot for <c>xmin</c>, or -1 if it is not needed.</summary>
     public int XminSlot { get; init; } = -1;
 
+    /// <summary>
+    /// Whether a large value is decoded as an <see cref="UnreadValue"/>. Otherwise it is an error, at which a fast path falls back.
+    /// </summary>
+    public bool KeepsPointers { get; init; }
+
+    /// <summary>Whether one of the needed columns is stored apart from this row.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public bool NeedsLargeValues(ReadOnlySpan<byte> row) => RowEncoding.HasLargeValues(row) && HasPointer(row);
+
     public bool Fills(int place) =>
         place == XminSlot || Array.Exists(Key, each => each.Slot == place) || Array.Exists(Stored, each => each.Slot == place);
 
@@ -52,7 +62,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
         if (XminSlot >= 0)
             ReadXmin(value, target);
         if (Stored.Length > 0 && !TryReadShort(value, target))
-            ReadAny(value, target);
+            ReadAny(key, value, target);
     }
 
     private void ReadXmin(ReadOnlySpan<byte> row, Span<SqlValue> target) =>
@@ -73,7 +83,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
     private bool TryReadShort(ReadOnlySpan<byte> row, Span<SqlValue> target)
     {
         const int IdsAt = RowEncoding.HeaderBytes + 2;
-        if (row.Length < IdsAt || RowEncoding.WidthOf(row[0]) != 1)
+        if (row.Length < IdsAt || row[0] != RowEncoding.ShortFormat)
             return false;
         int count = row[IdsAt - 2], endsAt = IdsAt + count + row[IdsAt - 1], valuesAt = endsAt + count;
         if (valuesAt > row.Length)
@@ -128,10 +138,29 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
         return BinaryPrimitives.ReadInt64BigEndian(row[(end - sizeof(long))..]) << others >> others;
     }
 
-    private void ReadAny(ReadOnlySpan<byte> row, Span<SqlValue> target)
+    private void ReadAny(ReadOnlySpan<byte> key, ReadOnlySpan<byte> row, Span<SqlValue> target)
     {
         RowReader reader = new(row);
         foreach (StoredField field in Stored)
-            target[field.Slot] = reader.Read(field.Id, field.Type, out SqlValue read) == StoredColumn.Missing ? field.Missing : read;
+        {
+            if (reader.FindPointer(field.Id) is not { } pointer)
+                target[field.Slot] = reader.Read(field.Id, field.Type, out SqlValue read) == StoredColumn.Missing ? field.Missing : read;
+            else if (KeepsPointers)
+                target[field.Slot] = new SqlValue(0, new UnreadValue(pointer, field.Type, key.ToArray()));
+            else
+                throw new SqlException(SqlState.InternalError, "a large value cannot be read here");
+        }
+    }
+
+    private bool HasPointer(ReadOnlySpan<byte> row)
+    {
+        RowReader reader = new(row);
+        foreach (StoredField field in Stored)
+        {
+            if (reader.FindPointer(field.Id) is not null)
+                return true;
+        }
+
+        return false;
     }
 }

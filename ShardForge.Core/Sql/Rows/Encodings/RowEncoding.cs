@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Rows.Encodings;
 
@@ -16,6 +17,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// </code>
 /// A column in neither list was added after the row was written, and has the default that was recorded at that time. This is why NULLs are
 /// listed explicitly, and why ADD COLUMN rewrites no rows. For the values, see <see cref="StoredValue"/>.
+/// <para>The formats 02, 12 and 22 end with one more byte for each value, which is 1 if that is a <see cref="LargeValue"/>.</para>
 /// <para>No column has the id 0. It holds <see cref="RowReader.KeyUpdates"/> unless that is zero, and older versions skip it like a
 /// dropped column.</para>
 /// </remarks>
@@ -23,15 +25,21 @@ internal static class RowEncoding
 {
     internal const int HeaderBytes = 5, KeyUpdatesId = 0;
 
-    private const byte Version = 0x01;
+    /// <summary>The format of a row that has no pointers, and whose numbers take one byte.</summary>
+    internal const byte ShortFormat = Version;
+
+    private const byte Version = 0x01, VersionWithPointers = 0x02;
     private const int StackColumnsMax = 128, KeptBytesMax = 64 * 1024;
 
     [ThreadStatic]
     private static ArrayBufferWriter<byte>? s_body;
 
     /// <summary>Encodes a row. <paramref name="columnIds"/> must be in ascending order.</summary>
-    public static byte[] Encode(uint transaction, ReadOnlySpan<int> columnIds, ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values)
+    /// <remarks>Large values are replaced by pointers and added to <paramref name="moved"/>, unless that is null.</remarks>
+    public static byte[] Encode(uint transaction, ReadOnlySpan<int> columnIds, ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values,
+        List<MovedValue>? moved = null)
     {
+        byte[]? marks = null;
         ArrayBufferWriter<byte> body = s_body ?? new();
         s_body = null;
         body.ResetWrittenCount();
@@ -41,14 +49,21 @@ internal static class RowEncoding
         {
             if (values[i].IsNull)
                 continue;
-            StoredValue.Write(body, types[i], values[i]);
+            if (WriteUnlessLarge(ref body, columnIds[i], types[i], values[i], moved) is { } pointer)
+            {
+                pointer.Write(body);
+                (marks ??= new byte[values.Length])[count] = 1;
+            }
+
             ends[count++] = body.WrittenCount;
         }
 
+        if (marks is not null)
+            body.Write(marks.AsSpan(0, count));
         int largest = Math.Max(body.WrittenCount, columnIds.IsEmpty ? 0 : columnIds[^1]);
         int width = largest <= byte.MaxValue ? 1 : largest <= ushort.MaxValue ? 2 : 4;
         byte[] row = new byte[HeaderBytes + (width * (2 + values.Length + count)) + body.WrittenCount];
-        row[0] = (byte)(Version | (width / 2 << 4));
+        row[0] = (byte)((marks is null ? Version : VersionWithPointers) | (width / 2 << 4));
         BinaryPrimitives.WriteUInt32LittleEndian(row.AsSpan(1), transaction);
         int idsAt = HeaderBytes;
         Put(row, ref idsAt, width, count);
@@ -64,6 +79,38 @@ internal static class RowEncoding
         return row;
     }
 
+    /// <summary>Whether a stored row has a value that is stored apart.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static bool HasLargeValues(ReadOnlySpan<byte> row) => row.Length > 0 && (row[0] & 0x0F) == VersionWithPointers;
+
+    /// <summary>Returns the pointers in a stored row, including those of dropped columns.</summary>
+    public static LargeValue[] LargeValuesOf(ReadOnlySpan<byte> row) => HasLargeValues(row) ? new RowReader(row).ListPointers() : [];
+
+    /// <summary>Returns the size of a stored row together with its large values.</summary>
+    public static long WholeBytesOf(ReadOnlySpan<byte> row) => row.Length + LargeValuesOf(row).Sum(static each => (long)each.Length);
+
+    // A large value is not copied. It keeps its own array or the buffer to which it was written, and the row goes on in a new one.
+    private static LargeValue? WriteUnlessLarge(
+        ref ArrayBufferWriter<byte> body, int id, SqlType type, SqlValue value, List<MovedValue>? moved)
+    {
+        if (value.Reference is UnreadValue kept)
+            return kept.Pointer;
+        ReadOnlyMemory<byte> bytes = type.Format is ByteaFormat ? value.Bytes : default;
+        if (moved is null || bytes.Length <= LargeValue.InlineBytesMax)
+        {
+            int start = body.WrittenCount;
+            StoredValue.Write(body, type, value);
+            if (moved is null || body.WrittenCount - start <= LargeValue.InlineBytesMax)
+                return null;
+            ReadOnlyMemory<byte> all = body.WrittenMemory;
+            (bytes, body) = (all[start..], new ArrayBufferWriter<byte>());
+            body.Write(all.Span[..start]);
+        }
+
+        moved.Add(new MovedValue(LargeValue.Of(id, bytes.Span), bytes));
+        return moved[^1].Pointer;
+    }
+
     private static void Put(Span<byte> row, ref int at, int width, int number)
     {
         for (int i = 0; i < width; i++, number >>= 8)
@@ -72,7 +119,7 @@ internal static class RowEncoding
 
     /// <summary>Returns the size in bytes of a format's counts, ids and offsets, or 0 if this build does not know the format.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    internal static int WidthOf(byte format) => format switch { 0x01 => 1, 0x11 => 2, 0x21 => 4, _ => 0 };
+    internal static int WidthOf(byte format) => format switch { 0x01 or 0x02 => 1, 0x11 or 0x12 => 2, 0x21 or 0x22 => 4, _ => 0 };
 }
 
 /// <summary>The result of looking a column up with <see cref="RowReader"/>.</summary>
@@ -126,12 +173,48 @@ internal readonly ref struct RowReader
         int index = Find(columnId, 2, _valueCount);
         if (index < 0)
             return Find(columnId, 2 + _valueCount, _nullCount) < 0 ? StoredColumn.Missing : StoredColumn.Null;
+        if (IsPointer(index))
+            throw new CorruptionException("a row of a table", 0, "it has a pointer in the place of a value.");
+        value = StoredValue.Read(BytesAt(index), type);
+        return StoredColumn.Value;
+    }
+
+    /// <summary>Returns the pointer to a column's value, or null if the value is not stored apart.</summary>
+    public LargeValue? FindPointer(int columnId) =>
+        RowEncoding.HasLargeValues(_row) && Find(columnId, 2, _valueCount) is >= 0 and int index && IsPointer(index)
+            ? LargeValue.Read(columnId, BytesAt(index)) : null;
+
+    public LargeValue[] ListPointers()
+    {
+        List<LargeValue> pointers = [];
+        for (int index = 0; index < _valueCount; index++)
+        {
+            if (IsPointer(index))
+                pointers.Add(LargeValue.Read(Number(2 + index), BytesAt(index)));
+        }
+
+        return [.. pointers];
+    }
+
+    /// <summary>Whether the row has a value of any other column than the given ones.</summary>
+    public bool HasValueBesides(HashSet<int> columnIds)
+    {
+        for (int index = 0; index < _valueCount; index++)
+        {
+            if (Number(2 + index) is not RowEncoding.KeyUpdatesId and int id && !columnIds.Contains(id))
+                return true;
+        }
+
+        return false;
+    }
+
+    private bool IsPointer(int index) => RowEncoding.HasLargeValues(_row) && _row[_row.Length - _valueCount + index] != 0;
+
+    private ReadOnlySpan<byte> BytesAt(int index)
+    {
         int start = index == 0 ? 0 : Number(EndsAt + index - 1);
         int end = Number(EndsAt + index);
-        if (start > end || ValuesAt + end > _row.Length)
-            throw Corrupt();
-        value = StoredValue.Read(_row.Slice((int)ValuesAt + start, end - start), type);
-        return StoredColumn.Value;
+        return start > end || ValuesAt + end > _row.Length ? throw Corrupt() : _row.Slice((int)ValuesAt + start, end - start);
     }
 
     private int Find(int columnId, int first, int count)

@@ -126,7 +126,7 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
         await foreach ((byte[] key, byte[] value) in store.ScanAsync(RowSnapshot.RowsOf(table), new ScanOptions(), cancellationToken)
             .ConfigureAwait(false))
         {
-            SqlValue[] row = table.Storage.Read(key, value);
+            SqlValue[] row = await ReadAsync(store, key, value, cancellationToken).ConfigureAwait(false);
             if (await FindConflictAsync(store, key, row, cancellationToken).ConfigureAwait(false) is { } other)
                 throw Violation("could not create exclusion constraint", row, "key", other.Values, context);
             await Task.Yield();
@@ -146,7 +146,9 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
             : InvertedScan.RunAsync(store, _layout.Inverted, query, cancellationToken);
         await foreach ((byte[] otherKey, byte[] value) in candidates.ConfigureAwait(false))
         {
-            if (!UniqueKeys.IsSame(key, otherKey) && table.Storage.Read(otherKey, value) is var other && ValuesOf(other) is { } others
+            if (!UniqueKeys.IsSame(key, otherKey)
+                && await ReadAsync(store, otherKey, value, cancellationToken).ConfigureAwait(false) is var other
+                && ValuesOf(other) is { } others
                 && Enumerable.Range(0, values.Length).All(i => Holds(_layout.Columns[i].Type, index.Operators[i], values[i], others[i])))
             {
                 return new ConflictingRow(otherKey, value, other);
@@ -160,6 +162,9 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
     private SqlValue[]? ValuesOf(SqlValue[] row) =>
         _layout.Includes(row) && _layout.Columns.Select((_, i) => _layout.ValueOf(i, row)).ToArray() is var values
             && !Array.Exists(values, static value => value.IsNull) ? values : null;
+
+    private ValueTask<SqlValue[]> ReadAsync(IRowStore store, byte[] key, byte[] value, CancellationToken cancellationToken) =>
+        new LargeValueReader(store, cancellationToken).ReadAsync(table, key, value, _layout.DependsOn);
 
     private static bool Holds(SqlType type, string symbol, SqlValue left, SqlValue right) => (symbol, type.RangeElement) switch
     {

@@ -11,11 +11,12 @@ internal static class KeyShareLocks
     /// <summary>Whether a lock on the version that a statement has read also holds for a newer version.</summary>
     /// <remarks>
     /// It does not if a key has changed, or if one of the updates in between held the mode FOR UPDATE. Nodes below feature level 4 do not
-    /// count such updates, so the keys are compared too.
+    /// count such updates, so the keys are compared too. No such node has written a row with large values.
     /// </remarks>
     public static bool AcceptsNewer(Table table, byte[] readKey, byte[] read, byte[] key, byte[] newer) =>
         new RowReader(newer).KeyUpdates <= new RowReader(read).KeyUpdates
-        && RowVersions.KeepsKeys(table, table.Storage.Read(readKey, read), table.Storage.Read(key, newer));
+        && (RowEncoding.HasLargeValues(read) || RowEncoding.HasLargeValues(newer)
+            || RowVersions.KeepsKeys(table, table.Storage.Read(readKey, read), table.Storage.Read(key, newer)));
 
     /// <summary>Whether the row of a KEY SHARE request is gone, or has a newer version that the lock does not accept.</summary>
     public static bool HasOtherKeys(KeyToLock key, RowLockResult newest) => key is { Item.Level.Mode: RowLockMode.KeyShare, Read: { } read }

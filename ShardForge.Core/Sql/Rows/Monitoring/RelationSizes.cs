@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 
 namespace ShardForge.Sql.Rows.Monitoring;
 
@@ -13,11 +14,12 @@ internal sealed class RelationSizes
             _sizes[(part.Table, part.Index)] = _sizes.GetValueOrDefault((part.Table, part.Index)).Plus(part);
     }
 
-    /// <summary>Returns the size of a table's rows, without the part that counts for its primary key.</summary>
+    /// <summary>Returns the size of a table's rows and large values, without the part that counts for its primary key.</summary>
     public IndexSize RowsOf(Table table)
     {
         IndexSize stored = Find(table, table.PrimaryKey);
-        return stored with { Bytes = stored.Bytes - BytesOf(table, table.PrimaryKey) };
+        long large = _sizes.GetValueOrDefault((table.StorageId, LargeValue.IndexId)).Bytes;
+        return stored with { Bytes = stored.Bytes + large - BytesOf(table, table.PrimaryKey) };
     }
 
     /// <summary>Returns the bytes of an index. The rows are the entries of the primary key, which counts with their keys.</summary>

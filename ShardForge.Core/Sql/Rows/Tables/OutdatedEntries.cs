@@ -3,6 +3,7 @@ using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Tables;
 
@@ -26,9 +27,11 @@ internal static class OutdatedEntries
             .ConfigureAwait(false))
         {
             await run.YieldIfDue(1);
+            SqlValue[] row = await new LargeValueReader(run.View, run.Cancellation)
+                .ReadAsync(table, key, value, table.Storage.LargeValues.IsIndexed).ConfigureAwait(false);
             foreach (TableIndex index in table.Storage.OutdatedUniqueIndexes)
             {
-                if (table.Storage.EntryOf(index, table.Storage.Read(key, value)) is { } entry
+                if (table.Storage.EntryOf(index, row) is { } entry
                     && places.TryGetValue(entry.Key, out int place) && results[place].Outcome == RowLockOutcome.Absent)
                 {
                     results[place] = new RowLockResult(RowLockOutcome.Present, entry.Value);

@@ -68,6 +68,8 @@ internal sealed class TableStorage
 
     public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
 
+    public LargeValueLayout LargeValues => field ??= new LargeValueLayout(this);
+
     public bool IsOutdated(TableIndex index) => index.IsComputed && LayoutOf(index).IsOutdated;
 
     /// <summary>Returns an index's layout. It is created on first use, when the catalog that its expressions need is complete.</summary>
@@ -111,14 +113,14 @@ internal sealed class TableStorage
     /// <summary>Returns the storage key for the encoded columns of a primary key.</summary>
     public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey) => _primary.KeyOf(primaryKey);
 
-    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction, long keyUpdates = 0)
+    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction, long keyUpdates = 0, List<MovedValue>? moved = null)
     {
         InlineArray16<SqlValue> few = default;
         Span<SqlValue> stored = _storedOrdinals.Length <= 16 ? few[.._storedOrdinals.Length] : new SqlValue[_storedOrdinals.Length];
         for (int i = 0; i < stored.Length; i++)
             stored[i] = row[_storedOrdinals[i]];
-        return keyUpdates == 0 ? RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored) : RowEncoding.Encode(transaction,
-            [RowEncoding.KeyUpdatesId, .. _storedIds], [SqlTypes.Int8, .. _storedTypes], [SqlValue.From(keyUpdates), .. stored]);
+        return keyUpdates == 0 ? RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored, moved) : RowEncoding.Encode(transaction,
+            [RowEncoding.KeyUpdatesId, .. _storedIds], [SqlTypes.Int8, .. _storedTypes], [SqlValue.From(keyUpdates), .. stored], moved);
     }
 
     /// <summary>Creates a decoder for the needed columns.</summary>
@@ -134,11 +136,11 @@ internal sealed class TableStorage
         return new RowDecoder(_rowPrefix.Length, key[..(Array.FindLastIndex(key, static field => field.Slot >= 0) + 1)], [.. stored]);
     }
 
-    /// <summary>Decodes all columns of a stored row.</summary>
+    /// <summary>Decodes all columns of a stored row. Large values are left to a <see cref="LargeValueReader"/>.</summary>
     public SqlValue[] Read(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         SqlValue[] row = new SqlValue[_keyPlaces.Length];
-        (_wholeRows ??= CreateDecoder([.. Enumerable.Range(0, row.Length)])).Read(key, value, row);
+        (_wholeRows ??= CreateDecoder([.. Enumerable.Range(0, row.Length)]) with { KeepsPointers = true }).Read(key, value, row);
         return row;
     }
 

@@ -30,6 +30,8 @@ internal sealed class TableWriter
     private readonly IWriteRun _run;
     private readonly TransactionStore _store;
     private readonly bool _leavesTraces;
+    private readonly List<MovedValue> _moved = [];
+    private readonly int _largeKeyBytesMax;
     private UniqueKeys? _keys;
 
     public TableWriter(Table table, IWriteRun run)
@@ -37,6 +39,7 @@ internal sealed class TableWriter
         (_table, _run, _store) = (table, run, run.Transaction);
         Invariant.Require(_store.Tables!.MayWrite(table));
         Exclusions = table.Storage.Exclusions is [_, ..] rules ? new ExclusionRound(table, rules, run) : null;
+        _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_store.Client.Context);
         _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
     }
 
@@ -121,7 +124,7 @@ internal sealed class TableWriter
         _run.Observer?.NoteInsert(_table, row.Values, _store);
         if (_leavesTraces)
             RowTraces.Enter(_store.Transaction, row.Key);
-        PutRow(row.Key, row.Values);
+        PutRow(row.Key, old: null, row.Values);
         for (int i = 0; i < _table.Indexes.Count; i++)
         {
             if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
@@ -131,7 +134,7 @@ internal sealed class TableWriter
         }
     }
 
-    public async ValueTask DeleteAsync(List<(byte[] Key, SqlValue[] Row)> rows)
+    public async ValueTask DeleteAsync(List<(byte[] Key, byte[] Stored, SqlValue[] Row)> rows)
     {
         if (Storage.UniqueIndexes.Length > 0 && _store.Rows.LocksRowsOf(_table))
         {
@@ -142,16 +145,16 @@ internal sealed class TableWriter
         Delete(rows);
     }
 
-    private void Delete(List<(byte[] Key, SqlValue[] Row)> rows)
+    private void Delete(List<(byte[] Key, byte[] Stored, SqlValue[] Row)> rows)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         Usage?.Deleted += rows.Count;
-        foreach ((byte[] key, SqlValue[] row) in rows)
+        foreach ((byte[] key, byte[] stored, SqlValue[] row) in rows)
         {
             _run.Observer?.NoteDelete(_table, row, _store);
             if (_leavesTraces)
                 _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, key, to: null);
-            PutRow(key, row: null);
+            PutRow(key, stored, row: null);
             for (int i = 0; i < _table.Indexes.Count; i++)
             {
                 if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
@@ -203,10 +206,11 @@ internal sealed class TableWriter
                 RowTraces.Enter(_store.Transaction, key);
             }
 
-            PutRow(row.Key, row: null);
+            PutRow(row.Key, row.Stored, row: null);
         }
 
-        PutRow(key, row.New, keyUpdates);
+        byte[]? replaced = UniqueKeys.IsSame(key, row.Key) ? row.Stored : null;
+        PutRow(key, replaced, RowEncoding.HasLargeValues(replaced) ? Storage.LargeValues.WithKeptPointers(row) : row.New, keyUpdates);
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in _table.Indexes)
         {
@@ -231,9 +235,17 @@ internal sealed class TableWriter
         index.AddEntries(row, rowKey, (key, value) => _store.WriteDerived(key.ToArray(), deletes ? null : value.ToArray()));
     }
 
-    private void PutRow(byte[] key, SqlValue[]? row, long keyUpdates = 0)
+    private void PutRow(byte[] key, byte[]? old, SqlValue[]? row, long keyUpdates = 0)
     {
-        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId, keyUpdates);
+        List<MovedValue>? moved = key.Length <= _largeKeyBytesMax ? _moved : null;
+        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId, keyUpdates, moved);
+        if (RowEncoding.HasLargeValues(old) || RowEncoding.HasLargeValues(value))
+        {
+            foreach (StoredEntry chunk in LargeValueLayout.ChangesOf(key, old, value, _moved))
+                _store.WriteDerived(chunk.Key, chunk.Value);
+            _moved.Clear();
+        }
+
         _run.View.NoteWritten(key, value);
         Put(_table.PrimaryKey, key, value);
     }

@@ -134,11 +134,14 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
             Array.Find(Storage.UniqueIndexes, index => Storage.LayoutOf(index).RangeOf([]).ContainsOfNamespace(freed[i].Span)) is { } unique
                 ? Storage.RowKeyOf(unique, freed[i].Span, old[i]) : freed[i]);
         byte[]?[] rows = await store.At(store.Snapshot, seesOwnWrites: false).GetManyAsync(rowKeys, run.Cancellation).ConfigureAwait(false);
-        using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
         for (int i = 0; i < rows.Length; i++)
         {
-            if (rows[i] is { } row)
-                (store.FreedKeys ??= new FreedKeys()).Add(table, freed[reused[i]].ToArray(), rowKeys[i].ToArray(), row);
+            if (rows[i] is not { } row)
+                continue;
+            SqlValue[] columns = await new LargeValueReader(store.At(store.Snapshot, seesOwnWrites: false), run.Cancellation)
+                .ReadAsync(table, rowKeys[i].ToArray(), row, Storage.LargeValues.IsIndexed).ConfigureAwait(false);
+            using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+            (store.FreedKeys ??= new FreedKeys()).Add(table, freed[reused[i]].ToArray(), rowKeys[i].ToArray(), row, columns);
         }
     }
 

@@ -25,7 +25,7 @@ internal sealed class FreedKeys
     }
 
     /// <summary>Notes a reused key, and the row that has this key in the snapshot.</summary>
-    public void Add(Table table, byte[] key, byte[] rowKey, byte[] rowValue)
+    public void Add(Table table, byte[] key, byte[] rowKey, byte[] rowValue, SqlValue[] row)
     {
         TableStorage storage = table.Storage;
         TableIndex[] indexes =
@@ -35,7 +35,6 @@ internal sealed class FreedKeys
         if (!_byStorage.TryGetValue(table.StorageId, out OfTable? freed))
             _byStorage.Add(table.StorageId, freed = new(RowSnapshot.RangeOf(storage.TablePrefix).Keys, [.. ids]));
         freed.Indexes.IntersectWith(ids);
-        SqlValue[] row = storage.Read(rowKey, rowValue);
         StoredEntry?[] entries =
             Array.ConvertAll(indexes, index => index.IsPrimary ? new StoredEntry(rowKey, rowValue) : storage.EntryOf(index, row));
         foreach (StoredEntry entry in entries.OfType<StoredEntry>())

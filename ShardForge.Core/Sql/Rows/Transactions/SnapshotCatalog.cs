@@ -136,7 +136,7 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
                 : _first?.FindTable(table.Id) is { } old && HasOtherKey(old, table))
             {
                 throw new TransactionConflictException(
-                    $"The primary key or the colocation of table \"{table.Name}\" has changed since the transaction's snapshot. "
+                    $"The primary key or the storage of table \"{table.Name}\" has changed since the transaction's snapshot. "
                     + "Nothing was written.");
             }
 

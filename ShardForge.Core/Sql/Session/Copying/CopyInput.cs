@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Session.Copying;
 internal sealed class CopyInput(ICopyChannel channel, CopyOptions options)
 {
     // A value may be 64 MiB long, which doubles when it is written as hexadecimal text.
-    public const int RowBytesMax = 160 * 1024 * 1024;
+    public const int RowBytesMax = 544 * 1024 * 1024;
 
     private const int StepBytesMax = 256 * 1024;
 

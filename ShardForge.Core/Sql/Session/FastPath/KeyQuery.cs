@@ -76,7 +76,7 @@ internal sealed class KeyQuery
                 && TryBegin(session, parameters, wantsKey: true) is ({ } run, { } row, { } key) && own?.Staged?.Covers(key) != true
                 && ((own is not null && own.TryGet(key, out byte[]? value)) || context.Reads.TryGet(key, Timestamp.Max, out value)
                     || (LeasedSnapshot.Find(session, _plan) is { IsZero: false } leased && context.Reads.TryGet(key, leased, out value)))
-                && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max)
+                && session.Engine.Catalogs.IsCurrent(_plan.Catalog, context, Timestamp.Max) && !_scan.NeedsLargeValues(value)
                 ? Finish(session, run, row, key, value, room) : null;
         }
         catch (Exception error) when (FastPathRun.GivesUpAt(error))
@@ -128,7 +128,7 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
-                && (value is null || index?.HasEntry(key, value, wanted) != false)
+                && (value is null || index?.HasEntry(key, value, wanted) != false) && !_scan.NeedsLargeValues(value)
                 ? ResultOf(session, Finish(session, run, row, key, value, room)) : null;
         }
         catch (Exception error) when (FastPathRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)

@@ -11,7 +11,11 @@ internal sealed record Alter(int Position, ObjectKind Kind, ObjectName Name, boo
 }
 
 /// <summary>REINDEX. <paramref name="Name"/> is null for REINDEX DATABASE without a name.</summary>
-internal sealed record Reindex(int Position, ObjectKind Kind, ObjectName? Name, bool IsConcurrent) : Statement(Position);
+internal sealed record Reindex(int Position, ObjectKind Kind, ObjectName? Name, bool IsConcurrent) : Statement(Position)
+{
+    /// <summary>Whether the rows are written anew too, as a step of VACUUM FULL.</summary>
+    public bool RewritesRows { get; init; }
+}
 
 internal abstract record AlterAction(int Position) : SyntaxNode(Position);
 

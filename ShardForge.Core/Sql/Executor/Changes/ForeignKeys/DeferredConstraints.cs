@@ -259,6 +259,7 @@ internal sealed class DeferredConstraints : IDeferredChecks
         TableStorage storage = each.Link.Table.Storage;
         byte[] key = storage.KeyOf(each.Row);
         byte[]?[] found = await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false);
-        return found[0] is { } value && each.Link.HasSameValues(storage.Read(key, value), each.Row);
+        return found[0] is { } value && each.Link.HasSameValues(
+            await run.LargeValues.ReadAsync(storage.Table, key, value, storage.LargeValues.IsKey).ConfigureAwait(false), each.Row);
     }
 }

@@ -182,8 +182,9 @@ internal static class ParentRows
         {
             if (isYounger && row.Written > run.Transaction.Snapshot)
                 throw RowVersions.Conflict();
-            if (row.Value is { } value && link.Target.Storage.Read(row.Key, value) is var columns && link.ValuesOf(columns) is not null
-                && UniqueKeys.IsSame(link.EntryKeyOf(columns), parent.Key))
+            if (row.Value is { } value && await new LargeValueReader(run, row.Written)
+                .ReadAsync(link.Target, row.Key, value, link.Target.Storage.LargeValues.IsKey).ConfigureAwait(false) is var columns
+                && link.ValuesOf(columns) is not null && UniqueKeys.IsSame(link.EntryKeyOf(columns), parent.Key))
             {
                 Keep(parent, row.Key, row.Written, run.Transaction);
                 kept.Add(parent);

@@ -1,0 +1,204 @@
+using ShardForge.Backup;
+using ShardForge.Metadata;
+using ShardForge.Sql;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Testing;
+using ShardForge.Tests.Backup;
+using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
+
+namespace ShardForge.Tests.Sql.Space;
+
+/// <summary>Values that are stored apart from their rows behave like all others, and leave nothing behind.</summary>
+[Category("Slow")]
+[TestFixture(1, 1)]
+[TestFixture(3, 3)]
+[TestFixture(3, 1)]
+public sealed class LargeValueTests(int nodes, int replicas)
+{
+    private const string Schema = """
+        create function big(i int) returns text immutable language sql as $$ select repeat('w' || i || ' ', 20000) $$;
+        create table t (id int primary key, n int not null default 0, body text)
+        """;
+
+    private const string Digest = "select count(*), md5(string_agg(md5(t::text), '' order by id)) from t";
+
+    private static readonly string[] s_statements =
+    [
+        "insert into t select i, i, case when i % 300 < 2 then big(i) else 'w' || i end from generate_series(1, 2500) i",
+        "select md5(body) from t where id = 300", "select md5(body) from t where id = 300",
+        "select id, length(body) from t where id between 299 and 302", "select length(body) from t where id in (1, 2, 600)",
+        "select sum(length(body)), count(*) from t where body like 'w%00 %'", "select id from t order by length(body) desc, id limit 3",
+        "select sum(length(b.body)) from t a join t b on b.id = a.n + 1 where a.id between 290 and 310",
+        "select count(*) from t a join t b on a.body = b.body", "select length(body) from t where id = 1 for update",
+        "create index on t (n)", "create unique index on t (md5(body))", "analyze t",
+        "select id from t where md5(body) = md5(big(600))", "select length(body) from t where n between 899 and 902 order by n",
+        "create index words on t using gin (to_tsvector('simple', left(body, 20)))",
+        "select id, length(body) from t where to_tsvector('simple', left(body, 20)) @@ 'w900 | w901' and body like '%1 '",
+        "select sum(length(body)) from t where to_tsvector('simple', left(body, 20)) @@ 'w900 | w7'",
+        "update t set n = n + 1", "update t set body = body || 'x' where id = 1 returning length(body)",
+        "update t set body = big(300) where id = 2", "delete from t where id = 2400", "drop index words, t_md5_idx",
+        "update t set n = null where id = 1", "update t set id = -id where id in (300, 5)", "update t set body = 'small' where id = 301",
+        "update t set n = 0 where id = 600 returning md5(body)", "delete from t where id = 601 returning length(body)",
+        "insert into t values (600, 1, big(0)), (900, 1, 'x') on conflict (id) do update set body = t.body || excluded.body",
+        "insert into t values (901) on conflict (id) do update set id = -901",
+        "merge into t using (values (1200), (1201), (9000)) s(i) on id = i when matched and i = 1200 then delete "
+            + "when matched then update set n = length(body) when not matched then insert values (i, 0, big(i))",
+        "begin; update t set body = big(7) where id = 1; declare c cursor for select md5(body) from t where id = 1; savepoint s; "
+            + "delete from t where id = 1; fetch c; rollback to s; commit",
+        "create table log (line text); create function note() returns trigger language plpgsql as "
+            + "$$ begin insert into log values (old.body || coalesce(new.body, '')); return coalesce(new, old); end $$",
+        "create trigger a before update or delete on t for each row execute function note(); "
+            + "create trigger b after update or delete on t for each row execute function note()",
+        "update t set n = 5 where id = 1500; delete from t where id = 1501; select sum(length(line)) from log",
+        "drop function note cascade", "alter table t add check (length(body) < 100)", "alter table t add check (body <> '')",
+        "create table child (id int references t on delete cascade, j jsonb, a int[], b bytea)",
+        "insert into child select 1800, to_jsonb(big(1)), array_fill(7, array[9000]), big(2)::bytea; select md5(child::text) from child",
+        "delete from t where id = 1800", "alter table t add size int generated always as (length(body)) stored",
+        "update t set n = 9 where id = 1801", "alter table t drop size; alter table t alter body type varchar using body || '!'",
+        "create table twice as select 1 id, big(1) from generate_series(1, 2); alter table twice add primary key (id)",
+        "create table p (k int, n int, v text) partition by list ((k + length(v) % 2)); create table p0 partition of p for values in (0); "
+            + "create table p1 partition of p default; insert into p values (0, 0, big(1))",
+        "update p0 set n = 1; update p set k = 1; select md5(v) from p1", Digest,
+    ];
+
+    [Test]
+    public async Task Statements_give_the_answers_that_they_give_for_values_in_the_row()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        await using ShardForgeCluster inline = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await inline.RunAsync(Schema);
+        inline.Node.Transactions.Features =
+            new(static () => FeatureLevels.Locks, static () => FeatureLevels.Locks, static (_, _) => default);
+        List<string> errors = [];
+        foreach ((int i, string statement) in s_statements.Index())
+        {
+            string expected = await AnswerAsync(inline, statement);
+            Assert.That(await AnswerAsync(cluster[i / 3 % nodes], statement), Is.EqualTo(expected), statement);
+            errors.AddRange(expected.Split("error ").Skip(1));
+        }
+
+        Assert.That(string.Join(' ', errors), Is.EqualTo("23505 23502 23514 23505"));
+        Assert.That(await ChunksAsync(inline), Is.Empty);
+        Assert.That(await ChunksAsync(cluster[0]), Is.Not.Empty);
+        Assert.That((await cluster[0].Admin.CheckAsync()).Problems, Is.Empty);
+
+        static async Task<string> AnswerAsync(ShardForgeCluster db, string text) =>
+            db.RunAsync(text) is var running && await running.StateAsync() is not "done" and var state ? $"error {state}" : await running;
+    }
+
+    [Test]
+    public async Task Concurrent_writers_of_one_value_lose_nothing_while_the_table_is_rewritten()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        await cluster[0].RunAsync("insert into t select i, 0, big(i) from generate_series(1, 8) i");
+        string[] appends =
+        [
+            "update t set body = body || 'x', n = n + 1 where id = 1", "update t set body = body || 'x', n = n + 1 where body like 'w1 %'",
+            "insert into t values (1) on conflict (id) do update set body = t.body || 'x', n = t.n + 1",
+        ];
+        await Task.WhenAll(appends.Select(async (append, i) =>
+        {
+            for (int round = 0; round < 15; round++)
+            {
+                await cluster[i % nodes].RunAsync(append);
+                Assert.That(await cluster[i % nodes].RunAsync("select length(body) - n from t where id = 1"), Is.EqualTo("60000"));
+            }
+        }).Append(cluster[0].RunAsync("alter table t alter n type numeric")));
+
+        Assert.That(await cluster[0].RunAsync("select length(body) from t where id = 1"), Is.EqualTo("60045"));
+        Assert.That((await cluster[0].Admin.CheckAsync()).Problems, Is.Empty);
+    }
+
+    [Test]
+    public async Task Splits_templates_and_restores_keep_the_values_and_a_truncation_frees_them()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        ShardForgeCluster db = cluster[0];
+        string expected = await db.RunAsync($"insert into t select i, 0, big(i) from generate_series(1, 20) i; {Digest}");
+        MemoryStore store = new();
+        await db.BackupAsync(store, new BackupOptions { Chain = "c" });
+        await db.RunAsync("truncate t");
+        await SqlCalls.UntilAsync(async () => await ChunksAsync(db) is [], "the chunks are deleted");
+
+        await db.RunAsync("drop table t");
+        await db.RestoreAsync(store, new RestoreOptions { Chain = "c", Tables = ["t"] });
+        await db.Admin.SplitShardAsync(1);
+        await db.RunAsync("create database twin template postgres");
+
+        Assert.That(await cluster[nodes - 1].RunAsync(Digest), Is.EqualTo(expected));
+        Assert.That(await db.Admin.CheckAsync(), Has.Property("Rows").EqualTo(40).And.Property("Problems").Empty);
+    }
+
+    [Test]
+    public async Task Other_columns_do_not_touch_the_chunks_and_check_finds_wrong_ones()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        ShardForgeCluster db = cluster[0];
+        await db.RunAsync("insert into t values (1, 0, big(1))");
+        byte[] chunk = (await ChunksAsync(db)).Single(), orphan = [.. chunk];
+        orphan[^8] ^= 1;
+        ClientTransaction damage = await db.Node.Sql.Client.BeginTransactionAsync(options: null, CancellationToken.None);
+        damage.PutOwned(chunk, value: null);
+        damage.PutOwned(orphan, [1]);
+        await damage.CommitAsync(CancellationToken.None);
+
+        Assert.That(await db.RunAsync("update t set n = n + 1; select id, n from t"), Is.EqualTo("1|1"));
+        Assert.That(await db.RunAsync("select body from t").StateAsync(), Is.EqualTo("XX001"));
+        Assert.That((await db.Admin.CheckAsync()).Problems.Select(static each => each.Description),
+            Is.EquivalentTo(["row's large value is missing or corrupt", "chunk of a large value has no row"]));
+    }
+
+    [Test]
+    public async Task Vacuum_full_frees_a_dropped_column_and_keeps_xmin()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        ShardForgeCluster db = cluster[nodes - 1];
+        const string Rows = "select id, n, xmin from t order by n";
+        await db.RunAsync("create index on t (n); insert into t select i, i, left(big(i), i * 2000) from generate_series(1, 20) i");
+        await db.RunAsync("create table child (id int references t, gone int); insert into child values (1, 1)");
+        string expected = await db.RunAsync($"alter table t drop body; alter table child drop gone; {Rows}");
+
+        await using ShardForgeConnection earlier = await db.OpenAsync("begin isolation level repeatable read; select 1");
+        await db.RunAsync("vacuum full");
+
+        Assert.That(await db.RunAsync("select pg_total_relation_size('t') / 10000"), Is.EqualTo("0"));
+        Assert.That(await earlier.RunAsync(Rows).StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await db.RunAsync(Rows), Is.EqualTo(expected));
+        await SqlCalls.UntilAsync(async () => await ChunksAsync(db) is [], "the chunks are deleted");
+        Assert.That((await db.Admin.CheckAsync()).Problems, Is.Empty);
+    }
+
+    [Test]
+    public async Task The_feed_of_a_table_gives_old_and_new_values_whole()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        FeedPosition start = await cluster[0].GetFeedPositionAsync();
+        foreach (string change in (string[])["insert into t values (1, 0, big(1))", "update t set n = 1", "update t set body = big(22)"])
+            await cluster[0].RunAsync(change);
+        await cluster[0].RunAsync("delete from t");
+
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        string[] lengths = await cluster[nodes - 1].Sql.WatchTableAsync("t", start).SelectMany(static set => set.Changes).Take(4)
+            .Select(static change => $"{change.Old?.Get<string>("body").Length}>{change.New?.Get<string>("body").Length}")
+            .ToArrayAsync(limit.Token);
+
+        Assert.That(string.Join(' ', lengths), Is.EqualTo(">60000 60000>60000 60000>80000 80000>"));
+    }
+
+    private async Task<ShardForgeTestCluster> StartAsync()
+    {
+        ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { Nodes = nodes, ReplicationFactor = replicas, ElectionTimeout = TimeSpan.FromSeconds(1) });
+        await cluster[0].RunAsync(Schema);
+        return cluster;
+    }
+
+    private static async Task<List<byte[]>> ChunksAsync(ShardForgeCluster db) => await db.Node.Sql.Client
+        .ScanAsync(new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, []), SlotRange.All), new ScanOptions(), CancellationToken.None)
+        .Select(static entry => entry.Key).Where(static key =>
+        {
+            ReadOnlySpan<byte> ids = NamespaceKey.BytesOf(key);
+            return KeyEncoding.ReadInteger(ref ids) < 0 && KeyEncoding.ReadInteger(ref ids) == LargeValue.IndexId;
+        }).ToListAsync();
+}

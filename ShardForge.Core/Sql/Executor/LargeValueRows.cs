@@ -1,0 +1,49 @@
+using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Types;
+
+namespace ShardForge.Sql.Executor;
+
+/// <summary>Finishes the rows that a scan could neither filter nor return, because they have an <see cref="UnreadValue"/>.</summary>
+internal static class LargeValueRows
+{
+    /// <summary>Reads the large values of a row, each only when a condition needs it or the row has passed all of them.</summary>
+    /// <returns>The row, or null if the filter rejects it. A row without unread values has been filtered already.</returns>
+    public static async ValueTask<SqlValue[]?> FinishAsync(SqlValue[]? row, BoundExpression[] filter, StatementRun run)
+    {
+        if (row is null || !Array.Exists(row, UnreadValue.Is))
+            return row;
+        await run.YieldIfDue();
+        foreach (BoundExpression condition in filter)
+        {
+            await run.LargeValues.LoadAsync(row, place => SlotFinder.Any(condition, slot => slot == place)).ConfigureAwait(false);
+            if (!FilterNode.Holds([condition], row, run))
+                return null;
+        }
+
+        return await run.LargeValues.LoadAsync(row).ConfigureAwait(false);
+    }
+
+    /// <summary>Finishes rows in their order, and no more of them at once than fill a batch.</summary>
+    public static async IAsyncEnumerable<List<SqlValue[]>> FinishAllAsync(
+        IEnumerable<SqlValue[]> rows, BoundExpression[] filter, StatementRun run)
+    {
+        (List<SqlValue[]> batch, long bytes) = ([], 0);
+        foreach (SqlValue[] unread in rows)
+        {
+            // The values go into a copy, or the source would keep those of all its rows in memory.
+            if (await FinishAsync([.. unread], filter, run).ConfigureAwait(false) is not { } row)
+                continue;
+            batch.Add(row);
+            if ((bytes += StatementMemory.SizeOf(row)) < PlanNode.BatchBytesMax)
+                continue;
+            yield return batch;
+            (batch, bytes) = ([], 0);
+        }
+
+        if (batch.Count > 0)
+            yield return batch;
+    }
+}
