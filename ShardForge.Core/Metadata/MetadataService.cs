@@ -124,6 +124,9 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <summary>The source of timestamps for this node.</summary>
     public ITimestampSource Timestamps => _timestamps;
 
+    /// <inheritdoc cref="MetadataClient.LeaderNode"/>
+    public string? OracleNode => _client.LeaderNode;
+
     /// <summary>This node's replica of the metadata group, or null if it has none.</summary>
     public MetadataReplica? Replica => _client.Replica;
 

@@ -366,7 +366,7 @@ internal sealed class NodeRuntime
     private Action<ClusterState> StartLocalReads(PeerBroadcast broadcast)
     {
         MetadataService metadata = _core.Metadata;
-        Router.Barriers = new ReadBarriers(Router, _core.Network, _replicas.FindShard, () => metadata.Timestamps.LastKnown, metadata.Learn,
+        Router.Barriers = new ReadBarriers(Router, _core.Network, _replicas.FindShard, metadata,
             () => Transactions.Features.AreKnown(FeatureLevels.Locks));
         _core.Network.Register(PeerService.ReadBarrier, Router.Barriers);
         _replicas.FindOutcome = transaction => Transactions.Known.Find(transaction)?.Commit;

@@ -81,8 +81,10 @@ internal sealed class TableLeaseService : IPeerRequestHandler
 
     private async Task<bool> TryGiveNoticeAsync()
     {
-        IEnumerable<Task<byte[]?>> asked = _peers.AskStorageNodes(PeerService.TableLeases, [Notice]);
-        await foreach (Task<byte[]?> answer in Task.WhenEach(asked).ConfigureAwait(false))
+        // One notice is enough, and the second covers a slow node. Each node asks those after it, so that none gets all notices.
+        IEnumerable<Task<byte[]?>> answers = OtherHolders.Where(_peers.IsConnected)
+            .OrderBy(node => string.CompareOrdinal(node, _peers.NodeId) < 0).Take(2).Select(node => AskAsync(node, [Notice]));
+        await foreach (Task<byte[]?> answer in Task.WhenEach(answers).ConfigureAwait(false))
         {
             if (await answer.ConfigureAwait(false) is [Notice])
                 return true;
@@ -103,20 +105,25 @@ internal sealed class TableLeaseService : IPeerRequestHandler
         return grants;
     }
 
-    private async Task<ulong> RequestAsync(Timestamp snapshot, KeyRange[] tables)
+    private async Task<ulong> RequestAsync(Timestamp snapshot, PlacedRange[] tables)
     {
         if (tables.Length == 0 || _router.Maps.Current is not { } map || !await TryGiveNoticeAsync().ConfigureAwait(false))
             return 0;
         ArrayBufferWriter<byte> message = new();
         new ShardWriter(message).Byte(Request);
         new ShardWriter(message).UInt64(snapshot.Value);
-        new ShardWriter(message).Ranges(tables);
-        Dictionary<(ShardId, Epoch), ulong> grants = ReadGrants(await Task.WhenAll(map.Shards
+        new ShardWriter(message).Ranges(Array.ConvertAll(tables, static table => table.Keys));
+        Dictionary<(ShardId, Epoch), ulong> grants = ReadGrants(await Task.WhenAll(tables.SelectMany(ShardsOf)
             .Select(route => _router.GetLeader(route.Shard)).OfType<string>().Distinct(StringComparer.Ordinal)
             .Select(node => AskAsync(node, message.WrittenSpan.ToArray()))).ConfigureAwait(false));
 
         // Only the shards of one map are sure to cover all slots.
-        return map.Shards.Aggregate(ulong.MaxValue, (all, route) => all & grants.GetValueOrDefault((route.Shard, route.Epoch)));
+        ulong granted = 0;
+        for (int i = 0; i < tables.Length; i++)
+            granted |= ShardsOf(tables[i]).Aggregate(1UL << i, (bit, route) => bit & grants.GetValueOrDefault((route.Shard, route.Epoch)));
+        return granted;
+
+        IEnumerable<ShardRoute> ShardsOf(PlacedRange table) => map.FindAll(table.Slots ?? SlotRange.All);
     }
 
     private Task<byte[]?> AskAsync(string node, byte[] message) =>

@@ -152,6 +152,9 @@ internal sealed class ClientTransaction
     /// <summary>Guard keys that must not change after the snapshot, each with its child mark among the writes (R97).</summary>
     public IReadOnlyList<byte[]> Guards { get; set; } = [];
 
+    /// <summary>Keys that the commit validates from timestamps before the snapshot (R126). Set it right before committing.</summary>
+    public (byte[] Key, Timestamp Moment)[] EarlierReads { get; set; } = [];
+
     public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
 
     /// <summary>The number of pessimistic locks held.</summary>
@@ -601,6 +604,8 @@ internal sealed class ClientTransaction
         // If there are other reads to validate, or a shard may be too narrow to hold a copy of the fence, validate one copy as a normal
         // read at the commit timestamp instead.
         List<ReadOnlyMemory<byte>> readKeys = _reads.ToCheck(_writes);
+        if (EarlierReads.Length > 0)
+            readKeys.InsertRange(0, Array.ConvertAll(EarlierReads, static read => (ReadOnlyMemory<byte>)read.Key));
         if (_context.Router.Maps.Current is not { } map)
         {
             readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
@@ -632,6 +637,7 @@ internal sealed class ClientTransaction
             LockLease = Lease.Number,
             Fence = Fence,
             ReadKeys = readKeys,
+            ReadSince = EarlierReads.Length == 0 ? [] : Array.ConvertAll(EarlierReads, read => Timestamp.Later(read.Moment, RefreshedTo)),
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
         };
     }

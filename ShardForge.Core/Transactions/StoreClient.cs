@@ -189,13 +189,13 @@ internal sealed class StoreClient
     /// Takes a new timestamp from the oracle. A read at that timestamp sees every write that was acknowledged before this call.
     /// </summary>
     /// <exception cref="ShardUnavailableException">The oracle did not answer in time.</exception>
-    public async ValueTask<Timestamp> TakeTimestampAsync(CancellationToken cancellationToken)
+    public async ValueTask<Timestamp> TakeTimestampAsync(CancellationToken cancellationToken, ReadIntent? intent = null)
     {
         Check(cancellationToken);
         if (_context.Timestamps.NextAtOnce() is { IsZero: false } now)
             return now;
         using Deadline deadline = _context.StartDeadline(cancellationToken);
-        return await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
+        return await _timestamps.TakeAsync(deadline, intent).ConfigureAwait(false);
     }
 
     /// <summary>Streams every change committed in a range after a position, in commit order, until cancelled.</summary>
@@ -435,25 +435,27 @@ internal sealed class StoreClient
     // ---- transactions
 
     /// <summary>Starts a transaction and takes its snapshot. The caller must commit it or roll it back.</summary>
-    public ValueTask<ClientTransaction> BeginTransactionAsync(TransactionOptions? options, CancellationToken cancellationToken)
+    public ValueTask<ClientTransaction> BeginTransactionAsync(
+        TransactionOptions? options, CancellationToken cancellationToken, ReadIntent? intent = null)
     {
         TransactionOptions checkedOptions = options ?? TransactionOptions.Default;
         checkedOptions.Validate();
         Check(cancellationToken);
-        return BeginAsync(checkedOptions, _context.TimeProvider.GetTimestamp(), age: null, cancellationToken);
+        return BeginAsync(checkedOptions, _context.TimeProvider.GetTimestamp(), age: null, cancellationToken, intent);
     }
 
     /// <summary>
     /// Starts a transaction that will only read. If the oracle is on this node, the call is synchronous and bypasses admission.
     /// </summary>
-    public ValueTask<ClientTransaction> BeginReadingAsync(TransactionOptions options, CancellationToken cancellationToken)
+    public ValueTask<ClientTransaction> BeginReadingAsync(
+        TransactionOptions options, ReadIntent? intent, CancellationToken cancellationToken)
     {
         Check(cancellationToken);
         OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown);
         if (!options.IsReadOnly && _context.Timestamps.NextAtOnce() is { IsZero: false } start)
             return new(new ClientTransaction(_context, options, start, start, snapshot.OpenedAt, snapshot));
         snapshot.Dispose();
-        return BeginTransactionAsync(options, cancellationToken);
+        return BeginTransactionAsync(options, cancellationToken, intent);
     }
 
     /// <summary>Starts a transaction without asking the oracle. Its snapshot may be out of date, and must not be read (R82).</summary>
@@ -481,8 +483,9 @@ internal sealed class StoreClient
     /// <param name="begun">When the call began, by the node's monotonic clock.</param>
     /// <param name="age">The timestamp of the call's first attempt, or null if this is the first.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
+    /// <param name="intent">What the transaction reads first, if that is known.</param>
     internal async ValueTask<ClientTransaction> BeginAsync(
-        TransactionOptions options, long begun, Timestamp? age, CancellationToken cancellationToken)
+        TransactionOptions options, long begun, Timestamp? age, CancellationToken cancellationToken, ReadIntent? intent = null)
     {
         using Deadline deadline = _context.StartDeadline(options, begun, cancellationToken);
         Timestamp? at = await _timestamps.FindAsync(options.At, options.AtTimestamp, deadline).ConfigureAwait(false);
@@ -494,7 +497,7 @@ internal sealed class StoreClient
         try
         {
             Timestamp start = at ?? (_context.Timestamps.NextAtOnce() is { IsZero: false } now
-                ? now : await _timestamps.TakeAsync(deadline).ConfigureAwait(false));
+                ? now : await _timestamps.TakeAsync(deadline, intent).ConfigureAwait(false));
             return new ClientTransaction(_context, options, start, age ?? start, begun, snapshot);
         }
         catch

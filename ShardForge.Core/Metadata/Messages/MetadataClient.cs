@@ -47,6 +47,9 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     public LockLeases Leases => Volatile.Read(ref _leases);
 
+    /// <summary>The node that leads the metadata group as far as this node knows, or null.</summary>
+    public string? LeaderNode => Replica is { } replica ? replica.LeaderNode : Volatile.Read(ref _leaderHint);
+
     /// <summary>This node's replica of the metadata group, or null if it has none.</summary>
     public MetadataReplica? Replica
     {

@@ -21,10 +21,12 @@ namespace ShardForge.Replication.Protocol;
 ///   key lease   | holder's node? | decided |
 ///   admission   | call 16 | over 1 | keys' hashes, a list of 8 |
 ///   wait        | waiter 16 | age 8 | holder 16 | key | over 1 |
-///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve, bit 7 lock lease; others 0
+///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve, bit 6 read since,
+///           bit 7 lock lease; others 0
 ///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a pushdown; bits 5-7 must be 0
 ///     prewrite  | primary | others | explicit 1 |
 ///     locked at for each write, the timestamp (8) at which its pessimistic lock was taken; only if flag bit 2 is set
+///     read since  a list of timestamps (8) for the first read keys, after locked at; only if flag bit 6 is set
 ///     lives     for each write, its time to live (TTL) in milliseconds (8); only if flag bit 3 is set
 ///     lock lease  the number (8) of the transaction's lock lease, after the lives; only if flag bit 7 is set
 ///     decided   a list of transactions with known outcomes: | id 16 | commit timestamp 8, or zero if it aborted |
@@ -43,7 +45,7 @@ namespace ShardForge.Replication.Protocol;
 internal static class ShardCodec
 {
     private const byte Version = 1, RetryFlag = 1, ConditionFlag = 2, LockedAtFlag = 4, LifeFlag = 8, AfterFlag = 8, ProgramFlag = 16;
-    private const byte ReserveFlag = 16, LeaseFlag = 128;
+    private const byte ReserveFlag = 16, ReadSinceFlag = 64, LeaseFlag = 128;
 
     private enum Kind : byte
     {
@@ -358,7 +360,7 @@ internal static class ShardCodec
         writer.UInt64(write.KnownTimestamp.Value);
         writer.Byte((byte)((write.IsRetry ? RetryFlag : 0) | (write.HasCondition ? ConditionFlag : 0) | (write.LockedAt.Count > 0
             ? LockedAtFlag : 0) | (hasLives ? LifeFlag : 0) | (write.MayUseReserve ? ReserveFlag : 0)
-            | (write.LockLease != 0 ? LeaseFlag : 0)));
+            | (write.ReadSince.Length > 0 ? ReadSinceFlag : 0) | (write.LockLease != 0 ? LeaseFlag : 0)));
         writer.Byte((byte)write.Step);
         writer.Byte((byte)write.Change);
         writer.UInt64(write.Age.Value);
@@ -386,6 +388,10 @@ internal static class ShardCodec
         writer.Ranges(write.ReadRanges);
         for (int i = 0; i < write.LockedAt.Count; i++)
             writer.UInt64(write.LockedAt[i].Value);
+        if (write.ReadSince.Length > 0)
+            writer.Count(write.ReadSince.Length);
+        foreach (Timestamp since in write.ReadSince)
+            writer.UInt64(since.Value);
         for (int i = 0; hasLives && i < write.Writes.Length; i++)
             writer.UInt64((ulong)write.Writes[i].LifeMilliseconds);
         if (write.LockLease != 0)
@@ -435,7 +441,7 @@ internal static class ShardCodec
         OperationId id = reader.Id();
         Timestamp known = reader.Timestamp();
         byte flags = reader.Byte();
-        if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag | ReserveFlag | LeaseFlag)) != 0)
+        if ((flags & ~(RetryFlag | ConditionFlag | LockedAtFlag | LifeFlag | ReserveFlag | ReadSinceFlag | LeaseFlag)) != 0)
             throw new InvalidDataException($"A write request has the unknown flags 0x{flags:X2}.");
         WriteStep step = (WriteStep)reader.Byte();
         ValueChange change = (ValueChange)reader.Byte();
@@ -484,7 +490,10 @@ internal static class ShardCodec
             ReadKeys = reader.Keys(),
             ReadRanges = reader.Ranges(),
             LockedAt = (flags & LockedAtFlag) != 0 ? ReadLockedAt(ref reader, writes.Length) : [],
+            ReadSince = (flags & ReadSinceFlag) != 0 ? ReadLockedAt(ref reader, reader.Count(elementBytesMin: sizeof(ulong))) : [],
         };
+        if (request.ReadSince.Length > request.ReadKeys.Count)
+            throw new InvalidDataException("Invalid write request: it has more read timestamps than read keys.");
         for (int i = 0; (flags & LifeFlag) != 0 && i < writes.Length; i++)
         {
             writes[i] = writes[i] with { LifeMilliseconds = (long)reader.UInt64() };

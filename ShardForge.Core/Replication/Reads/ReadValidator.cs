@@ -19,7 +19,15 @@ namespace ShardForge.Replication.Reads;
 /// <param name="Decided">Transactions with a known outcome, whose locks do not block the validation.</param>
 internal readonly record struct ReadSet(
     OperationId Transaction, Timestamp Start, Timestamp Commit, IReadOnlyList<ReadOnlyMemory<byte>> Keys, IReadOnlyList<KeyRange> Ranges,
-    IReadOnlyList<DecidedTransaction> Decided);
+    IReadOnlyList<DecidedTransaction> Decided)
+{
+    /// <inheritdoc cref="WriteRequest.ReadSince"/>
+    public Timestamp[] Since { get; init; } = [];
+
+    public Timestamp EarliestStart => Since.Aggregate(Start, Timestamp.Earlier);
+
+    public Timestamp StartOfKey(int index) => index < Since.Length ? Since[index] : Start;
+}
 
 /// <summary>
 /// Validates a serializable transaction's reads by checking that they would give the same result at its commit timestamp (R16).
@@ -86,9 +94,10 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         if (reads.Ranges.Count + staged.Length == 0 && AreKnownUnchanged(reads, mayBeLocked))
             return null;
         using IStorageSnapshot snapshot = engine.CreateSnapshot();
-        foreach (ReadOnlyMemory<byte> key in reads.Keys)
+        for (int i = 0; i < reads.Keys.Count; i++)
         {
-            ReadSet read = Bound(reads, key.Span);
+            ReadOnlyMemory<byte> key = reads.Keys[i];
+            ReadSet read = Bound(reads, key.Span) with { Start = reads.StartOfKey(i) };
             if (mayBeLocked.TryGet(key.Span, out _) && MvccReader.ReadLock(engine, key.Span, snapshot) is { } bytes
                 && CheckLock(LockRecord.Decode(bytes), key.Span, read) is { } locked)
             {
@@ -148,7 +157,7 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
 
     // Returns the other transactions whose staged writes may be in the read set, and were not visible at its start.
     private StagedTransaction[] FindStaged(ReadSet reads) => Array.FindAll(locks.Staged.All.ToArray(), each => each.Id != reads.Transaction
-        && !(each.Phase == StagedPhase.Committed && each.Commit <= reads.Start)
+        && !(each.Phase == StagedPhase.Committed && each.Commit <= reads.EarliestStart)
         && (reads.Ranges.Any(each.Overlaps) || reads.Keys.Any(key => each.Covers(key.Span))));
 
     private static StagedTransaction[] Committing(StagedTransaction[] staged, KeyRange range, Timestamp commit) =>
@@ -182,7 +191,7 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         {
             ReadOnlySpan<byte> key = reads.Keys[i].Span;
             if (NamespaceKey.NamespaceOf(key) != KeyNamespace.Tables || mayBeLocked.TryGet(key, out _)
-                || leader.Recent.Bound(KeyComparer.Hash(key)) > reads.Start)
+                || leader.Recent.Bound(KeyComparer.Hash(key)) > reads.StartOfKey(i))
             {
                 return false;
             }

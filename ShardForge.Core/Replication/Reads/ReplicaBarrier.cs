@@ -13,7 +13,7 @@ internal sealed class ReplicaBarrier(ReplicaCore core, CommitHints hints) : Repl
 
     /// <summary>On the leader, does what a read of the whole shard at a timestamp does (R07), without reading.</summary>
     /// <returns>Null if this replica does not lead, is being split, or has a write in flight that outlasts the deadline.</returns>
-    public async Task<ReadPromise?> PromiseAsync(Timestamp readAt, Deadline deadline)
+    public async Task<ReadPromise?> PromiseAsync(Timestamp readAt, Deadline deadline, bool waitsForWrites = true)
     {
         if (Core.Leader is not { IsServing: true } leader || readAt > Timestamps.LastKnown)
             return null;
@@ -34,7 +34,8 @@ internal sealed class ReplicaBarrier(ReplicaCore core, CommitHints hints) : Repl
 
             if (waiter is not null)
             {
-                await ((Task)waiter.Task).WaitAsync(deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (waitsForWrites)
+                    await ((Task)waiter.Task).WaitAsync(deadline.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 if (!waiter.Task.IsCompleted)
                     return null;
             }

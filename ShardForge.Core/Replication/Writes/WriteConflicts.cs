@@ -115,6 +115,12 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             return Responses.WrongShard(Core.Shape.Epoch);
         WriteRequest request = write.Request;
         Timestamp limit = Core.Applied.HistoryLimit;
+        foreach (Timestamp since in request.ReadSince)
+        {
+            if (since < limit)
+                return Responses.HistoryGone(since, limit);
+        }
+
         if (request.Start is { } start)
             return start < limit && Rules.R12StartsAboveLimit ? Responses.HistoryGone(start, limit) : null;
 

@@ -350,7 +350,7 @@ internal sealed class WriteEvaluation(
     {
         WriteRequest request = write.Request;
         ReadSet reads = new(request.Id, request.Start ?? default, write.CommitTimestamp, request.ReadKeys, request.ReadRanges, []);
-        ShardResponse? refusal = validator.Validate(engine, shape, reads);
+        ShardResponse? refusal = validator.Validate(engine, shape, reads with { Since = request.ReadSince });
 
         // A prepared transaction holds locks while it commits, so it may wait only for a younger one (R20).
         return refusal is { Status: ShardStatus.Locked, Lock: { } met } && locks.Staged.Find(request.Id) is { } own

@@ -1,3 +1,4 @@
+using ShardForge.Routing;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
@@ -87,6 +88,12 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
 
     /// <summary>For a query that reads only tables: the ranges of their rows, which a node may lease (R96). Otherwise null.</summary>
     public KeyRange[]? LeasableRows { get; private set; }
+
+    public SlotRange? Slots { get; private init; }
+
+    /// <summary>What the statement reads at its snapshot, or null if it reads no table there.</summary>
+    public ReadIntent? Intent => Slots is { } slots
+        ? new(slots, Tag != "INSERT" && (FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) == FastPaths.None) : null;
 
     public Estimates Estimates { get; private init; } = new(cache: null);
 
@@ -225,6 +232,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             FiresTriggers = plan.FiresTriggers,
             KeepsSnapshot = plan.KeepsSnapshot && query.Node is not IRowChange { IsSingleRow: true, NeedsNoSnapshot: true },
             TableLocks = [.. plan.TableLocks],
+            Slots = FindSlots(plan),
             MayEndTransaction = tag == "CALL"
                 && plan.CalledRoutines.Exists(static each => each is { IsProcedure: true, IsProcedural: true }
                     && RoutineCall.Language.MayEndTransaction(each)),
@@ -238,6 +246,20 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         }
 
         return planned;
+    }
+
+    private static SlotRange? FindSlots(PlanContext plan)
+    {
+        SlotRange? shared = null;
+        foreach (TableLock each in plan.TableLocks)
+        {
+            if (plan.Catalog.FindTable(each.Id) is not { } table)
+                continue;
+            SlotRange home = RowSnapshot.RowsOf(table).Slots ?? SlotRange.All;
+            shared = (shared ?? home) == home ? home : SlotRange.All;
+        }
+
+        return shared;
     }
 
     /// <summary>Creates the plan of a statement that rules have rewritten. It takes no fast path, and all its locks at the start.</summary>

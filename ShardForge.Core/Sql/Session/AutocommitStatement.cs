@@ -43,6 +43,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             TransactionRetry retry = new(client, client.Context, _job is null ? session.Settings.View.Transactions : s_definitions)
             {
                 StartsAtLastKnown = _startsAtLastKnown,
+                Intent = session.IntentOf(script, index),
             };
             StatementResult result = await retry.RunAsync(AttemptAsync, script.Cancellation).ConfigureAwait(false);
             if (_store!.SkipsLocks)

@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Session;
 /// <remarks>
 /// Locks can be lost, so correctness rests on validation: each key and range must be unchanged since the timestamp at which it was read
 /// (R62). The shards validate from a single start timestamp, the latest of those. For example, with keys read at 50 and at 60, the first
-/// key is validated from 50 to 60 here, and the commit validates both from 60.
+/// key is validated from 50 to 60 here, and the commit validates both from 60. A commit in one shard does both (R126).
 /// </remarks>
 internal readonly struct CommitChecks(TransactionStore store)
 {
@@ -80,6 +80,13 @@ internal readonly struct CommitChecks(TransactionStore store)
     private async ValueTask ValidateUpToAsync(Timestamp start, List<(byte[] Key, Timestamp Moment)> keys,
         List<(PlacedRange Range, Timestamp Moment)> ranges, CancellationToken cancellationToken)
     {
+        keys.RemoveAll(each => each.Moment >= start);
+        if (ranges.Count == 0 && (keys.Count == 0 || CommitsInShardOf(keys)))
+        {
+            Transaction.EarlierReads = [.. keys];
+            return;
+        }
+
         ILookup<Timestamp, ReadOnlyMemory<byte>> keysAt =
             keys.ToLookup(static each => each.Moment, static each => (ReadOnlyMemory<byte>)each.Key);
         ILookup<Timestamp, PlacedRange> rangesAt = ranges.ToLookup(static each => each.Moment, static each => each.Range);
@@ -91,6 +98,20 @@ internal readonly struct CommitChecks(TransactionStore store)
                 .ValidateUpToStartAsync([.. keysAt[moment]], [.. rangesAt[moment]], moment, cancellationToken).AsTask()))
                 .ConfigureAwait(false);
         }
+    }
+
+    // Such a commit is a single request, which can carry the timestamps of the keys (R126).
+    private bool CommitsInShardOf(List<(byte[] Key, Timestamp Moment)> keys)
+    {
+        if (store.Schema is not null || Transaction.Writes.Staged is not null || Transaction.IsStagingDue
+            || !store.Client.Context.Features.IsAgreed(FeatureLevels.CombinedRequests)
+            || store.Client.Context.Router.Maps.Current is not { } map)
+        {
+            return false;
+        }
+
+        int shard = map.IndexOf(keys[0].Key);
+        return keys.TrueForAll(each => map.IndexOf(each.Key) == shard) && Transaction.Writes.Keys.All(key => map.IndexOf(key) == shard);
     }
 
     /// <summary>Publishes the catalog changes, and starts a new epoch for each table whose writers were locked out (R47).</summary>

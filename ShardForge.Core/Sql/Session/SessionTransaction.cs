@@ -1,3 +1,4 @@
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Ambient;
@@ -114,12 +115,12 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// timestamp as its snapshot. If it <paramref name="mayNeedNoTimestamp"/>, a new transaction does not ask for one (R82).
     /// </summary>
     public async ValueTask<TransactionStore> GetStoreAsync(
-        bool beginsNow, CancellationToken cancellationToken, bool mayNeedNoTimestamp = false)
+        bool beginsNow, CancellationToken cancellationToken, bool mayNeedNoTimestamp = false, ReadIntent? intent = null)
     {
         if (Store is null && mayNeedNoTimestamp)
             OpenAtLastKnown();
         bool isNew = Store is null;
-        TransactionStore store = await OpenAsync(cancellationToken).ConfigureAwait(false);
+        TransactionStore store = await OpenAsync(cancellationToken, intent).ConfigureAwait(false);
         if (isNew)
             store.IsFresh = beginsNow;
         if (store.Schema is { } schema)
@@ -129,13 +130,13 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     }
 
     /// <summary>Begins the underlying key-value transaction, unless it has already begun.</summary>
-    public async ValueTask<TransactionStore> OpenAsync(CancellationToken cancellationToken)
+    public async ValueTask<TransactionStore> OpenAsync(CancellationToken cancellationToken, ReadIntent? intent = null)
     {
         if (Store is null)
         {
             long lockClock = session.Engine.Locks.Local.Clock;
-            ClientTransaction transaction = await client.BeginTransactionAsync(session.Settings.View.Transactions, cancellationToken)
-                .ConfigureAwait(false);
+            ClientTransaction transaction = await client
+                .BeginTransactionAsync(session.Settings.View.Transactions, cancellationToken, intent).ConfigureAwait(false);
             Store = new TransactionStore(transaction, session, lockClock) { Level = Level };
             if (session.Engine.Monitor.HasPeers)
                 session.Engine.RecentStart.Note(lockClock);

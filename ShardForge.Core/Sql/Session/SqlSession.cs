@@ -1,3 +1,4 @@
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
@@ -54,6 +55,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private StatementMemory? _memory;
     private InProcessActivity? _activity;
     private LeaderTerm? _term;
+    private SlotRange? _lastSlots;
 
     /// <summary>The options of the transaction in which an autocommit query reads.</summary>
     public static TransactionOptions Reading { get; } = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true };
@@ -207,6 +209,10 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     // ---- queries, DML and DDL
 
+    /// <summary>Predicts what a statement reads. One without a plan yet probably uses the same home as the one before it.</summary>
+    public ReadIntent? IntentOf(ScriptRun script, int index) =>
+        script.Text.FindPlan(index) is { } plan ? plan.Intent : _lastSlots is { } slots ? new(slots, NeedsBarrier: false) : null;
+
     /// <summary>Runs a statement in its own transaction (autocommit).</summary>
     public async ValueTask<StatementResult> RunAutocommitAsync(ScriptRun script, int index)
     {
@@ -243,7 +249,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             return computed;
         ClientTransaction transaction = LeasedSnapshot.Find(this, script, index) is (_, Timestamp leased)
             ? Engine.Client.BeginAt(leased, Reading, Engine.Client.Context.TimeProvider.GetTimestamp())
-            : await Engine.Client.BeginReadingAsync(Reading, script.Cancellation).ConfigureAwait(false);
+            : await Engine.Client.BeginReadingAsync(Reading, IntentOf(script, index), script.Cancellation).ConfigureAwait(false);
         try
         {
             TransactionStore store = new(transaction, Engine.Client);
@@ -265,7 +271,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         TransactionStore store = script.Text.Statements[index].Statement is LockTable
             ? await Transaction.OpenAsync(script.Cancellation).ConfigureAwait(false)
             : await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation,
-                mayNeedNoTimestamp: script.Text is { RowChange: not null } or { KeyQuery: not null }).ConfigureAwait(false);
+                mayNeedNoTimestamp: script.Text is { RowChange: not null } or { KeyQuery: not null }, IntentOf(script, index))
+                .ConfigureAwait(false);
         script.Cancellation.ThrowIfCancellationRequested();
         if (script.ComputeParameters is not null
             || await FastPathRunner.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
@@ -295,7 +302,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         Timestamp? first = null;
         for (int attempt = 1; ; attempt++)
         {
-            await store.BeginStatementAsync(cancellationToken, takesSnapshot: statement is not LockTable).ConfigureAwait(false);
+            await store.BeginStatementAsync(cancellationToken, takesSnapshot: statement is not LockTable, IntentOf(script, index))
+                .ConfigureAwait(false);
             store.FirstAttemptAt = first ??= store.CatalogAt;
             Action? undo = statement is Query query && query.With?.Tables.All(static each => each.Body is Query) != false
                 ? null : store.SetSavepoint();
@@ -409,6 +417,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         await store.LockTablesAsync(plan, cancellationToken).ConfigureAwait(false);
         store.Tables?.ReleaseAllBut(plan);
         store.ChooseLocking(plan);
+        _lastSlots = plan.Slots ?? _lastSlots;
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
         if (script.MaySuspend && onlyReads)
             run = run.With(store.Freeze());

@@ -29,6 +29,9 @@ internal sealed record CommitSpec
     /// <summary>The keys that a serializable transaction read but does not write.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadKeys { get; init; } = [];
 
+    /// <summary>See <see cref="WriteRequest.ReadSince"/>.</summary>
+    public Timestamp[] ReadSince { get; init; } = [];
+
     /// <summary>The ranges that a serializable transaction scanned.</summary>
     public IReadOnlyList<PlacedRange> ReadRanges { get; init; } = [];
 

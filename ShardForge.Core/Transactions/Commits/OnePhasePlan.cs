@@ -13,7 +13,7 @@ internal static class OnePhasePlan
     public static OnePhasePart[]? TryCreate(CommitSpec spec, ShardMap map, Func<ShardId, ShardReplica?> findReplica)
     {
         int bytesMax = findReplica(map.Find(spec.Writes[0].Key.Span).Shard)?.Joint.BytesMax ?? 0;
-        if (bytesMax == 0 || Group(spec, map, bytesMax) is not { } shares)
+        if (bytesMax == 0 || Group(spec, map, bytesMax) is not { } shares || (shares.Count > 1 && spec.ReadSince.Length > 0))
             return null;
         OnePhasePart[] parts = new OnePhasePart[shares.Count];
         for (int i = 0; i < parts.Length; i++)
@@ -34,6 +34,7 @@ internal static class OnePhasePlan
                 LockedAt = share.LockedAt,
                 LockLease = spec.LockLease,
                 ReadKeys = read,
+                ReadSince = spec.ReadSince,
                 ReadRanges = (IReadOnlyList<KeyRange>?)share.ReadRanges ?? [],
             };
             if (findReplica(route.Shard)?.KnowsRowLocksFor(request) != true)

@@ -46,6 +46,9 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
     /// for.</exception>
     public async ValueTask RunAsync(Deadline deadline)
     {
+        // A commit that was planned for one shard gets here after a split (R126).
+        if (_spec.ReadSince.Length > 0)
+            await Task.WhenAll(ListEarlier().Select(earlier => earlier.RunAsync(deadline).AsTask())).ConfigureAwait(false);
         while (true)
         {
             // Validate all shards under one map. Otherwise keys that a concurrent split moves might be validated in neither half.
@@ -70,6 +73,11 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
             }
         }
     }
+
+    private IEnumerable<ReadValidation> ListEarlier() => _spec.ReadSince.Zip(_spec.ReadKeys)
+        .GroupBy(static read => read.First, static read => read.Second)
+        .Select(keys => new ReadValidation(
+            _context, _spec with { Start = keys.Key, ReadKeys = [.. keys], ReadSince = [], ReadRanges = [] }, _commit));
 
     private Dictionary<ShardRoute, (List<ReadOnlyMemory<byte>> Keys, List<KeyRange> Ranges)> GroupReads(ShardMap map)
     {

@@ -150,6 +150,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             LockLease = spec.LockLease,
             RollbackWaitsMax = spec.RollbackWaitsMax,
             ReadKeys = spec.Fence is null ? spec.ReadKeys : FenceBeside(spec.Writes[0]),
+            ReadSince = spec.ReadSince,
             ReadRanges = spec.ReadRanges.Count == 0 ? [] : [.. spec.ReadRanges.Select(static range => range.Keys)],
         };
 

@@ -21,11 +21,16 @@ internal sealed class ReadTimestamps(TransactionContext context, BoundedStalenes
     /// Takes a new timestamp from the oracle. A read at that timestamp sees every write that was acknowledged before this call.
     /// </summary>
     /// <exception cref="ShardUnavailableException">The oracle did not answer in time.</exception>
-    public async ValueTask<Timestamp> TakeAsync(Deadline deadline)
+    public ValueTask<Timestamp> TakeAsync(Deadline deadline) => TakeAsync(deadline, intent: null);
+
+    /// <summary>Takes a new timestamp, and prepares the local replicas for reads at it if that costs no other request (R125).</summary>
+    public async ValueTask<Timestamp> TakeAsync(Deadline deadline, ReadIntent? intent)
     {
         try
         {
-            return await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
+            return intent is { } reads && context.Router.Barriers is { } barriers
+                && await barriers.TryTakeSnapshotAsync(reads, deadline.Token).ConfigureAwait(false) is { IsZero: false } snapshot
+                ? snapshot : await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException error)
         {

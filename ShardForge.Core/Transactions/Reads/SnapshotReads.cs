@@ -30,6 +30,19 @@ internal sealed class SnapshotReads(TransactionContext context)
 
     private readonly ScanSettings _settings = new(context.StartDeadline, context.Limits.ScanPageBytesMax, FromNearest: true);
 
+    /// <summary>The slots whose leaders a read barrier asks in advance, for the reads that may follow.</summary>
+    public SlotRange Slots { get; private set; } = SlotRange.All;
+
+    /// <summary>Returns the reads of a caller that expects to stay within some slots.</summary>
+    public SnapshotReads Within(SlotRange slots)
+    {
+        if (slots == Slots)
+            return this;
+        SnapshotReads narrowed = (SnapshotReads)MemberwiseClone();
+        narrowed.Slots = slots;
+        return narrowed;
+    }
+
     /// <summary>
     /// Reads a key locally, and returns false if that needs a request. Pass <see cref="Timestamp.Max"/> for the newest value.
     /// </summary>
@@ -107,7 +120,7 @@ internal sealed class SnapshotReads(TransactionContext context)
         IReadOnlyList<ReadOnlyMemory<byte>> keys, List<int> places, byte[]?[] values, Timestamp readAt, CancellationToken cancellationToken)
     {
         return context.Router is { Barriers: { } barriers, Maps.Current: { } map } && await barriers
-            .PassAsync(places.Select(place => map.Find(keys[place].Span)).Distinct(), readAt, shardsMin: 1, cancellationToken)
+            .PassAsync(places.Select(place => map.Find(keys[place].Span)).Distinct(), Slots, readAt, shardsMin: 1, cancellationToken)
             .ConfigureAwait(false)
             ? await FillAsync(keys, places, values, readAt, passesBarrier: false, cancellationToken).ConfigureAwait(false)
             : await AskAsync(keys, places, values, readAt, cancellationToken).ConfigureAwait(false);
@@ -117,7 +130,7 @@ internal sealed class SnapshotReads(TransactionContext context)
     private async ValueTask<bool> PrepareScanAsync(PlacedRange range, Timestamp readAt, CancellationToken cancellationToken)
     {
         bool hasPassed = context.Router is { Barriers: { } barriers, Maps.Current: { } map } && await barriers
-            .PassAsync(map.FindAll(range.SlotsBy(map.PartitionRule)), readAt, shardsMin: 1, cancellationToken).ConfigureAwait(false);
+            .PassAsync(map.FindAll(range.SlotsBy(map.PartitionRule)), Slots, readAt, shardsMin: 1, cancellationToken).ConfigureAwait(false);
         return (context.Local is { } local && await local.TryAwaitWritesAsync(range, readAt, cancellationToken).ConfigureAwait(false))
             || hasPassed;
     }

@@ -14,8 +14,8 @@ namespace ShardForge.Transactions.Reads;
 /// leased. Time is measured on the monotonic clock (R03). Thread-safe: races on the counts only change when a lease is requested.
 /// </remarks>
 /// <param name="context">The node's transaction context.</param>
-/// <param name="request">Asks all leaders for leases at a snapshot, and returns a bit for each table that all have granted.</param>
-internal sealed class TableLeases(TransactionContext context, Func<Timestamp, KeyRange[], Task<ulong>> request)
+/// <param name="request">Asks the leaders for leases at a snapshot, and returns a bit for each table that all have granted.</param>
+internal sealed class TableLeases(TransactionContext context, Func<Timestamp, PlacedRange[], Task<ulong>> request)
 {
     public const int LeasesMax = 64;
 
@@ -37,9 +37,9 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Ke
 
     private sealed record Grant(Timestamp Snapshot, long AskedAt);
 
-    private sealed class Entry(KeyRange rows)
+    private sealed class Entry(PlacedRange rows)
     {
-        public KeyRange Rows => rows;
+        public PlacedRange Rows => rows;
 
         public Grant? Grant { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
@@ -68,7 +68,8 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Ke
     }
 
     /// <summary>Returns a snapshot at which the tables had the rows that they have now, or zero if one of them is not leased.</summary>
-    public Timestamp FindSnapshot(KeyRange[] tables)
+    /// <remarks>All rows of the tables must be in <paramref name="slots"/>, because only their leaders are asked.</remarks>
+    public Timestamp FindSnapshot(KeyRange[] tables, SlotRange? slots = null)
     {
         if (!_isEnabled || context.Stopping.IsCancellationRequested)
             return default;
@@ -77,7 +78,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Ke
         bool isLeased = true, isWanted = false;
         foreach (KeyRange rows in tables)
         {
-            Entry entry = _tables.TryGetValue(rows.Start, out Entry? known) ? known : Add(rows);
+            Entry entry = _tables.TryGetValue(rows.Start, out Entry? known) ? known : Add(new PlacedRange(rows, slots));
             if (Stopwatch.GetElapsedTime(entry.CountedSince, now) > s_life)
                 (entry.CountedSince, entry.Reads) = (now, 0);
             if (++entry.Reads >= ReadsMin)
@@ -121,11 +122,11 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Ke
     /// <summary>Gives up all leases. A grant that is still on its way goes to an entry that no reader finds any more.</summary>
     public void RevokeAll() => _tables.Clear();
 
-    private Entry Add(KeyRange rows)
+    private Entry Add(PlacedRange rows)
     {
         if (_tables.Count >= TablesMax)
             RevokeAll();
-        return _tables.GetOrAdd(rows.Start, new Entry(rows));
+        return _tables.GetOrAdd(rows.Keys.Start, new Entry(rows));
     }
 
     private async Task RenewAsync()
@@ -144,7 +145,8 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Ke
             ulong granted = await request(snapshot, Array.ConvertAll(wanted, static entry => entry.Rows)).ConfigureAwait(false);
             if (granted == 0)
                 return;
-            await context.Router.Barriers!.PassAsync(context.Router.Maps.Current!.Shards, snapshot, shardsMin: 1, deadline.Token)
+            await Task.WhenAll(wanted.Select(static entry => entry.Rows.Slots ?? SlotRange.All).Distinct().Select(slots => context.Router
+                .Barriers!.PassAsync(context.Router.Maps.Current!.FindAll(slots), slots, snapshot, shardsMin: 1, deadline.Token).AsTask()))
                 .ConfigureAwait(false);
             lock (_gate)
             {

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Routing;
 
 namespace ShardForge.Transactions.Retries;
 
@@ -33,6 +34,9 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     /// <summary>Whether the first attempt begins with <see cref="StoreClient.BeginAtLastKnown"/>.</summary>
     public bool StartsAtLastKnown { get; init; }
 
+    /// <summary>What each attempt reads at its start timestamp, if that is known.</summary>
+    public ReadIntent? Intent { get; init; }
+
     /// <summary>Runs the work until it commits or fails permanently.</summary>
     public async Task<T> RunAsync<T>(Func<ClientTransaction, CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
@@ -54,7 +58,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
                     }
 
                     transaction = StartsAtLastKnown && attempt == 1 ? client.BeginAtLastKnown(options, _begun)
-                        : await client.BeginAsync(options, _begun, _age, cancellationToken).ConfigureAwait(false);
+                        : await client.BeginAsync(options, _begun, _age, cancellationToken, Intent).ConfigureAwait(false);
                     _age ??= transaction.Start;
                     try
                     {

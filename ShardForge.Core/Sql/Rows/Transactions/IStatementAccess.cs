@@ -14,6 +14,9 @@ internal interface IStatementAccess
     /// <summary>The ids of the relations whose rows the statement changes or locks.</summary>
     IReadOnlyList<long> Targets { get; }
 
+    /// <summary>The home that the statement's tables share, all slots if they have several, or null if it has no table.</summary>
+    SlotRange? Slots => null;
+
     bool Writes { get; }
 
     /// <summary>Whether the statement may read a table after it has written to it, and so must not see its own writes.</summary>

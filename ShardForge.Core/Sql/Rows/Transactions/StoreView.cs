@@ -41,7 +41,7 @@ internal class StoreView(TransactionStore? owner) : IRowStore
 
     private OwnWrites Own => Frozen ?? Owner.Transaction.Writes.View;
 
-    public SnapshotReads Reads => Owner.Client.Context.Reads;
+    public SnapshotReads Reads => Owner.StatementReads;
 
     /// <summary>
     /// Whether the statement itself, through this frozen view, made the last write of a row. Returns false if a function that the statement

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Exclusions;
@@ -9,6 +10,7 @@ using ShardForge.Sql.Types;
 using ShardForge.Storage;
 using ShardForge.Transactions;
 using ShardForge.Transactions.History;
+using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Sql.Rows.Transactions;
 
@@ -27,6 +29,7 @@ internal sealed class TransactionStore : StoreView
     private readonly OperationId _rowIds;
     private TransactionClaims? _claims;
     private SnapshotCatalog? _snapshotCatalog;
+    private SlotRange _slots = SlotRange.All;
     private uint _rowCount;
     private int _openBatches;
     private Timestamp _rowVersion;
@@ -65,6 +68,12 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>The database to whose catalog the transaction writes.</summary>
     public DatabaseId Database { get; init; }
+
+    /// <summary>The reads of the current statement, whose barriers go only to the leaders of its tables.</summary>
+    public SnapshotReads StatementReads => field = (field ?? Client.Context.Reads).Within(_slots);
+
+    /// <summary>The guess that reads without a known plan go to the same home as the last statement's.</summary>
+    public ReadIntent LikelyIntent => new(_slots, NeedsBarrier: false);
 
     public RowLocker Rows => field ??= new RowLocker(this);
 
@@ -157,13 +166,13 @@ internal sealed class TransactionStore : StoreView
     // ---- statements
 
     /// <summary>Sets the timestamps for a new statement. LOCK TABLE asks not to take the transaction's snapshot.</summary>
-    public async ValueTask BeginStatementAsync(CancellationToken cancellationToken, bool takesSnapshot = true)
+    public async ValueTask BeginStatementAsync(CancellationToken cancellationToken, bool takesSnapshot = true, ReadIntent? intent = null)
     {
         // A restarted statement must not see the rows that it had bulk-loaded.
         if (Schema is not null)
             await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         if (!IsFresh && !ReadsPast)
-            await RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
+            await RefreshCatalogAsync(cancellationToken, Snapshot.IsZero ? intent : null).ConfigureAwait(false);
         IsFresh = HasNoSnapshot = ReadsOneRow = false;
         if (takesSnapshot && Snapshot.IsZero && Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable)
             TakeSnapshot();
@@ -182,11 +191,11 @@ internal sealed class TransactionStore : StoreView
     }
 
     /// <summary>Advances <see cref="CatalogAt"/> to the present, without changing the snapshot at which rows are read.</summary>
-    public async ValueTask RefreshCatalogAsync(CancellationToken cancellationToken)
+    public async ValueTask RefreshCatalogAsync(CancellationToken cancellationToken, ReadIntent? intent = null)
     {
         Tables?.NoteCatalogRead();
         Timestamp before = CatalogAt;
-        CatalogAt = await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+        CatalogAt = await Client.TakeTimestampAsync(cancellationToken, intent).ConfigureAwait(false);
         HasTakenNoTimestamp = false;
         if (HasChangedCatalog)
             await Schema!.RebaseAsync(before, cancellationToken).ConfigureAwait(false);
@@ -270,12 +279,15 @@ internal sealed class TransactionStore : StoreView
         ChooseReading(plan);
     }
 
-    public void ChooseReading(IStatementAccess plan) =>
+    public void ChooseReading(IStatementAccess plan)
+    {
+        _slots = plan.Slots ?? _slots;
         ReadsOneRow = Snapshot.IsZero && (plan.FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) != FastPaths.None;
+    }
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
-        At(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
+        At(await Client.TakeTimestampAsync(cancellationToken, LikelyIntent).ConfigureAwait(false));
 
     /// <summary>Advances the key-value snapshot past the row locks taken so far, so that a locked row can protect user keys.</summary>
     public async ValueTask FollowLocksAsync(CancellationToken cancellationToken)

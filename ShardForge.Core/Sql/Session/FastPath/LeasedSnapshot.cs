@@ -9,7 +9,7 @@ internal static class LeasedSnapshot
     /// <returns>The snapshot, or zero if the query has to take one.</returns>
     public static Timestamp Find(SqlSession session, StatementPlan plan) =>
         plan.LeasableRows is { } tables && !session.HasTemporarySchema
-        && session.Engine.TableLeases?.FindSnapshot(tables) is { IsZero: false } snapshot
+        && session.Engine.TableLeases?.FindSnapshot(tables, plan.Slots) is { IsZero: false } snapshot
         && session.Engine.Catalogs.IsLeased(plan.Catalog, snapshot) ? snapshot : default;
 
     /// <summary>Finds the snapshot for a statement whose cached plan is the one that this session is going to run.</summary>

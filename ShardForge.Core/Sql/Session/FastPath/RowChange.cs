@@ -73,7 +73,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
             ? null : catalogs.VersionOf(plan.Catalog);
         if (!isCurrent && unconfirmed is null)
         {
-            await store.BeginStatementAsync(script.Cancellation).ConfigureAwait(false);
+            await store.BeginStatementAsync(script.Cancellation, intent: plan.Intent).ConfigureAwait(false);
             isCurrent = await store.ReadCatalogAsync(catalogs, onlyReads: false, script.Cancellation).ConfigureAwait(false) == plan.Catalog;
         }
 

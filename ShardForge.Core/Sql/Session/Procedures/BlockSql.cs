@@ -360,7 +360,7 @@ internal sealed class BlockSql
     private async ValueTask ReadCatalogAsync(bool beginsStatement)
     {
         if (beginsStatement)
-            await _store!.BeginStatementAsync(_context.Cancellation).ConfigureAwait(false);
+            await _store!.BeginStatementAsync(_context.Cancellation, intent: _store.LikelyIntent).ConfigureAwait(false);
         CatalogImage catalog =
             await _store!.ReadCatalogAsync(Session.Engine.Catalogs, onlyReads: false, _context.Cancellation).ConfigureAwait(false);
         if (Session.HasTemporarySchema)
