@@ -1,3 +1,5 @@
+using ShardForge.Metadata.Rebalancing;
+
 namespace ShardForge.Admin;
 
 /// <summary>What a node tells the other nodes about its health every second. It is sent as JSON, so fields may be added.</summary>
@@ -12,4 +14,10 @@ internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOn
 
     /// <summary>The nodes to which this one has no link, or a link on probation. Null before version 0.4.</summary>
     public IReadOnlyList<string>? BadLinks { get; init; }
+
+    /// <summary>Whether the node's process is still compiling its code.</summary>
+    public bool IsCold { get; init; }
+
+    /// <summary>The load of the node and of the shards that it leads. Null before version 0.4.</summary>
+    public NodeWork? Work { get; init; }
 }

@@ -126,6 +126,9 @@ internal sealed record RaftGroupOptions
     /// </summary>
     public bool IsPreferredFirstLeader { get; init; }
 
+    /// <summary>Whether a restarted replica is its group's preferred leader, or null if no replica is preferred.</summary>
+    public bool? IsPreferredAfterRestart { get; init; }
+
     /// <summary>Replaces <see cref="RaftNodeOptions.TemporaryDirectory"/> with a directory on the replica's own disk.</summary>
     public string? TemporaryDirectory { get; init; }
 

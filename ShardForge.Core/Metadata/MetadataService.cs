@@ -227,11 +227,12 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <param name="findGroup">Finds a shard's open Raft group on this node.</param>
     /// <param name="split">Splits a shard that this node leads, and returns true if the split is committed.</param>
     /// <param name="mayLead">Tells whether a node's disk and files let it lead a shard. If null, every node may lead.</param>
+    /// <param name="load">Returns the homes and their load, or null while they are unknown.</param>
     public void StartPlacement(
         Func<ShardId, IRaftGroup?> findGroup, Func<ShardSplit, ShardInfo, CancellationToken, Task<bool>> split,
-        Func<string, ShardId, bool>? mayLead = null) =>
+        Func<string, ShardId, bool>? mayLead = null, Func<ClusterLoad?>? load = null) =>
         _placement = Task.WhenAll(
-            RunAsync("placement planning", new PlacementLoop(_options, _known, _client, _stop.Token).RunAsync),
+            RunAsync("placement planning", new PlacementLoop(_options, _known, _client, load, _stop.Token).RunAsync),
             RunAsync("placement steps", new GroupStepRunner(_options, _known, _client, findGroup, split, mayLead, _stop.Token).RunAsync));
 
     /// <inheritdoc cref="MetadataClient.ProposeAsync"/>

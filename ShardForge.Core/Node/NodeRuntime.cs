@@ -419,6 +419,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch("idle scan check", _snapshotWatch.RunAsync(_core.Stopping)));
         if (_core.IsClient)
             return ofEveryNode;
+        HomeBalancer homes = new(_core, _replicas, Monitor, Sql);
         Task loops = Task.WhenAll(
             _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
             _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
@@ -429,9 +430,10 @@ internal sealed class NodeRuntime
             new NodeLabelPublisher(_core).RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
             _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),
+            _core.Tasks.Watch(HomeBalancer.TaskName, homes.RunAsync()),
             _core.Tasks.Watch(AutoSplitter.TaskName, new AutoSplitter(_core, _replicas).RunAsync()),
             ofEveryNode);
-        _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead);
+        _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead, () => homes.Load);
         return loops;
     }
 

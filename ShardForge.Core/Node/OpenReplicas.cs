@@ -5,6 +5,7 @@ using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Node.Disks;
 using ShardForge.Node.Repair;
 using ShardForge.Replication;
@@ -95,7 +96,8 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
             ? await ShardReplica.OpenAsync(options, engine).ConfigureAwait(false)
             : await ShardReplica.OpenAsync(options, cancellationToken).ConfigureAwait(false);
         _shards.Put(replica);
-        ReplicaId preferred = child?.FirstLeader ?? record.FindShard(descriptor.Shard)?.PreferredLeader ?? default;
+        ReplicaId preferred = child?.FirstLeader
+            ?? (isNew ? record : core.Metadata.State).FindShard(descriptor.Shard)?.PreferredLeader ?? default;
         StateMachineGate gate = new(replica);
         IRaftGroup shardGroup;
         try
@@ -124,7 +126,7 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         try
         {
             group = await core.Raft.OpenGroupAsync(ShardId.Metadata, log, metadataGate,
-                GroupOptions(log.Replica, record.MetadataGroup.Replicas[0].Replica, isNew), cancellationToken)
+                GroupOptions(log.Replica, PreferredOracleOf(isNew ? record : core.Metadata.State), isNew), cancellationToken)
                 .ConfigureAwait(false);
         }
         catch
@@ -138,8 +140,17 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         metadataGate.Open();
     }
 
-    private static RaftGroupOptions GroupOptions(ReplicaId replica, ReplicaId preferred, bool isNew) =>
-        new() { IsNew = isNew, IsPreferredFirstLeader = isNew && replica == preferred };
+    private static RaftGroupOptions GroupOptions(ReplicaId replica, ReplicaId preferred, bool isNew) => new()
+    {
+        IsNew = isNew,
+        IsPreferredFirstLeader = isNew && replica == preferred,
+        IsPreferredAfterRestart = isNew || preferred.IsNone ? null : replica == preferred,
+    };
+
+    // Until the load is known, the oracle belongs with the catalog's shard, which is the home of the default database (R127).
+    private static ReplicaId PreferredOracleOf(ClusterState state) =>
+        (state.MetadataGroup.ReplicaOn(HomeLayout.PreferredNodeOf(state.ShardOf(Slot.OfPartitionKey([]))))
+            ?? state.MetadataGroup.Replicas[0]).Replica;
 
     /// <summary>Closes a replica's Raft group and then its state machine. Its log and files are kept.</summary>
     public async Task CloseAsync(ShardId shard, ReplicaId replica)

@@ -74,17 +74,21 @@ internal sealed class ReadBarriers(
 
     /// <summary>Gets a new timestamp and passes its barrier with one request, if the oracle's node leads all the slots (R125).</summary>
     /// <returns>The timestamp, or zero if the caller has to ask the oracle in the usual way.</returns>
-    public ValueTask<Timestamp> TryTakeSnapshotAsync(ReadIntent intent, CancellationToken cancellationToken)
+    public ValueTask<Timestamp> TryTakeSnapshotAsync(ReadIntent intent, CancellationToken cancellationToken) =>
+        FindSnapshotNode(intent.Slots) is { } node ? TakeSnapshotAsync(node, intent, cancellationToken) : default;
+
+    /// <summary>Returns the other node that has the oracle and leads all the slots, if this node follows them all, or null.</summary>
+    public string? FindSnapshotNode(SlotRange slots)
     {
         if (router.Maps.Current is not { } map || !MayCombine || metadata.OracleNode is not { } node || HasJustFailed(node))
-            return default;
-        foreach (ShardRoute route in map.FindAll(intent.Slots))
+            return null;
+        foreach (ShardRoute route in map.FindAll(slots))
         {
             if (FindFollower(route.Shard, Timestamp.Max)?.Leader != node)
-                return default;
+                return null;
         }
 
-        return TakeSnapshotAsync(node, intent, cancellationToken);
+        return node;
     }
 
     [System.Diagnostics.CodeAnalysis.SuppressMessage("Reliability", "CA2025", Justification = "All promises are awaited.")]

@@ -13,6 +13,9 @@ namespace ShardForge.Consensus.Elections;
 /// </remarks>
 internal sealed class ElectionAdmission(RaftGroup group)
 {
+    /// <summary>For how many of the longest election timeouts a replica counts as just restarted.</summary>
+    private const int RestartTimeouts = 8;
+
     private readonly long _openedAt = Stopwatch.GetTimestamp();
     private ElectionQueue.Ticket? _ticket;
     private long _admittedAt;
@@ -67,11 +70,25 @@ internal sealed class ElectionAdmission(RaftGroup group)
     private TimeSpan TimeLeft(long since)
     {
         TimeSpan busy = group.Node.BusySlack - Stopwatch.GetElapsedTime(since);
-        if (group.OpenedAs is not { IsNew: true, IsPreferredFirstLeader: false } || group.Candidacy.HasHeardLeader(_openedAt))
+        if (group.Candidacy.HasHeardLeader(_openedAt))
             return busy;
+
+        // A starting process is always busy. After a restart of the whole cluster there is no leader whose heartbeats it could be late
+        // for, so the preferred replica goes ahead, and the others give it the time to win (R128).
+        TimeSpan age = Stopwatch.GetElapsedTime(_openedAt), upper = group.Options.ElectionTimeoutUpper;
+        if (group.OpenedAs.IsPreferredAfterRestart == true && age < RestartTimeouts * upper)
+            return TimeSpan.Zero;
+        TimeSpan? headStart = group.OpenedAs switch
+        {
+            { IsNew: true, IsPreferredFirstLeader: false } => 2 * group.Node.ElectionTimeoutMax,
+            { IsPreferredAfterRestart: false } => upper,
+            _ => null,
+        };
+        if (headStart is null)
+            return busy;
+
         // The timer's own random timeout is added, so that the replicas that were held back do not all start together.
-        TimeSpan heldBack = (2 * group.Node.ElectionTimeoutMax) + TimeSpan.FromMilliseconds(group.Election.ElectionTimeoutMilliseconds)
-            - Stopwatch.GetElapsedTime(_openedAt);
+        TimeSpan heldBack = headStart.Value + TimeSpan.FromMilliseconds(group.Election.ElectionTimeoutMilliseconds) - age;
         return heldBack > busy ? heldBack : busy;
     }
 }

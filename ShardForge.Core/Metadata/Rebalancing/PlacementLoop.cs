@@ -22,7 +22,8 @@ namespace ShardForge.Metadata.Rebalancing;
 /// All progress is stored in the metadata group, so after a crash or failover the next leader finds each step in the state and continues
 /// it.
 /// </remarks>
-internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState known, MetadataClient client, CancellationToken stop)
+internal sealed class PlacementLoop(
+    MetadataOptions options, KnownClusterState known, MetadataClient client, Func<ClusterLoad?>? load, CancellationToken stop)
 {
     /// <summary>The most steps in progress in the whole cluster, because moves compete with clients for disk and network.</summary>
     public const int ChangesMax = 4;
@@ -47,7 +48,9 @@ internal sealed class PlacementLoop(MetadataOptions options, KnownClusterState k
             {
                 ClusterState state = replica.State;
                 LogWaits(state);
-                IReadOnlyList<MetadataCommand> planned = PlacementPlanner.Plan(state, client.IsReachable, ChangesMax, FindOverdue(state));
+                HomeLayout? homes = load is null ? null : new(state, load());
+                IReadOnlyList<MetadataCommand> planned =
+                    PlacementPlanner.Plan(state, client.IsReachable, ChangesMax, FindOverdue(state), homes);
                 foreach (MetadataCommand step in Cancellations(state).Concat(planned))
                 {
                     ProposalResult result = await MetadataClient.ProposeHereAsync(replica, step, stop).ConfigureAwait(false);

@@ -21,6 +21,8 @@ namespace ShardForge.Metadata.Rebalancing;
 /// <para>Nodes with the same <c>zone</c> label form a failure domain, as do all nodes without one. A new replica goes to a zone with the
 /// fewest of its group, a surplus one is removed from a zone with the most, and one is moved if two zones differ by two or more. No other
 /// move makes the zones less even.</para>
+/// <para>The shards of a home are exempt from (5). Where the zones leave a choice, they take the nodes of the home's first shard, their
+/// <em>anchor</em> (<see cref="HomeLayout"/>).</para>
 /// <para>A shard's target is the replication factor, limited by the number of nodes. The metadata group's is min(5, nodes), rounded down to
 /// an odd number (R41).</para>
 /// <para>A step is planned only if a majority is reachable both before and after it. Adding a reachable member or removing an unreachable
@@ -32,11 +34,12 @@ internal static class PlacementPlanner
     /// <param name="isReachable">Tells whether the planning node can reach a node.</param>
     /// <param name="changesMax">The most steps in progress, including those already in the state.</param>
     /// <param name="overdue">The nodes that have been unreachable for so long that their replicas are to be rebuilt elsewhere.</param>
+    /// <param name="homes">The shards that belong together, or null if none do.</param>
     public static IReadOnlyList<MetadataCommand> Plan(
-        ClusterState state, Func<string, bool> isReachable, int changesMax, IReadOnlySet<string>? overdue = null)
+        ClusterState state, Func<string, bool> isReachable, int changesMax, IReadOnlySet<string>? overdue = null, HomeLayout? homes = null)
     {
         List<MetadataCommand> steps = [];
-        Loads loads = new(state, isReachable, overdue);
+        Loads loads = new(state, isReachable, overdue) { Homes = homes };
         int underWay = CountInProgress(state, isReachable);
         PlanGroup(ShardId.Metadata, state.MetadataGroup, isSplit: false);
         foreach (ShardInfo shard in state.Shards.OrderBy(shard =>
@@ -160,17 +163,20 @@ internal static class PlacementPlanner
             return Remove(dead[0]);
         if (misplaced.Count > 0 && staying.Count + misplaced.Count > wanted)
             return Remove(loads.FirstUnreachableOf(misplaced) ?? misplaced[0]);
-        NodeLoad? best = loads.BestFor(staying, shard == ShardId.Metadata);
+        GroupInfo? anchor = loads.Homes?.AnchorOf(shard);
+        NodeLoad? best = loads.BestFor(staying, shard == ShardId.Metadata, anchor);
         if (staying.Count < wanted && best is not null)
             return Add(best);
         if (leaving.Count > 0 && group.Replicas.Count > 1)
             return Remove(leaving[0]);
-        if (misplaced.Count > 0 || loads.WorstOf(staying) is not { } worst)
+        if (misplaced.Count > 0 || loads.WorstOf(staying, anchor) is not { } worst)
             return null;
         if (staying.Count > wanted)
             return Remove(loads.FirstUnreachableOf(staying) ?? worst);
         if (best is not null && loads.CountInZone(staying, loads.Find(worst.NodeId)!) - loads.CountInZone(staying, best) >= 2)
             return Add(best);
+        if (loads.Homes?.HoldsReplicas(shard) == true)
+            return loads.Homes.GathersReplicas(shard) && loads.FindCloser(staying, anchor) is { } closer ? Add(closer) : null;
         return shard != ShardId.Metadata && loads.FindEmptier(staying) is { } emptier ? Add(emptier) : null;
 
         AddReplicaCommand? Add(NodeLoad node)
@@ -216,7 +222,8 @@ internal static class PlacementPlanner
             }
 
             if (bestNode is not null && (preferred is null || bestNode.LeaderRank < preferred.LeaderRank
-                || (bestNode.LeaderRank == preferred.LeaderRank && preferred.Leads - bestNode.Leads >= 2)))
+                || (bestNode.LeaderRank == preferred.LeaderRank && preferred.Leads - bestNode.Leads >= 2
+                    && loads.Homes?.HoldsLeader(shard.Shard) != true)))
                 return new PreferLeaderCommand(shard.Shard, best);
         }
 
@@ -280,6 +287,8 @@ internal static class PlacementPlanner
             }
         }
 
+        public HomeLayout? Homes { get; init; }
+
         public bool IsReachable(string nodeId) => Find(nodeId)?.IsReachable == true;
 
         public int ActiveCount => _nodes.Values.Count(static node => node.IsActive);
@@ -294,29 +303,29 @@ internal static class PlacementPlanner
         /// Chooses the node for a new replica: the least loaded one in the zones with the fewest. The metadata group takes the lowest id
         /// instead, as at formation.
         /// </summary>
-        public NodeLoad? BestFor(List<RaftMember> replicas, bool isMetadata)
+        public NodeLoad? BestFor(List<RaftMember> replicas, bool isMetadata, GroupInfo? anchor)
         {
             NodeLoad? best = null;
-            int fewest = 0;
+            (int InZone, bool IsApart, int Replicas) fewest = default;
             foreach (NodeLoad node in Free(replicas, isMetadata))
             {
-                int inZone = CountInZone(replicas, node);
-                if (best is null || inZone < fewest || (inZone == fewest && !isMetadata && node.Replicas < best.Replicas))
-                    (best, fewest) = (node, inZone);
+                (int, bool, int) load = (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, isMetadata ? 0 : node.Replicas);
+                if (best is null || load.CompareTo(fewest) < 0)
+                    (best, fewest) = (node, load);
             }
 
             return best;
         }
 
         /// <summary>Chooses the replica to remove: the one on the most loaded node in the zones with the most.</summary>
-        public RaftMember? WorstOf(List<RaftMember> replicas)
+        public RaftMember? WorstOf(List<RaftMember> replicas, GroupInfo? anchor)
         {
             RaftMember? worst = null;
-            (int InZone, int Replicas) most = default;
+            (int InZone, bool IsApart, int Replicas) most = default;
             foreach (RaftMember replica in replicas)
             {
                 NodeLoad node = _nodes[replica.NodeId];
-                (int, int) load = (CountInZone(replicas, node), node.Replicas);
+                (int, bool, int) load = (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, node.Replicas);
                 if (worst is null || load.CompareTo(most) > 0)
                     (worst, most) = (replica, load);
             }
@@ -345,6 +354,11 @@ internal static class PlacementPlanner
 
             return emptier;
         }
+
+        /// <summary>Finds a node of the anchor whose new replica would take the place of one that is apart from it, or null.</summary>
+        public NodeLoad? FindCloser(List<RaftMember> replicas, GroupInfo? anchor) => anchor is not { Change: null } ? null
+            : Free(replicas, isMetadata: false).FirstOrDefault(node => anchor.IsOn(node.NodeId)
+                && !anchor.IsOn(WorstOf([.. replicas, new(default, node.NodeId)], anchor)!.Value.NodeId));
 
         private IEnumerable<NodeLoad> Free(List<RaftMember> replicas, bool isMetadata) => _nodes.Values.Where(node =>
             node.IsActive && node.IsReachable && (isMetadata || !node.IsExcluded)

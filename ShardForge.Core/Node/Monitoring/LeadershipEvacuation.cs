@@ -31,7 +31,12 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
     public bool MayLead(string nodeId) => core.IsThisNode(nodeId) ? !disk.CannotLead : peers.Of(nodeId) is not { CannotLead: true };
 
     /// <summary>Whether a shard's leadership may go back to a node: its replica can lead, and its links have been sound (R117).</summary>
-    public bool MayLead(string nodeId, ShardId shard) => CanLead(nodeId, shard) && links.IsAsWellLinked(nodeId);
+    public bool MayLead(string nodeId, ShardId shard) => CanLead(nodeId, shard) && links.IsAsWellLinked(nodeId) && IsWarmEnough(nodeId);
+
+    /// <summary>Whether a node is as warm as this one (R128). A drained node does not wait for that.</summary>
+    private bool IsWarmEnough(string nodeId) =>
+        !WarmUp.OfProcess.IsWarm || core.IsThisNode(nodeId) || peers.Of(nodeId) is { IsCold: false } || peers.IsOlder(nodeId)
+        || LeaderRanks.Of(core.Metadata.State).IsDrained(core.NodeId);
 
     /// <summary>Whether a node's disk lets it lead, and its replica of the shard is not known to be corrupt or to differ.</summary>
     private bool CanLead(string nodeId, ShardId shard) => MayLead(nodeId) && (core.IsThisNode(nodeId)

@@ -83,6 +83,7 @@ internal sealed class NodeMonitor
                 _core.Stopping.ThrowIfCancellationRequested();
                 _disk.Review();
                 _lag.Review();
+                WarmUp.OfProcess.Sample();
                 _majority.Review();
                 if (round % RoundsPerLoadSample == 0)
                     _load.Sample();
@@ -101,14 +102,19 @@ internal sealed class NodeMonitor
     }
 
     /// <summary>Reports this node's health from memory.</summary>
-    public NodeHealthReport GetHealth() => new(
-        Version, _disk.CannotLead,
-            [.. _replicas.Groups.Where(static open => open.Value.Status.IsLeader).Select(static open => open.Key.Value)],
-        _core.Metadata.Current is { } state ? Own.Find(state) : [])
+    public NodeHealthReport GetHealth()
     {
-        Gateways = _core.Gateways.GetOwnAddresses(),
-        BadLinks = _links.BadLinks,
-    };
+        IReadOnlyList<HealthProblem> problems = _core.Metadata.Current is { } state ? Own.Find(state) : [];
+        bool isDiskLow = problems.Any(static problem => problem.Kind is HealthProblemKinds.DiskLow or HealthProblemKinds.DiskFull);
+        int[] leads = [.. _replicas.Groups.Where(static open => open.Value.Status.IsLeader).Select(static open => open.Key.Value)];
+        return new(Version, _disk.CannotLead, leads, problems)
+        {
+            Gateways = _core.Gateways.GetOwnAddresses(),
+            BadLinks = _links.BadLinks,
+            IsCold = !WarmUp.OfProcess.IsWarm,
+            Work = new NodeWork(_load.CpuUsage ?? 0, isDiskLow, _load.Shards),
+        };
+    }
 
     /// <summary>Lists the tasks of this node, with the compactions that its engines are running.</summary>
     public IReadOnlyList<BackgroundTaskStatus> GetTasks() =>

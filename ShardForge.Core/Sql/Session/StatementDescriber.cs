@@ -31,6 +31,14 @@ internal static class StatementDescriber
 
         if (statement is not (Query or Insert or Update or Delete or Merge))
             return StatementDescription.OfUnplanned(statement, types);
+
+        // Drivers describe many statements before each execution. Under the catalog lease, that needs no timestamp (R81).
+        if (session.Transaction.Store is null or { HasCommittedCatalog: true }
+            && session.Engine.Catalogs.FindCurrentOfCluster(session.Engine.Client.Context) is { } current)
+        {
+            return Describe(session, text, types, session.Engine.Catalogs.Of(current, session.Engine.Database), cancellationToken);
+        }
+
         if (session.Transaction.Status != TransactionStatus.Idle)
         {
             using TransactionRefresh.Call call = session.Refresh.Enter();
@@ -58,6 +66,12 @@ internal static class StatementDescriber
         CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         if (!store.Snapshot.IsZero && text.Statements[0].Statement is Query query && query.OnlyReads())
             catalog = store.SnapshotCatalog.FindForQuery(catalog) ?? catalog;
+        return Describe(session, text, types, catalog, cancellationToken);
+    }
+
+    private static StatementDescription Describe(
+        SqlSession session, PreparedText text, IReadOnlyList<SqlType> types, CatalogImage catalog, CancellationToken cancellationToken)
+    {
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
         StatementPlan plan = Authorization.PlanToDescribe(session.CreateContext(catalog).WithCancellation(cancellationToken),
             evaluation =>

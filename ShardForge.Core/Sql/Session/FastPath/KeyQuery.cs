@@ -94,9 +94,15 @@ internal sealed class KeyQuery
         List<SqlValue[]> room = [];
         if (TryRunNow(session, parameters, store, room) is { } rows)
             return ResultOf(session, rows);
-        if (!_isOneRow && (!_isUnique || own?.Count > 0))
-            return null;
         TransactionContext context = session.Engine.Client.Context;
+
+        // A unique lookup takes two requests here, so the general path is better where it gets its snapshot with one (R125).
+        if (!_isOneRow
+            && (!_isUnique || own?.Count > 0 || context.Router.Barriers?.FindSnapshotNode(_plan.Slots ?? SlotRange.All) is not null))
+        {
+            return null;
+        }
+
         CatalogReader catalogs = session.Engine.Catalogs;
         try
         {
