@@ -11,9 +11,9 @@ internal sealed class Client : IDisposable
     private readonly NpgsqlConnection _connection;
     private readonly Dictionary<string, NpgsqlCommand> _commands = new(StringComparer.Ordinal);
 
-    public Client(SqlServers servers, int number)
+    public Client(SqlServers servers, int number, string? database = null)
     {
-        _connection = new NpgsqlConnection($"{servers.ConnectionString(number)};Max Auto Prepare=16;Auto Prepare Min Usages=1");
+        _connection = new NpgsqlConnection($"{servers.ConnectionString(number, database)};Max Auto Prepare=16;Auto Prepare Min Usages=1");
         _connection.Open();
         Number = number;
     }

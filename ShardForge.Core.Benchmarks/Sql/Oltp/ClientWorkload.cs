@@ -8,6 +8,9 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 internal sealed record ClientWorkload(
     string Name, string Schema, Action<Client> Load, Action<Client> Transaction, Action<Client>? Verify = null) : IWorkload
 {
+    /// <summary>Names the database of a client by its number. If null, all use the default one.</summary>
+    public Func<int, string>? DatabaseOf { get; init; }
+
     public Task LoadAsync(SqlServers servers)
     {
         using Client client = new(servers, number: 0);
@@ -18,7 +21,7 @@ internal sealed record ClientWorkload(
 
     public async Task<Throughput> RunAsync(SqlServers servers, int clients, int seconds)
     {
-        Client[] connected = [.. Enumerable.Range(0, clients).Select(number => new Client(servers, number))];
+        Client[] connected = [.. Enumerable.Range(0, clients).Select(number => new Client(servers, number, DatabaseOf?.Invoke(number)))];
         long count = 0, retries = 0;
         Stopwatch watch = Stopwatch.StartNew();
         await Task.WhenAll(connected.Select(client => Task.Factory.StartNew(() =>

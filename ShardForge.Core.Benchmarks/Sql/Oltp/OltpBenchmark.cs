@@ -6,7 +6,7 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 /// <summary>Runs OLTP workloads over the wire, alternately on ShardForge and on as many PostgreSQL servers as it has nodes.</summary>
 /// <remarks><code>
 /// oltp [--nodes=1,3] [--only=WORD,…] [--clients=8] [--warm=20] [--seconds=5] [--runs=3] [--warehouses=4] [--scale=0.1]
-///      [--command=PATH] [--alone] [--start]
+///      [--command=PATH] [--alone] [--start] [--busiest] [--spread]
 /// </code></remarks>
 internal sealed class OltpBenchmark(string[] args)
 {
@@ -28,14 +28,22 @@ internal sealed class OltpBenchmark(string[] args)
         [
             new Tpcc(new TpccData(warehouses, scale)).Workload,
             .. Sysbench.Scripts.Select(script => new Sysbench(script, (int)(100_000 * scale))),
-            .. Requests.All, new Pgbench("select-only", warehouses), new Pgbench("tpcb-like", warehouses),
+            .. Requests.All,
+            new Tenants(), new Pgbench("select-only", warehouses), new Pgbench("tpcb-like", warehouses),
         ];
         IWorkload[] chosen = [.. all.Where(workload => Option("only")?.Split(',').Any(workload.Name.Contains) != false)];
         Console.WriteLine("workload              nodes clients  ShardForge  CPU ms retries  PostgreSQL  CPU ms retries  ratio");
         foreach (int nodes in Numbers("nodes", "1,3"))
         {
             using NodeProcesses ours = await NodeProcesses.StartAsync(nodes, Option("command"));
-            using PostgresProcesses? theirs = (Option("alone") ?? Option("start")) is null ? PostgresProcesses.TryStart(nodes) : null;
+            using PostgresProcesses? theirs = (Option("alone") ?? Option("start") ?? Option("busiest")) is null
+                ? PostgresProcesses.TryStart(nodes) : null;
+            if (Option("spread") is not null)
+            {
+                using Client owner = new(ours, number: 0);
+                owner.Script("alter database postgres colocation false");
+            }
+
             SqlServers[] products = theirs is null ? [ours] : [ours, theirs];
             foreach (IWorkload workload in chosen.DistinctBy(static workload => workload.Schema, StringComparer.Ordinal))
                 await Task.WhenAll(products.Select(servers => Task.Run(() => workload.LoadAsync(servers))));
@@ -44,6 +52,8 @@ internal sealed class OltpBenchmark(string[] args)
                 // The first workload warms up most of the code that the others need.
                 int warm = workload == chosen[0] ? Numbers("warm", "20")[0] : Numbers("warm", "20")[^1] / 4;
                 await (Option("start") is null ? CompareAsync(workload, products, nodes, warm) : MeasureStartAsync(workload, ours, nodes));
+                if (Option("busiest") is not null)
+                    await MeasureBusiestAsync(workload, ours);
                 Array.ForEach(products, workload.Check);
             }
         }
@@ -75,10 +85,32 @@ internal sealed class OltpBenchmark(string[] args)
         }
     }
 
+    /// <summary>Prints the CPU time of the busiest node for a transaction, without what that node uses when it is idle.</summary>
+    private async Task MeasureBusiestAsync(IWorkload workload, NodeProcesses servers)
+    {
+        int seconds = Numbers("seconds", "5")[0];
+        double[] before = servers.CpuSecondsOfEach;
+        Throughput throughput = await workload.RunAsync(servers, Numbers("clients", "8").Max(), seconds);
+        double[] busy = Since(before);
+
+        // The first pause lets the work that the load has left behind come to an end.
+        await Task.Delay(TimeSpan.FromSeconds(seconds));
+        before = servers.CpuSecondsOfEach;
+        await Task.Delay(TimeSpan.FromSeconds(seconds));
+        double[] idle = Since(before);
+        double most = busy.Zip(idle, static (all, unloaded) => all - unloaded).Max();
+        Console.WriteLine($"The busiest node needs {1_000 * most / throughput.Count:F3} ms of CPU for a transaction. "
+            + $"An idle node needs {1_000 * idle.Average() / seconds:F0} ms in a second.");
+
+        double[] Since(double[] earlier) => [.. servers.CpuSecondsOfEach.Zip(earlier, static (now, then) => now - then)];
+    }
+
     /// <summary>Starts new processes on the loaded data, and prints their speed for every ten seconds.</summary>
     private async Task MeasureStartAsync(IWorkload workload, NodeProcesses servers, int nodes)
     {
-        await servers.RestartAsync();
+        TimeSpan ready = await servers.RestartAsync();
+        Console.WriteLine($"Ready after {ready.TotalSeconds:F1} s, with {servers.CpuTime.TotalSeconds / nodes:F2} s of CPU on each node "
+            + $"and {servers.WrittenBytes >> 20} MiB written.");
         int clients = Numbers("clients", "8")[0];
         List<Result> runs = [];
         while (runs.Count * StartSeconds <= Numbers("warm", "20")[0] + StartSeconds)

@@ -88,10 +88,18 @@ internal sealed class NodeProcesses : SqlServers
         return 0;
     }
 
-    /// <summary>Kills the nodes that run, and starts new processes on the same data.</summary>
-    public async Task RestartAsync()
+    /// <summary>Stops the nodes that run, and starts new processes on the same data. Those of a command are killed.</summary>
+    /// <returns>The time from the start of the new processes until all are ready.</returns>
+    public async Task<TimeSpan> RestartAsync()
     {
+        if (_command is null)
+        {
+            _nodes.ForEach(static node => node.StandardInput.Close());
+            await Task.WhenAll(_nodes.Select(static node => node.WaitForExitAsync()));
+        }
+
         Kill();
+        long begun = Stopwatch.GetTimestamp();
         for (int node = 0; node < _count; node++)
             _nodes.Add(Process.Start(Describe(node)) ?? throw new InvalidOperationException("The node was not started."));
         foreach (Process node in _nodes)
@@ -100,6 +108,8 @@ internal sealed class NodeProcesses : SqlServers
             while (!line.StartsWith(Ready, StringComparison.Ordinal))
                 line = await node.StandardOutput.ReadLineAsync() ?? throw new InvalidOperationException("The node has ended.");
         }
+
+        return Stopwatch.GetElapsedTime(begun);
     }
 
     protected override void Stop()

@@ -24,8 +24,10 @@ internal abstract class SqlServers : IDisposable
     public abstract IReadOnlyList<int> Ports { get; }
 
     /// <summary>The user and system CPU time that all server processes have used, including those that have ended.</summary>
-    public TimeSpan CpuTime => TimeSpan.FromSeconds(Sum("stat", static text =>
-        text[(text.LastIndexOf(')') + 2)..].Split(' ')[11..15].Sum(Number)) / TicksPerSecond);
+    public TimeSpan CpuTime => TimeSpan.FromSeconds(Sum("stat", CpuTicksOf) / TicksPerSecond);
+
+    /// <summary>The CPU seconds of each server's main process.</summary>
+    public double[] CpuSecondsOfEach => [.. ProcessIds.Select(static id => CpuTicksOf(Read($"/proc/{id}/stat")!) / TicksPerSecond)];
 
     /// <summary>The bytes that all server processes have written to disk, as the kernel counts them.</summary>
     public long WrittenBytes => Sum("io", static text =>
@@ -34,8 +36,8 @@ internal abstract class SqlServers : IDisposable
     protected abstract IEnumerable<int> ProcessIds { get; }
 
     /// <summary>The connection string for Npgsql. Clients with consecutive numbers are spread over the nodes.</summary>
-    public string ConnectionString(int client = 0) =>
-        $"Host=127.0.0.1;Port={Ports[client % Ports.Count]};Username={User};Database=postgres;SSL Mode=Disable;"
+    public string ConnectionString(int client = 0, string? database = null) =>
+        $"Host=127.0.0.1;Port={Ports[client % Ports.Count]};Username={User};Database={database ?? "postgres"};SSL Mode=Disable;"
         + "Gss Encryption Mode=Disable;Pooling=false;Command Timeout=0";
 
     /// <summary>The address for programs that use libpq.</summary>
@@ -50,6 +52,8 @@ internal abstract class SqlServers : IDisposable
     protected abstract void Stop();
 
     private static long Number(string text) => long.Parse(text, CultureInfo.InvariantCulture);
+
+    private static long CpuTicksOf(string stat) => stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11..15].Sum(Number);
 
     private static string? Read(string path)
     {
