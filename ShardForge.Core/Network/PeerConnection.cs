@@ -235,7 +235,7 @@ internal sealed class PeerConnection
     /// Silence is counted in ticks rather than time, so a pause of this process counts as one tick and the waiting input is read first.
     /// Only complete valid frames reset the count, so a corrupt length that swallows later frames also ends in a timeout.
     /// </remarks>
-    public void Tick(int quietTicksMax)
+    public void Tick(int quietTicksMax, bool pings)
     {
         int quietTicks = Interlocked.Increment(ref _quietTicks);
         if (quietTicks > quietTicksMax)
@@ -249,7 +249,7 @@ internal sealed class PeerConnection
         }
 
         // Ping even under heavy traffic, because replies may arrive over another connection and say nothing about this one.
-        if (_direction == LinkDirection.Outgoing)
+        if (pings && _direction == LinkDirection.Outgoing)
             Ping();
     }
 

@@ -3,9 +3,12 @@ namespace ShardForge.Network;
 /// <summary>The set of a node's open connections, of both directions and all purposes.</summary>
 internal sealed class PeerConnections
 {
+    private const int NodesPerPingTick = 3;
+
     private readonly Lock _gate = new();
     private readonly HashSet<PeerConnection> _open = [];
     private CloseCause? _closed;
+    private int _ticksSincePing;
 
     /// <summary>
     /// Starts a connection and tracks it until it is removed. If the node is shutting down, the connection is closed at once with the same
@@ -59,10 +62,15 @@ internal sealed class PeerConnections
     }
 
     /// <summary>Runs the heartbeat and silence check of every connection.</summary>
-    public void Tick(int quietTicksMax)
+    /// <param name="quietTicksMax">The ticks without a frame after which a connection is closed.</param>
+    /// <param name="pingTicksMax">The most ticks between two pings. A node with many peers pings each of them less often.</param>
+    public void Tick(int quietTicksMax, int pingTicksMax)
     {
+        bool pings = ++_ticksSincePing >= Math.Min((Count(LinkDirection.Outgoing) + 1) / NodesPerPingTick, pingTicksMax);
+        if (pings)
+            _ticksSincePing = 0;
         foreach (PeerConnection connection in Snapshot())
-            connection.Tick(quietTicksMax);
+            connection.Tick(quietTicksMax, pings);
     }
 
     /// <summary>Closes the connections with one peer.</summary>

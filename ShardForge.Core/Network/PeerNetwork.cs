@@ -375,7 +375,8 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         try
         {
             while (await timer.WaitForNextTickAsync(_stop.Token).ConfigureAwait(false))
-                _connections.Tick((int)Math.Ceiling((Options.SilenceAlarm + Options.BusySlack()) / Options.HeartbeatInterval));
+                _connections.Tick((int)Math.Ceiling((Options.SilenceAlarm + Options.BusySlack()) / Options.HeartbeatInterval),
+                    pingTicksMax: (int)(Options.SilenceAlarm / Options.HeartbeatInterval / 3));
         }
         catch (OperationCanceledException)
         {

@@ -14,11 +14,14 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
     /// <summary>The number of unanswered requests in a row after which a connected node is reported.</summary>
     private const int MissesMax = 10;
 
+    private const int NodesPerCall = 3, CallsPerPollMax = 3;
+
     private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<string, Known> _known = new(StringComparer.Ordinal);
     private HashSet<ShardId> _unclaimed = [];           // used by the polling loop only
     private long _lastRound;
+    private int _callsSincePoll;
 
     /// <summary>The latest report of a connected node, or null if there is none.</summary>
     public NodeHealthReport? Of(string nodeId) => core.Network.IsConnected(nodeId) ? _known.GetValueOrDefault(nodeId)?.Report : null;
@@ -31,8 +34,12 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
         && hellos.All(static hello => hello.FeatureLevel < FeatureLevels.Locks);
 
     /// <summary>Asks every node for its health, which it knows without I/O, and corrects the router's cache of leaders.</summary>
+    /// <remarks>In a large cluster in which all is well, only every second or third call asks.</remarks>
     public async Task PollAsync(ClusterState state)
     {
+        if (++_callsSincePoll < Math.Min((_known.Count + 1) / NodesPerCall, CallsPerPollMax) && IsAllWell(state))
+            return;
+        _callsSincePoll = 0;
         long round = Interlocked.Increment(ref _lastRound);
         string?[] believed = [.. state.Shards.Select(shard => router.GetLeader(shard.Shard))];
         string[] nodes = [.. ConnectedNodes(state).Where(node => !IsOlder(node))];
@@ -81,6 +88,9 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
 
         return reports;
     }
+
+    private bool IsAllWell(ClusterState state) => state.NodesExcept(core.NodeId).All(node => core.Network.IsSound(node.NodeId)
+        && _known.GetValueOrDefault(node.NodeId) is { Misses: 0, Report: { IsCold: false, Problems: [], BadLinks: [] } });
 
     private IEnumerable<string> ConnectedNodes(ClusterState state) =>
         state.NodesExcept(core.NodeId).Select(static node => node.NodeId).Where(core.Network.IsConnected);
