@@ -215,6 +215,8 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
 
         public bool TryReadNow(Span<byte> buffer, long offset) => Reader.TryReadNow(buffer, offset);
 
+        public void DisableReadAhead() => LinuxCalls.AdviseRandom(handle);
+
         public void Write(ReadOnlySpan<byte> bytes, long offset) => RandomAccess.Write(handle, bytes, offset);
 
         public void SetLength(long bytes) => RandomAccess.SetLength(handle, bytes);

@@ -225,7 +225,7 @@ public sealed class LogRuleTests
     }
 
     [Test]
-    public async Task Segments_freed_together_are_recycled_one_after_another()
+    public async Task Segments_freed_together_are_recycled_one_after_another([Values] bool restarts)
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, RetainedBytesMax = 1024 * 1024, CacheBytesMax = 10_000 });
         IReplicaLog replica = await fixture.CreateAsync(1);
@@ -244,6 +244,12 @@ public sealed class LogRuleTests
         replica.Compact(last);
         await WriteAsync(2);        // with the records that say so, and what they leave to be carried
         Assert.That(fixture.SegmentCount, Is.LessThanOrEqualTo(4));
+        if (restarts)
+        {
+            await fixture.ReopenAsync();
+            replica = fixture.Replica(1);
+        }
+
         int filled = 0;
         fixture.Files.BeforeOperation += operation => filled += operation.Kind == FileOperationKind.Resize ? 1 : 0;
         await WriteAsync(2);

@@ -11,7 +11,7 @@ internal static unsafe partial class LinuxCalls
 {
     public const int Interrupted = 4, TryAgain = 11, Busy = 16;
 
-    private const int CloseOnExec = 0x80000, NonBlocking = 0x800, GetFlags = 3, SetFlags = 4, ReadNoWait = 8;
+    private const int CloseOnExec = 0x80000, NonBlocking = 0x800, GetFlags = 3, SetFlags = 4, ReadNoWait = 8, RandomReads = 1;
     private const int ReadAndWrite = 3, SharedAndPopulated = 0x8001, PrivateAndAnonymous = 0x22, HugePages = 14;
 
     /// <summary>Whether the numbers in this class are those of the platform.</summary>
@@ -35,6 +35,13 @@ internal static unsafe partial class LinuxCalls
     {
         int direct = IsArm ? 0x10000 : 0x4000, flags = Control(file, GetFlags, 0);
         return flags >= 0 && Control(file, SetFlags, isDirect ? flags | direct : flags & ~direct) == 0;
+    }
+
+    /// <summary><c>posix_fadvise</c> with <c>POSIX_FADV_RANDOM</c>. On other platforms it does nothing.</summary>
+    public static void AdviseRandom(SafeFileHandle file)
+    {
+        if (AreKnown)
+            _ = AdviseFile(file, 0, 0, RandomReads);
     }
 
     /// <summary><c>io_uring_setup</c>.</summary>
@@ -80,6 +87,9 @@ internal static unsafe partial class LinuxCalls
 
     [LibraryImport("libc", EntryPoint = "madvise")]
     private static partial int Advise(byte* address, nuint bytes, int advice);
+
+    [LibraryImport("libc", EntryPoint = "posix_fadvise")]
+    private static partial int AdviseFile(SafeFileHandle file, long offset, long bytes, int advice);
 
     [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
     private static partial int Control(SafeFileHandle file, int command, int argument);

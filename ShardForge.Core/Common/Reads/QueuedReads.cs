@@ -75,6 +75,9 @@ internal interface INonBlockingFile
 {
     /// <summary>Fills the whole buffer if its bytes are in memory. Returns false if they are not, or if the file ends first.</summary>
     bool TryReadNow(Span<byte> buffer, long offset);
+
+    /// <summary>Asks the operating system to bring into memory only what is read.</summary>
+    void DisableReadAhead() { }
 }
 
 /// <summary>A file system that can carry out single reads of a batch, so that a wrapper can fail the others.</summary>

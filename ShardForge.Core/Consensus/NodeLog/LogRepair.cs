@@ -28,7 +28,7 @@ internal static class LogRepair
         for (int i = recovered.Surplus.Count - 1; i >= 0; i--)
             store.Free(recovered.Surplus[i]);
         recovered.Surplus.Clear();
-        store.RemoveLeftovers();
+        store.RemoveLeftovers(keptBelow: recovered.EndsWhereClosed ? recovered.Segments[0].Number : 0);
     }
 
     // Zeroes up to one maximum batch from the offset, and returns the size of the chunks that were not zero already.

@@ -42,7 +42,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
             _free.RemoveAt(kept);
         }
 
-        IFile file = files.Open(source, recycles ? FileOpenMode.ReadWrite : FileOpenMode.CreateOrTruncate);
+        IFile file = Open(source, recycles ? FileOpenMode.ReadWrite : FileOpenMode.CreateOrTruncate);
         try
         {
             if (!recycles)
@@ -102,7 +102,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         {
             foreach ((long number, string path) in Numbered(SegmentSuffix).OrderBy(static found => found.Number))
             {
-                IFile file = files.Open(path, FileOpenMode.ReadWrite);
+                IFile file = Open(path, FileOpenMode.ReadWrite);
                 try
                 {
                     segments.Add(OpenOne(number, path, file, segments.Count == 0 ? null : segments[^1]));
@@ -123,11 +123,38 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         }
     }
 
-    /// <summary>Deletes the freed and half-created segment files of an earlier run.</summary>
-    public void RemoveLeftovers()
+    /// <summary>Deletes the freed and half-created segment files of an earlier run, except for those that can be recycled.</summary>
+    /// <param name="keptBelow">A segment number below which none is used again, so that such a file's records stay invalid.</param>
+    public void RemoveLeftovers(long keptBelow)
     {
-        foreach ((_, string path) in Numbered(FreeSuffix).Concat(Numbered(NewSuffix)).ToArray())
+        _free.Clear();
+        foreach ((long number, string path) in Numbered(FreeSuffix).OrderByDescending(static found => found.Number).ToArray())
+        {
+            if (number < keptBelow && _free.Count < FreeCountMax)
+            {
+                using IFile file = files.Open(path, FileOpenMode.ReadWrite);
+                _free.Add((path, file.Length));
+            }
+            else
+            {
+                files.Delete(path);
+            }
+        }
+
+        foreach ((_, string path) in Numbered(NewSuffix).ToArray())
             files.Delete(path);
+
+        // The earlier run may have failed to make a rename durable.
+        if (_free.Count > 0)
+            files.FlushDirectory(directory);
+    }
+
+    // Linux caches what it reads ahead in units of up to megabytes, and each batch of 4 KiB would then make a whole unit dirty.
+    private IFile Open(string path, FileOpenMode mode)
+    {
+        IFile file = files.Open(path, mode);
+        (file as INonBlockingFile)?.DisableReadAhead();
+        return file;
     }
 
     // Fills the file in small fsynced steps, because the log thread's fsyncs queue behind this I/O.
