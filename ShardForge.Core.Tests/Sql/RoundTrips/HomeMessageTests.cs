@@ -4,6 +4,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.RoundTrips;
 
@@ -100,6 +101,23 @@ public sealed class HomeMessageTests
         await Leader.RunAsync("update item set price = price + 1 where id = 2");
         await holder.RunAsync("select * from item where id = 2 for update; update district set ytd = 1 where id = 2");
         Assert.That(await holder.RunAsync("commit").StateAsync(), Is.EqualTo(isChanged ? "40001" : "done"));
+    }
+
+    [Test]
+    public async Task R126_Earlier_reads_are_validated_when_the_commit_turns_out_to_span_shards([Values] bool isChanged)
+    {
+        StoreClient client = Follower.Node.Client;
+        byte[] read = "read"u8.ToArray();
+        Timestamp earlier = await client.TakeTimestampAsync(default);
+        if (isChanged)
+            await Leader.PutAsync(read, read);
+        ClientTransaction transaction = await client.BeginTransactionAsync(options: null, default);
+        for (byte i = 0; i < 20; i++)
+            transaction.PutOwned([(byte)(isChanged ? 'a' : 'b'), i], read);
+        transaction.EarlierReads = [(read, earlier)];
+        await Assert.ThatAsync(() => transaction.CommitAsync(default).AsTask(),
+            isChanged ? Throws.TypeOf<TransactionConflictException>() : Throws.Nothing);
+        transaction.Rollback();
     }
 
     [Test]
