@@ -39,6 +39,8 @@ public sealed partial record ShardForgeConfig
         Require(ReplicationFactor is null or >= 1, nameof(ReplicationFactor), $"is {ReplicationFactor}; it has to be at least 1");
         Require(OperationTimeout > TimeSpan.Zero && OperationTimeout <= s_operationTimeoutMax, nameof(OperationTimeout),
             $"is {OperationTimeout}; it has to be above zero and at most {s_operationTimeoutMax}");
+        Require(StopTimeout >= TimeSpan.Zero && StopTimeout <= s_operationTimeoutMax, nameof(StopTimeout),
+            $"is {StopTimeout}; allowed are zero to {s_operationTimeoutMax}");
         Require(HistoryWindow >= TimeSpan.Zero && HistoryWindow <= s_historyWindowMax, nameof(HistoryWindow),
             $"is {HistoryWindow}; allowed are zero to {s_historyWindowMax}");
         Require(DataDirectoryMode is not { } mode || FilePermissions.IsValid(mode), nameof(DataDirectoryMode),

@@ -84,7 +84,7 @@ public sealed partial record ShardForgeConfig
     /// The nodes that store the data, as one list for all copies of a service: <c>shop-0.shop:7400, shop-1.shop:7400,
     /// shop-2.shop:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its host
     /// or by <see cref="NodeId"/>, is a storage node, and takes its id and its listener from there. Any other process is a client node.
-    /// The list replaces <see cref="Members"/> and <see cref="Join"/>. Null by default. See <c>docs/clusters.md</c>.
+    /// The list replaces <see cref="Members"/> and <see cref="Join"/>. Null by default. See <c>docs/scaling.md</c>.
     /// </summary>
     public string? StorageNodes { get; init; }
 
@@ -187,6 +187,12 @@ public sealed partial record ShardForgeConfig
     /// Default 5 s.
     /// </summary>
     public TimeSpan OperationTimeout { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>
+    /// How long a stopping node may spend on moving replicas away, if shards would otherwise lose their majority. Keep it below the time
+    /// after which the process is killed. Zero, which moves nothing, to a day. Default 20 s. See <c>docs/scaling.md</c>.
+    /// </summary>
+    public TimeSpan StopTimeout { get; init; } = TimeSpan.FromSeconds(20);
 
     /// <summary>
     /// The storage engine, which keeps the data of each shard on this node. A data directory is always opened with the engine that created

@@ -73,6 +73,15 @@ public sealed record NodeOverview
     /// <summary>Whether the node is being removed, and its replicas are moving to other nodes.</summary>
     public bool IsLeaving { get; init; }
 
+    /// <summary>Whether the node has announced a graceful stop. If it is still connected, it waits for replicas to move.</summary>
+    public bool IsStopping { get; init; }
+
+    /// <summary>Whether the node was taken out of <c>StorageNodes</c>. It gives up its replicas, and is removed when it stops.</summary>
+    public bool IsUnlisted { get; init; }
+
+    /// <summary>Whether the node is a member without a data directory. It gets no replicas if another node has one.</summary>
+    public bool IsInMemory { get; init; }
+
     /// <summary>The node's labels, such as its <c>zone</c>.</summary>
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 

@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
 
@@ -68,6 +69,10 @@ internal sealed class OverviewBuilder
             IsConnected = node.IsConnected,
             IsDrained = _state is not null && LeaderRanks.Of(_state).IsDrained(id),
             IsLeaving = _state?.FindNode(id) is { IsLeaving: true },
+            IsStopping = _state?.FindNode(id) is { Stop: not null },
+            IsUnlisted = _state is not null
+                && NodeListing.FindUnlisted(_state, other => _status.Nodes.Any(up => up.IsConnected && up.NodeId == other)).Contains(id),
+            IsInMemory = _state?.FindNode(id) is { IsInMemory: true },
             Labels = node.Labels,
             Gateways = node.Gateways,
             Version = FeatureLevels.VersionOf(report?.Version, _state?.FindNode(id)?.SupportedFeatureLevel ?? 0),

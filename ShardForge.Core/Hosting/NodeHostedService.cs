@@ -10,6 +10,8 @@ namespace ShardForge.Hosting;
 /// </remarks>
 internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHostingOptions options) : IHostedLifecycleService
 {
+    private static readonly TimeSpan s_closeLimit = TimeSpan.FromSeconds(10);
+
     private readonly IServiceProvider _provider = provider;
     private readonly ShardForgeHostingOptions _options = options;
     private ShardForgeCluster? _cluster;
@@ -26,8 +28,15 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
 
     public async Task StoppedAsync(CancellationToken cancellationToken)
     {
-        if (_cluster is not null)
-            await _cluster.DisposeAsync().AsTask().WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (_cluster is null)
+            return;
+        Task stopping = _cluster.DisposeAsync().AsTask();
+        await stopping.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+        // A node that is still moving replicas gets a moment to close, and to log which shards it leaves without a majority.
+        if (_cluster.Node.Departure.CutShort())
+            await stopping.WaitAsync(s_closeLimit, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await stopping.WaitAsync(cancellationToken).ConfigureAwait(false);
     }
 
     private async Task OpenAsync(CancellationToken cancellationToken)

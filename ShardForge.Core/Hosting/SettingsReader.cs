@@ -167,6 +167,7 @@ internal static class SettingsReader
             config with { PartitionRule = value.Parse(PartitionRule.Parse) },
         [nameof(ShardForgeConfig.HistoryWindow)] = static (config, value) => config with { HistoryWindow = value.Time() },
         [nameof(ShardForgeConfig.OperationTimeout)] = static (config, value) => config with { OperationTimeout = value.Time() },
+        [nameof(ShardForgeConfig.StopTimeout)] = static (config, value) => config with { StopTimeout = value.Time() },
         [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) => config with { StorageEngine = Engine(value) },
         [nameof(ShardForgeConfig.ColdStorage)] = static (config, value) =>
             config with { ColdStorage = value.IsNull ? null : value.Read(ColdStorage, new ColdStorageOptions()) },

@@ -94,6 +94,10 @@ internal sealed record ClusterState
     public IEnumerable<NodeInfo> NodesExcept(string nodeId) =>
         Nodes.Where(node => !node.IsRemoved && !string.Equals(node.NodeId, nodeId, StringComparison.Ordinal));
 
+    /// <summary>Whether a node may have replicas and votes: one in memory may not, if another has a disk (R137).</summary>
+    public bool MayHoldReplicas(NodeInfo node) =>
+        !node.IsInMemory || !Nodes.Any(static other => other is { IsRemoved: false, HasDisk: true });
+
     /// <summary>The shard that holds a slot.</summary>
     public ShardInfo ShardOf(Slot slot)
     {
@@ -287,7 +291,23 @@ internal sealed record NodeInfo
 
     /// <summary>Whether the node is neither removed nor leaving.</summary>
     public bool IsActive => !IsRemoved && !IsLeaving;
+
+    /// <summary>Whether the node loses its data at a restart.</summary>
+    public bool IsInMemory => InMemoryInstance.Is(InstanceId);
+
+    /// <summary>Whether the node is known to keep its data. Older builds do not say, so they have neither property.</summary>
+    public bool HasDisk => !IsInMemory && SupportedFeatureLevel >= FeatureLevels.Deployments;
+
+    public NodeListing Listing { get; init; } = NodeListing.None;
+
+    /// <summary>The graceful stop of the node's last registered run, or null if it has announced none.</summary>
+    public NodeStop? Stop { get; init; }
 }
+
+/// <summary>A graceful stop that a node has announced (R138).</summary>
+/// <param name="Order">The version of the cluster state at the time, which orders overlapping stops.</param>
+/// <param name="MayRejoin">Whether the node's settings let it return as a new node, so that the cluster may forget it.</param>
+internal sealed record NodeStop(ulong Order, bool MayRejoin);
 
 /// <summary>The metadata group's record of a Raft group's replicas.</summary>
 internal sealed record GroupInfo

@@ -47,6 +47,9 @@ internal static class FeatureLevels
     /// <summary>Databases, tables and sequences whose keys lie in a part of the slots (R120).</summary>
     public const int Homes = Release04;
 
+    /// <summary>The records of the nodes' lists of storage nodes (R136), and of graceful stops (R138).</summary>
+    public const int Deployments = Release04;
+
     /// <summary>Stored statistics of the key expressions of indexes.</summary>
     public const int ExpressionStatistics = Release04;
 

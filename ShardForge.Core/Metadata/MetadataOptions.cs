@@ -39,6 +39,18 @@ internal sealed record MetadataOptions
     /// <summary>The addresses of running members, whose cluster an empty node joins. <see cref="Members"/> must then be empty.</summary>
     public IReadOnlyList<EndPoint> Join { get; init; } = [];
 
+    /// <summary>The list of storage nodes, with which an empty node forms or joins a cluster in place of the two options above.</summary>
+    public NodeRole Role { get; init; } = NodeRole.WithoutList;
+
+    /// <summary>
+    /// For an empty node that would form a cluster alone, the nodes that have dialled it as a member of theirs, which it then joins (R139).
+    /// With null, the node forms at once.
+    /// </summary>
+    public Task<IReadOnlyList<EndPoint>>? FormerPeers { get; init; }
+
+    /// <summary>The number of nodes that form a new cluster with these options.</summary>
+    public int FounderCount => Math.Max(1, Role.Own is null ? Members.Count : Role.List.Count);
+
     /// <summary>Additional addresses at which an existing member looks for peers that have moved.</summary>
     public IReadOnlyList<EndPoint> Seeds { get; init; } = [];
 
@@ -128,11 +140,11 @@ internal sealed record MetadataOptions
                 $"Node {NodeId} has other members to talk to and no listener. Set ListenEndPoint, or leave Members and Join empty.");
         if (ShardCount is < 1 or > Slot.Count)
             throw new ConfigurationException("ShardCount", $"ShardCount is {ShardCount:N0}; 1 to {Slot.Count:N0} are allowed.");
-        int members = Math.Max(1, Members.Count);
+        int members = FounderCount;
         if (Join.Count == 0 && ReplicationFactor is { } factor && (factor < 1 || factor > members))
             throw new ConfigurationException("ReplicationFactor",
                 $"ReplicationFactor is {factor}; with {members} initial member(s) 1 to {members} are allowed.");
-        if (KnownClusterId != Guid.Empty && Members.Count <= 1)
+        if (KnownClusterId != Guid.Empty && members == 1)
         {
             throw new CorruptionException(Path.Combine(Directory, MetadataFile.FormationName), 0,
                 $"the formation record of cluster {KnownClusterId} is missing, and there is no other member to get it from.");

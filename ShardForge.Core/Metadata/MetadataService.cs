@@ -181,11 +181,11 @@ internal sealed class MetadataService : IAsyncDisposable
         }
         else
         {
-            service._entering = options.Join.Count > 0 ? service.JoinAsync() : service.FormAsync();
+            service._entering = options.Join.Count > 0 ? service.JoinAsync(options.Join) : service.FormAsync();
         }
 
         // A single node only has to write a file, so return with the cluster formed.
-        if (options.Members.Count <= 1 && options.Join.Count == 0)
+        if (options is { FounderCount: 1, Join.Count: 0, FormerPeers: null })
             await service.Formed.WaitAsync(cancellationToken).ConfigureAwait(false);
         return service;
     }
@@ -293,6 +293,24 @@ internal sealed class MetadataService : IAsyncDisposable
         AdvertisedEndPoint = _addresses.Own,
     };
 
+    /// <summary>Adopts the state of the first seed that answers, without needing a link. Returns false if none has answered.</summary>
+    public async Task<bool> InquireAsync(CancellationToken cancellationToken)
+    {
+        ClusterInquiry inquiry = new(_options);
+        if (await inquiry.AskAnyAsync(_options.Seeds, State.ClusterId, cancellationToken).ConfigureAwait(false) is not { } state)
+            return false;
+        Publish(state);
+        return true;
+    }
+
+    /// <inheritdoc cref="LocalMembership.Reject"/>
+    public void Reject(ConfigurationException rejection)
+    {
+        if (Rejection is null)
+            MetadataLog.Refused(_options.Logger, NodeId, rejection.Message);
+        _membership.Reject(rejection);
+    }
+
     /// <summary>Handles <c>IPeerNetwork.PeerRefused</c>: a handshake with a peer was refused.</summary>
     public void OnPeerRefused(PeerRefusal refusal) => _membership.OnPeerRefused(refusal);
 
@@ -357,14 +375,26 @@ internal sealed class MetadataService : IAsyncDisposable
     {
         try
         {
+            if (_options.FormerPeers is { } calling && await calling.WaitAsync(_stop.Token).ConfigureAwait(false) is [_, ..] peers)
+            {
+                await JoinAsync(peers).ConfigureAwait(false);
+                return;
+            }
+
             _formation.Start();
             ClusterState record = await _formation.Completed.ConfigureAwait(false);
             BecomeMember(record, record);
         }
+        catch (ReplacementException) when (_options.Role.Own is not null)
+        {
+            await JoinAsync(_options.Role.Others).ConfigureAwait(false);
+        }
         catch (ReplacementException replaced)
         {
+            // An initial member that lost its data directory rejoins as a replacement, through the other configured members.
             MetadataLog.Replaces(_options.Logger, NodeId, replaced.Message);
-            await JoinAsync().ConfigureAwait(false);
+            await JoinAsync([.. _options.Members.Where(member => member.Key != NodeId).Select(static member => member.Value)])
+                .ConfigureAwait(false);
         }
         catch (Exception error)
         {
@@ -372,15 +402,11 @@ internal sealed class MetadataService : IAsyncDisposable
         }
     }
 
-    private async Task JoinAsync()
+    private async Task JoinAsync(IReadOnlyList<EndPoint> addresses)
     {
         try
         {
-            // An initial member that lost its data directory rejoins as a replacement, through the other configured members.
-            IReadOnlyList<EndPoint> addresses = _options.Join.Count > 0
-                ? _options.Join
-                : [.. _options.Members.Where(member => !string.Equals(member.Key, NodeId, StringComparison.Ordinal))
-                    .Select(static member => member.Value)];
+            await new ClusterInquiry(_options).RequireOneClusterAsync(_options.Role.Others, _stop.Token).ConfigureAwait(false);
             while (!await _addresses.TryFindOwnToJoinAsync(addresses, NoteJoinWait).ConfigureAwait(false))
                 await Task.Delay(MetadataClient.Backoff.Longest, _stop.Token).ConfigureAwait(false);
             ClusterState state = await ClusterJoin.RunAsync(

@@ -10,6 +10,9 @@ internal sealed partial class PeerNetwork
     private Task _accepting = Task.CompletedTask;
     private int _handshakes;
 
+    /// <summary>Whether an incoming connection is still in its handshake.</summary>
+    public bool IsShakingHands => Volatile.Read(ref _handshakes) > 0;
+
     /// <summary>Serves a connection that has not come through the listener, until it ends. The task never fails.</summary>
     public Task ServeLocalAsync(ITransportConnection accepted)
     {

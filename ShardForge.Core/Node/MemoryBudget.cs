@@ -54,7 +54,7 @@ internal sealed record MemoryBudget
         StorageResourceOptions storage = config.StorageResources;
 
         // A node that may get peers later is sized for a cluster of three.
-        int peers = Math.Max(2, config.Members.Count - 1);
+        int peers = Math.Max(2, Math.Max(config.Members.Count, config.Role.List.Count) - 1);
         bool isCacheChosen = storage.IsChosen(nameof(storage.BlockCacheBytes));
         bool isBufferChosen = storage.IsChosen(nameof(storage.WriteBufferBytes));
         bool isAllChosen = limits.IsChosen(nameof(limits.AllStatementsBytesMax));

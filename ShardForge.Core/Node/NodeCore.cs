@@ -15,6 +15,7 @@ using ShardForge.Network;
 using ShardForge.Node.Clients;
 using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
+using ShardForge.Node.Membership;
 using ShardForge.Storage;
 using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Sqlite;
@@ -107,6 +108,8 @@ internal sealed class NodeCore
 
     public PeerNetwork Network { get; private set; } = null!;
 
+    public SoleFounder Founder { get; private set; } = null!;
+
     /// <summary>The data directory, which has the node log.</summary>
     public DataDirectory Directory { get; private set; } = null!;
 
@@ -155,8 +158,9 @@ internal sealed class NodeCore
             Config.ValidateForming();
         ColdStore = await ColdStart.CheckAsync(Config, Location, cancellationToken).ConfigureAwait(false);
         MembershipPolicy policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys], () => Metadata?.Current);
+        Founder = new SoleFounder(this, policy) { Waits = !Location.IsFormed && !_environment.IsNewAddress && SoleFounder.Is(Config) };
         ITransport transport = _environment.Transport ?? new TcpTransport();
-        PeerNetworkOptions defaults = new() { Transport = transport, LocalHello = Hello, Policy = policy };
+        PeerNetworkOptions defaults = new() { Transport = transport, LocalHello = Hello, Policy = Founder };
         Network = PeerNetwork.Open(defaults with
         {
             ListenEndPoint = Config.ListenEndPoint,
@@ -213,10 +217,11 @@ internal sealed class NodeCore
             Run = Directory.Run,
             LogEnd = () => (ulong)Directory.Log.DurablePosition,
             KnownClusterId = Directory.Identity.ClusterId,
-            Members = Config.Role.Own is not { } own ? Config.Members
-                : Config.Role.List.ToDictionary(node => node == own ? NodeId : node.Name, static node => node.Address),
+            Members = Config.Members,
+            Role = Config.Role,
+            FormerPeers = Founder.FormerPeers,
             Join = Location.IsFormed ? [] : Config.Join,
-            Seeds = IsClient ? Config.Role.Others : Location.IsFormed ? Config.Join : [],
+            Seeds = Config.Role.List.Count > 0 ? Config.Role.Others : Location.IsFormed ? Config.Join : [],
             Own = Own,
             IsBusy = () => Raft.BusySlack > TimeSpan.Zero,
             ShardCount = Config.ShardCount,
@@ -278,8 +283,8 @@ internal sealed class NodeCore
             options.DiskReserveBytes);
         LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.HasRoom, disk.ReportFull) : null;
         Directory = await DataDirectory.OpenAsync(
-            Location.Files, Location.Path, Config.NodeId, Config.ClusterName, Config.StorageEngine.Name, options, place)
-                .ConfigureAwait(false);
+            Location.Files, Location.Path, Config.NodeId, Config.ClusterName, Config.StorageEngine.Name, options, place,
+            Config.DataDirectory is null ? InMemoryInstance.From(Guid.NewGuid()) : null).ConfigureAwait(false);
         Disks.Start();
     }
 

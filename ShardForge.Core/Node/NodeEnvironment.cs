@@ -19,6 +19,9 @@ internal sealed record NodeEnvironment
     /// <summary>The name by which the node looks for itself in its list of storage nodes, or null for the machine's.</summary>
     public string? HostName { get; init; }
 
+    /// <summary>Whether no cluster can know the node's address, so that a sole founder need not listen for former peers.</summary>
+    public bool IsNewAddress { get; init; }
+
     /// <summary>The source of the timers of peer links and Raft heartbeats. Its clock must be the real one.</summary>
     public TimeProvider Timers { get; init; } = TimeProvider.System;
 

@@ -67,6 +67,7 @@ internal sealed class NodeRuntime
     private readonly IdleShardMaintenance _quiet;
     private readonly ReplicaHosting _hosting;
     private readonly BringUp _bringUp;
+    private readonly StorageListWatch _list;
     private readonly OpenSnapshots _snapshots;
     private readonly SnapshotWatch _snapshotWatch;
     private readonly CallGates _gates = new();
@@ -100,6 +101,8 @@ internal sealed class NodeRuntime
         _quiet = new IdleShardMaintenance(_core, _replicas, _release);
         _hosting = new ReplicaHosting(_core, _replicas, _children, _faults, _folders, _release, _signal);
         _bringUp = new BringUp(_core, _maps, _replicas, _folders, _faults, StartLoops);
+        _list = new StorageListWatch(_core);
+        Departure = new Departure(_core);
     }
 
     public ShardForgeConfig Config => _core.Config;
@@ -139,6 +142,8 @@ internal sealed class NodeRuntime
     public NodeRepair Repair { get; private set; } = null!;
 
     public NodeDisks Disks => _core.Disks;
+
+    public Departure Departure { get; }
 
     public MetadataService Metadata => _core.Metadata;
 
@@ -185,7 +190,6 @@ internal sealed class NodeRuntime
     public static Task<NodeRuntime> OpenAsync(ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
         config.Validate();
-        config = LocalHost.WithRole(config, environment);
 
         // Timers, threads and loops live as long as the node. If they captured the caller's ExecutionContext, they would keep its
         // AsyncLocals and activity alive for that long.
@@ -196,20 +200,25 @@ internal sealed class NodeRuntime
     private static async Task<NodeRuntime> OpenCoreAsync(ShardForgeConfig config, NodeEnvironment environment,
         CancellationToken cancellationToken)
     {
-        NodeRuntime node = new(config, environment);
+        RemovedDirectory.Empty(config, environment);
+        NodeRuntime node = new(LocalHost.WithRole(config, environment), environment);
         try
         {
-            await node.StartAsync(cancellationToken).ConfigureAwait(false);
-            return node;
+            if (await node.StartAsync(cancellationToken).ConfigureAwait(false))
+                return node;
         }
         catch
         {
             await node.AbortAsync().ConfigureAwait(false);
             throw;
         }
+
+        await node.AbortAsync().ConfigureAwait(false);
+        return await OpenCoreAsync(config, environment, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task StartAsync(CancellationToken cancellationToken)
+    /// <returns>False if the cluster has removed this node, which then has to start over with an empty directory.</returns>
+    private async Task<bool> StartAsync(CancellationToken cancellationToken)
     {
         await _core.StartAsync(_snapshots.Oldest, cancellationToken).ConfigureAwait(false);
         MetadataService metadata = _core.Metadata;
@@ -252,8 +261,12 @@ internal sealed class NodeRuntime
         Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds, Repair) { Cold = Cold };
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
+        await _core.Founder.ListenAsync(cancellationToken).ConfigureAwait(false);
+        if (await RemovedDirectory.MarkIfRemovedAsync(_core, cancellationToken).ConfigureAwait(false))
+            return false;
         await _bringUp.StartAsync(cancellationToken).ConfigureAwait(false);
         _core.Logger.LogOpened(Config.NodeId, Config.ClusterName, _core.Directory.Identity.OpenCount, ListenEndPoint);
+        return true;
     }
 
     private void StartRepair()
@@ -267,6 +280,8 @@ internal sealed class NodeRuntime
             new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router), comparison,
             new Scrubber(_core, _replicas, watch, comparison));
         Monitor.Own.Add(Repair.FindProblems);
+        if (!Config.Role.IsClient)
+            Monitor.Own.Add(_list.FindProblems);
         _core.Network.Register(PeerService.ReplicaReads, reads);
     }
 
@@ -307,6 +322,7 @@ internal sealed class NodeRuntime
             NextRandom = _core.Random.NextDouble,
             Snapshots = _snapshots,
             ThrowIfDisposed = ThrowIfDisposed,
+            ThrowIfRejected = _core.ThrowIfRejected,
             Stopping = _core.Stopping,
             Gates = _gates,
             StartCall = (limit, token) => StartCall(limit, _core.Live.OperationTimeout, token),
@@ -428,6 +444,7 @@ internal sealed class NodeRuntime
             _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
             Repair.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
+            _list.RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
             _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),
             _core.Tasks.Watch(HomeBalancer.TaskName, homes.RunAsync()),
@@ -530,6 +547,8 @@ internal sealed class NodeRuntime
         _core.Instruments.Dispose();
         if (!isKilled)
         {
+            await _core.EndStepAsync("replica moves", Departure.RunAsync).ConfigureAwait(false);
+
             // Acknowledged transactions are already decided; draining their cleanup only saves other nodes from resolving their locks.
             using CancellationTokenSource limit = new(s_drainLimit);
             await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
@@ -570,6 +589,7 @@ internal sealed class NodeRuntime
         _pool.Dispose();
         if (!isKilled)
             _core.Logger.LogStopped(Config.NodeId);
+        Departure.LogOutage();
     }
 
     private Task EndAsync(ShardReplica shard) => _core.EndStepAsync($"shard {shard.Shard}", shard.DisposeAsync);

@@ -150,7 +150,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
         if (core.Metadata.Current is { } state)
             return state.Nodes.Where(node => !node.IsRemoved && !core.IsThisNode(node.NodeId))
                 .Select(static node => EndPointText.Parse(node.Address)).OfType<EndPoint>();
-        if (core.IsClient)
+        if (core.Config.Role.List.Count > 0)
             return core.Config.Role.Others;
         return core.Config.Join.Count > 0 ? core.Config.Join
             : core.Config.Members.Where(member => !core.IsThisNode(member.Key)).Select(static member => member.Value);

@@ -84,13 +84,15 @@ internal sealed class StatusReport(
         {
             problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId, rejection.Message,
                 "Stop the node, and correct its configuration or its data directory."));
+            if (core.Metadata.Current is null)
+                return With(problems, new ClusterStatus { NodeId = core.NodeId, ClusterName = core.Config.ClusterName });
         }
 
         if (core.Metadata.Current is not { } state)
         {
             problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId,
                 string.Join(' ', core.Metadata.MembershipWaits.Prepend($"Node {core.NodeId} is not a member of a formed cluster yet.")),
-                "Start the nodes in Members or Join, and check that they can reach each other."));
+                "Start the nodes in StorageNodes, Members or Join, and check that they can reach each other."));
             return With(problems, new ClusterStatus { NodeId = core.NodeId, ClusterName = core.Config.ClusterName });
         }
 
@@ -99,7 +101,7 @@ internal sealed class StatusReport(
         ShardGroupStatus metadata = StatusOf(ShardId.Metadata, SlotRange.All, state.MetadataGroup);
         ShardGroupStatus[] shards = [.. state.Shards.Select(shard => StatusOf(shard.Shard, shard.Slots, shard.Group))];
         List<int> leaderless = [.. shards.Where(static shard => shard.LeaderNodeId is null).Select(static shard => shard.ShardId)];
-        bool isReady = core.BroughtUp.Task.IsCompletedSuccessfully && leaderless.Count == 0
+        bool isReady = core.BroughtUp.Task.IsCompletedSuccessfully && leaderless.Count == 0 && core.Metadata.Rejection is null
             && !nodes.Any(static node => node is { IsLocal: true, IsDraining: true });
 
         // A node without a replica of the metadata group does not know its leader, but can tell if there can be none.

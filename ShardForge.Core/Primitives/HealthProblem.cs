@@ -44,6 +44,9 @@ public static class HealthProblemKinds
     /// <summary>The node has not joined its cluster yet, or the cluster has refused it.</summary>
     public const string NotMember = "not-member";
 
+    /// <summary>A node in <c>StorageNodes</c> belongs to another cluster.</summary>
+    public const string OtherCluster = "other-cluster";
+
     /// <summary>A node is not connected.</summary>
     public const string NodeGone = "node-gone";
 

@@ -479,6 +479,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     Timers = Pause,
                     // Each run of each node gets its own seed, so that ids never repeat.
                     Seed = unchecked((((owner.Seed * 31) + index) * 1_000_003) + ++_run),
+                    IsNewAddress = owner.Count == 1,
                     ElectionTimeout = owner._options.ElectionTimeout,
                     LogSegmentBytes = 8 * 1024 * 1024,
                     ElectionSlack = owner.ElectionSlack,

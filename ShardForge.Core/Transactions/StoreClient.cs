@@ -205,6 +205,7 @@ internal sealed class StoreClient
         WatchOptions checkedOptions = options ?? WatchOptions.Default;
         checkedOptions.Validate();
         _context.ThrowIfDisposed();
+        _context.ThrowIfRejected();
         _context.CheckRange(range);
         return WatchAsync((PlacedRange)range, from, checkedOptions, cancellationToken);
     }
@@ -466,6 +467,7 @@ internal sealed class StoreClient
     public ClientTransaction BeginAt(Timestamp start, TransactionOptions options, long begun)
     {
         _context.ThrowIfDisposed();
+        _context.ThrowIfRejected();
         return new ClientTransaction(_context, options, start, start, begun, _context.Snapshots.Open(start));
     }
 
@@ -514,6 +516,7 @@ internal sealed class StoreClient
     private void Check(CancellationToken cancellationToken)
     {
         _context.ThrowIfDisposed();
+        _context.ThrowIfRejected();
         cancellationToken.ThrowIfCancellationRequested();
     }
 

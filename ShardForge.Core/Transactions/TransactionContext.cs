@@ -126,6 +126,9 @@ internal sealed class TransactionContext
     /// <summary>Throws <see cref="ObjectDisposedException"/> if the node has been disposed.</summary>
     public required Action ThrowIfDisposed { get; init; }
 
+    /// <summary>Throws if the cluster has refused this node for good. Call it only where nothing has been sent yet.</summary>
+    public Action ThrowIfRejected { get; init; } = static () => { };
+
     /// <summary>Cancelled when the node stops.</summary>
     public CancellationToken Stopping { get; init; }
 

@@ -80,12 +80,13 @@ internal sealed class DataDirectory : IAsyncDisposable
     /// <param name="engine">The name of the storage engine that the directory must use.</param>
     /// <param name="options">The log's options. This method decides whether the log must exist.</param>
     /// <param name="logPlace">Where the log is, or null if it is in this directory.</param>
+    /// <param name="newInstanceId">The instance id if the directory is new, or null for a random one.</param>
     /// <exception cref="ConfigurationException">The directory is in use, belongs to another node, cluster or engine, or has a newer
     /// format.</exception>
     /// <exception cref="CorruptionException">The directory is corrupt. Nothing was changed.</exception>
     public static async Task<DataDirectory> OpenAsync(
         IFileSystem files, string path, string nodeId, string clusterName, string engine, NodeLogOptions? options = null,
-        LogPlace? logPlace = null)
+        LogPlace? logPlace = null, Guid? newInstanceId = null)
     {
         DirectoryLock held = DirectoryLock.Take(files, path, "DataDirectory");
         try
@@ -93,7 +94,8 @@ internal sealed class DataDirectory : IAsyncDisposable
             held.Keep();
             NodeIdentity? found = NodeIdentity.Read(files, path);
             found?.Check(path, nodeId, clusterName, engine);
-            NodeIdentity identity = (found ?? new NodeIdentity { NodeId = nodeId, ClusterName = clusterName, Engine = engine, InstanceId = Guid.NewGuid() });
+            NodeIdentity identity = found
+                ?? new() { NodeId = nodeId, ClusterName = clusterName, Engine = engine, InstanceId = newInstanceId ?? Guid.NewGuid() };
             identity = identity with { OpenCount = identity.OpenCount + 1 };
             options ??= new();
             DiskReserve? reserve = options.DiskReserveBytes > 0 ? new(files, path, options.DiskReserveBytes, nodeId, options.Logger) : null;

@@ -40,6 +40,22 @@ internal static partial class NodeFiles
         DurableDirectory.DeleteIfEmpty(files, logDirectory);
     }
 
+    /// <summary>Durably deletes the log, the replicas, and everything else that <see cref="FindInTheWay"/> would find.</summary>
+    public static void DeleteData(IFileSystem files, string directory)
+    {
+        foreach (string path in ListReplicas(files, directory))
+            files.DeleteDirectory(path);
+        foreach (string path in Matching(files.ListFiles(directory), StateFile))
+            files.Delete(path);
+        DeleteTemporary(files, directory);
+        DeleteLog(files, Path.Combine(directory, "log"));
+        foreach (string path in ((string[])["shards", "tmp", "log"]).Select(name => Path.Combine(directory, name)).Append(directory))
+        {
+            if (files.DirectoryExists(path))
+                files.FlushDirectory(path);
+        }
+    }
+
     /// <summary>Finds something in a directory without an identity file that a node would replace or delete, or returns null.</summary>
     /// <remarks>An interrupted first open leaves none of these, because the identity is written before them.</remarks>
     public static string? FindInTheWay(IFileSystem files, string directory) => Matching(files.ListFiles(directory), StateFile)

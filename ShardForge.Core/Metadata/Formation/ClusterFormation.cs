@@ -48,7 +48,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         _machine = new(settings, record);
         foreach (string member in settings.Members.Keys)
         {
-            if (!string.Equals(member, settings.NodeId, StringComparison.Ordinal))
+            if (!string.Equals(member, settings.OwnName, StringComparison.Ordinal))
             {
                 _wanted.Add(member, new SemaphoreSlim(0));
                 _lastWords.Add(member, "it was not asked yet.");
@@ -168,7 +168,7 @@ internal sealed class ClusterFormation : IAsyncDisposable
         }
     }
 
-    private bool IsFounder() => !_settings.Members.Keys.Any(member => string.CompareOrdinal(member, _settings.NodeId) < 0);
+    private bool IsFounder() => !_settings.Members.Keys.Any(member => string.CompareOrdinal(member, _settings.OwnName) < 0);
 
     private async Task AskAsync(string member, EndPoint address, FormationView question)
     {
@@ -181,6 +181,8 @@ internal sealed class ClusterFormation : IAsyncDisposable
             {
                 FormationStatus.RecordLost => "it was a member of a cluster, and its formation record is gone.",
                 FormationStatus.Refused => "it was itself refused; see the error on that node.",
+                FormationStatus.Empty when !view.Members.SequenceEqual(question.Members, StringComparer.Ordinal) =>
+                    $"it has another list ({string.Join(", ", view.Members)}), and a new cluster needs the same on all its nodes.",
                 _ => null,
             });
             Step((machine, effects) => machine.OnAnswer(member, view, effects));

@@ -1,4 +1,5 @@
 using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Members;
 
 namespace ShardForge.Metadata.Formation;
 
@@ -10,8 +11,16 @@ internal static class FormationErrors
     /// directory, the result signals that it may replace that directory.
     /// </summary>
     public static Exception RefusedAtFormation(FormationRefusal refusal, FormationSettings settings, string reason) =>
-        refusal == FormationRefusal.OtherInstance && settings.LostCluster == Guid.Empty ? new ReplacementException(reason)
+        MayJoin(refusal, settings) && settings.LostCluster == Guid.Empty ? new ReplacementException(reason)
             : Refused(refusal, settings.NodeId, reason);
+
+    private static bool MayJoin(FormationRefusal refusal, FormationSettings settings) => refusal switch
+    {
+        FormationRefusal.OtherInstance => true,
+        FormationRefusal.UnknownNode => settings.ListedAs is not null,
+        FormationRefusal.NodeRemoved => settings.ListedAs is not null || InMemoryInstance.Is(settings.InstanceId),
+        _ => false,
+    };
 
     /// <summary>
     /// The reason why a node did not answer, for the list of awaited nodes. The inner exception is used if it is more specific.
@@ -31,7 +40,7 @@ internal static class FormationErrors
         FormationRefusal.UnknownNode =>
             new("Members",
                 $"Node {nodeId} is not a member of the existing cluster: {reason}. To add the node, leave Members empty and "
-                + "set Join."),
+            + "set Join, or give all nodes StorageNodes instead."),
         FormationRefusal.OtherInstance =>
             new("DataDirectory",
                 $"Node {nodeId} is known to the cluster with another data directory: {reason}. Two nodes have one id: the one with the "
@@ -40,8 +49,8 @@ internal static class FormationErrors
             new("DataDirectory",
                 $"Node {nodeId} runs on an older copy of its data directory: {reason}. The copy lacks acknowledged writes, so the node "
                 + "does not take part."),
-        FormationRefusal.NodeRemoved =>
-            new("DataDirectory", $"Node {nodeId} was removed from the cluster: {reason}."),
+        FormationRefusal.NodeRemoved => new("DataDirectory",
+            $"Node {nodeId} was removed from the cluster: {reason}. Restarted with Join or StorageNodes, it starts as a new node."),
         FormationRefusal.FeatureLevel =>
             new("DataDirectory", $"Node {nodeId} is too old for the cluster's feature level: {reason}. Open it with a newer build."),
         _ => new("Members", $"Node {nodeId} was refused for a reason that this build does not know ({(byte)refusal}): {reason}."),

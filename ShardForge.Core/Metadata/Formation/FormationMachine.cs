@@ -33,7 +33,7 @@ internal sealed class FormationMachine
     {
         _settings = settings;
         _members = [.. settings.Members.Keys.Order(StringComparer.Ordinal)];
-        Invariant.Require(_members.Contains(settings.NodeId, StringComparer.Ordinal));
+        Invariant.Require(_members.Contains(settings.OwnName, StringComparer.Ordinal));
         Record = record;
         Current = record;
         Phase = record is null ? FormationPhase.Asking : FormationPhase.Formed;
@@ -50,7 +50,9 @@ internal sealed class FormationMachine
     public ClusterState? Current { get; set; }
 
     /// <summary>Whether this node has the smallest id, and so forms the cluster.</summary>
-    private bool IsFounder => string.Equals(_members[0], _settings.NodeId, StringComparison.Ordinal);
+    private bool IsFounder => string.Equals(_members[0], _settings.OwnName, StringComparison.Ordinal);
+
+    private bool IsListed => _settings.ListedAs is not null;
 
     /// <summary>Starts formation: an unformed node polls all others, and a single node forms at once.</summary>
     public void Start(List<FormationEffect> effects)
@@ -64,7 +66,9 @@ internal sealed class FormationMachine
     /// <summary>Handles another node's poll. The owner carries out the effects, and then responds with <see cref="AnswerTo"/>.</summary>
     public void OnQuestion(FormationView view, List<FormationEffect> effects)
     {
-        if (Phase != FormationPhase.Asking || !IsOfThisCluster(view) || !IsMember(view.NodeId) || !Observe(view))
+        if (Phase != FormationPhase.Asking || !IsOfThisCluster(view) || !(IsListed || IsMember(view.NodeId)) || !Observe(view))
+            return;
+        if (!IsMember(view.NodeId) || view.NodeId == _settings.OwnName)
             return;
         // A poll may be stale and proves nothing, but it is a reason to poll back: a formed member has the record, and an empty one may be
         // the last one missing.
@@ -88,7 +92,7 @@ internal sealed class FormationMachine
             return;
         }
 
-        if (!string.Equals(asked, view.NodeId, StringComparison.Ordinal))
+        if (IsListed ? IsTaken(asked, view) : !string.Equals(asked, view.NodeId, StringComparison.Ordinal))
         {
             Refuse(FormationRefusal.WrongNode, $"the node at the address of {asked} ({_settings.Members[asked]}) is {view.NodeId}",
                 effects);
@@ -104,18 +108,22 @@ internal sealed class FormationMachine
         }
 
         // Forget any earlier "empty" response, because only the latest one counts.
-        _empty.Remove(view.NodeId);
+        _empty.Remove(asked);
         switch (view.Standing)
         {
             case FormationStatus.Formed when view.Record is not null:
                 Take(view.Record, effects);
+                break;
+            case FormationStatus.Empty or FormationStatus.Refused
+                when IsListed && !view.Members.SequenceEqual(_members, StringComparer.Ordinal):
+                // Old and new lists coexist during a deployment.
                 break;
             case FormationStatus.Empty or FormationStatus.Refused when !view.Members.SequenceEqual(_members, StringComparer.Ordinal):
                 Refuse(FormationRefusal.OtherMembers,
                     $"{view.NodeId} lists {string.Join(", ", view.Members)}, this node {string.Join(", ", _members)}", effects);
                 break;
             case FormationStatus.Empty:
-                _empty.Add(view.NodeId, view);
+                _empty.Add(asked, view);
                 FormIfComplete(effects);
                 break;
             default:
@@ -169,6 +177,8 @@ internal sealed class FormationMachine
             return answer with { Refusal = FormationRefusal.OtherInstance };
         if (Phase != FormationPhase.Formed || asker.Standing == FormationStatus.Formed)
             return answer;
+        if (asker.Standing == FormationStatus.Inquiring)
+            return answer with { Record = Current };
         return answer with { Refusal = Judge(asker), Record = RecordFor(asker) };
     }
 
@@ -178,6 +188,7 @@ internal sealed class FormationMachine
         { IsRemoved: true } => FormationRefusal.NodeRemoved,
         NodeInfo node when node.InstanceId != Guid.Empty && node.InstanceId != asker.InstanceId => FormationRefusal.OtherInstance,
         NodeInfo node when node.OpenCounter > asker.OpenCounter => FormationRefusal.RestoredCopy,
+        NodeInfo node when asker.Standing == FormationStatus.Empty && HasOnlyBeenAdmitted(node) => FormationRefusal.OtherInstance,
         _ => FormationRefusal.None,
     };
 
@@ -188,6 +199,11 @@ internal sealed class FormationMachine
     private ClusterState? RecordFor(FormationView asker) =>
         Judge(asker) == FormationRefusal.None && Record!.Version == ClusterState.FormationVersion
             && Record.FindNode(asker.NodeId) is not null ? Record : null;
+
+    /// <summary>Whether a node crashed between its admission and storing that. No record is for it, so it has to join again.</summary>
+    private bool HasOnlyBeenAdmitted(NodeInfo node) =>
+        (Record!.Version != ClusterState.FormationVersion || Record.FindNode(node.NodeId)?.InstanceId != node.InstanceId)
+        && Current!.ReplicasOn(node.NodeId).All(hosted => hosted.Replica.Value < node.FirstReplica.Value);
 
     private void Take(ClusterState record, List<FormationEffect> effects)
     {
@@ -211,11 +227,11 @@ internal sealed class FormationMachine
         NodeInfo[] nodes = new NodeInfo[_members.Length];
         for (int i = 0; i < nodes.Length; i++)
         {
-            FormationView view = string.Equals(_members[i], _settings.NodeId, StringComparison.Ordinal) ? Question() : _empty[_members[i]];
+            FormationView view = string.Equals(_members[i], _settings.OwnName, StringComparison.Ordinal) ? Question() : _empty[_members[i]];
             nodes[i] = new()
             {
                 NodeId = view.NodeId,
-                Address = _settings.Members[view.NodeId],
+                Address = _settings.Members[_members[i]],
                 InstanceId = view.InstanceId,
                 OpenCounter = view.OpenCounter,
                 SupportedFeatureLevel = view.SupportedFeatureLevel,
@@ -223,7 +239,11 @@ internal sealed class FormationMachine
         }
 
         bool hasOlderFounder = nodes.Any(node => node.SupportedFeatureLevel < _settings.InitialFeatureLevel);
-        PlacementPlan plan = Placement.Place(_members, _settings.Cluster.ShardCount, _settings.Cluster.ReplicationFactor);
+        nodes = [.. nodes.OrderBy(static node => node.NodeId, StringComparer.Ordinal)];
+        bool isDurable = nodes.Any(static node => node.HasDisk);
+        string[] hosts = [.. nodes.Where(node => !isDurable || !node.IsInMemory).Select(static node => node.NodeId)];
+        PlacementPlan plan =
+            Placement.Place(hosts, _settings.Cluster.ShardCount, Math.Min(_settings.Cluster.ReplicationFactor, hosts.Length));
         Decide(
             new()
             {
@@ -257,7 +277,7 @@ internal sealed class FormationMachine
     {
         foreach (string member in _members)
         {
-            if (!string.Equals(member, _settings.NodeId, StringComparison.Ordinal))
+            if (!string.Equals(member, _settings.OwnName, StringComparison.Ordinal))
                 effects.Add(new AskEffect(member));
         }
     }
@@ -272,12 +292,17 @@ internal sealed class FormationMachine
         if (_instances.TryGetValue(view.NodeId, out Guid known) && known != view.InstanceId)
         {
             _superseded.Add(known);
-            _empty.Remove(view.NodeId);
+            foreach (string member in _members.Where(member => _empty.GetValueOrDefault(member)?.InstanceId == known))
+                _empty.Remove(member);
         }
 
         _instances[view.NodeId] = view.InstanceId;
         return true;
     }
+
+    /// <summary>Whether a listed node answers with the id of another entry's node.</summary>
+    private bool IsTaken(string asked, FormationView view) =>
+        view.NodeId == _settings.NodeId || _empty.Any(other => other.Key != asked && other.Value.NodeId == view.NodeId);
 
     private bool IsOfThisCluster(FormationView view) => string.Equals(view.ClusterName, _settings.ClusterName, StringComparison.Ordinal);
 

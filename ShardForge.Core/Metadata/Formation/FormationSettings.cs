@@ -1,4 +1,5 @@
 using System.Net;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
 
@@ -23,6 +24,15 @@ internal sealed record FormationSettings
     /// <summary>The initial members, including this node, with their addresses as text.</summary>
     public required IReadOnlyDictionary<string, string> Members { get; init; }
 
+    /// <summary>
+    /// The name of this node's entry if <see cref="Members"/> is a list of storage nodes, or else null. The keys are then names of entries,
+    /// and a node may answer with another id.
+    /// </summary>
+    public string? ListedAs { get; init; }
+
+    /// <summary>This node's key in <see cref="Members"/>.</summary>
+    public string OwnName => ListedAs ?? NodeId;
+
     public required ClusterSettings Cluster { get; init; }
 
     /// <summary>The random id that the cluster gets if this node forms it.</summary>
@@ -39,6 +49,8 @@ internal sealed record FormationSettings
         Dictionary<string, string> members = new(StringComparer.Ordinal);
         foreach ((string nodeId, EndPoint address) in options.Members)
             members.Add(nodeId, EndPointText.Format(address));
+        foreach (ListedNode node in options.Role.Own is null ? [] : options.Role.List)
+            members.Add(node.Name, EndPointText.Format(node.Address));
         if (members.Count == 0)
             members.Add(options.NodeId, ownAddress);
         return new()
@@ -50,6 +62,7 @@ internal sealed record FormationSettings
             SupportedFeatureLevel = options.SupportedFeatureLevel,
             InitialFeatureLevel = options.InitialFeatureLevel,
             Members = members,
+            ListedAs = options.Role.Own?.Name,
             Cluster = new()
             {
                 ShardCount = options.ShardCount,

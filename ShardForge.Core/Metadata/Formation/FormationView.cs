@@ -21,6 +21,9 @@ internal enum FormationStatus : byte
 
     /// <summary>The node was refused, and takes no part for the rest of its run.</summary>
     Refused = 5,
+
+    /// <summary>The node only asks for the current cluster state, which the response has in place of the record.</summary>
+    Inquiring = 6,
 }
 
 /// <summary>The reason why a node cannot be a member. The values are sent on the wire and must never be reused.</summary>

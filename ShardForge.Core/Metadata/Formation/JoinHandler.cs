@@ -20,7 +20,9 @@ internal sealed class JoinHandler(MetadataOptions options, KnownClusterState kno
         JoinAnswer notYet = new(null, FormationRefusal.None, options.ClusterName);
         if (!string.Equals(request.ClusterName, options.ClusterName, StringComparison.Ordinal))
             return notYet with { Refusal = FormationRefusal.OtherCluster };
-        if (!isMember)
+
+        // A single node that has just got a listener must register its address first, or the new node could not dial it.
+        if (!isMember || known.State.FindNode(options.NodeId)?.OpenCounter < options.OpenCounter)
             return notYet;
 
         using CancellationTokenSource bound = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, stop);

@@ -1,6 +1,7 @@
 using ShardForge.Consensus;
 using ShardForge.Consensus.Members;
 using ShardForge.Metadata.History;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Settings;
 
 namespace ShardForge.Metadata.Formats;
@@ -20,6 +21,7 @@ namespace ShardForge.Metadata.Formats;
 /// holds    | number of the list | count | hold | hold | ...            at the end, in format 4
 /// hold     | name string | kind 1 | at timestamp | owner string | reason string | created timestamp | expires timestamp |
 /// changed  | table of settings | labels string of each node |          after the holds, in format 5; SettingTable, NodeLabels
+/// deployed | listed name string | list names | dropped flag | flag | stop order, rejoin flag if flag |    of each node, in format 6
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. Format 2 added membership changes and
 /// splits, 3 added log ends, 4 added holds, and 5 added changed settings and labels. The writer uses the lowest format from 3 on that can
@@ -27,7 +29,7 @@ namespace ShardForge.Metadata.Formats;
 /// </remarks>
 internal static class ClusterStateCodec
 {
-    private const byte FormatVersion = 5, WithoutSettings = 4, WithoutHolds = 3;
+    private const byte FormatVersion = 6, WithoutDeployment = 5, WithoutSettings = 4, WithoutHolds = 3;
     private const byte NoChange = 0, AddChange = 1, RemoveChange = 2;
 
     public static byte[] Encode(ClusterState state)
@@ -40,7 +42,8 @@ internal static class ClusterStateCodec
     public static void Write(MetadataWriter writer, ClusterState state)
     {
         Invariant.Check(Problem(state) is null);
-        byte format = state.ChangedSettings.Revision > 0 || state.Nodes.Any(static node => node.Labels.Length > 0) ? FormatVersion
+        byte format = state.Nodes.Any(static node => node.Listing != NodeListing.None || node.Stop is not null) ? FormatVersion
+            : state.ChangedSettings.Revision > 0 || state.Nodes.Any(static node => node.Labels.Length > 0) ? WithoutDeployment
             : state.HoldsNumber > 0 ? WithoutSettings : WithoutHolds;
         writer.Byte(format).Guid(state.ClusterId).Text(state.ClusterName)
             .Number(state.Version).Number(state.FeatureLevel);
@@ -83,6 +86,30 @@ internal static class ClusterStateCodec
         state.ChangedSettings.Write(writer);
         foreach (NodeInfo node in state.Nodes)
             writer.Text(node.Labels);
+        if (format > WithoutDeployment)
+            WriteDeployment(writer, state);
+    }
+
+    private static void WriteDeployment(MetadataWriter writer, ClusterState state)
+    {
+        foreach (NodeInfo node in state.Nodes)
+        {
+            writer.Text(node.Listing.Name).Names(node.Listing.List).Flag(node.Listing.WasDropped).Flag(node.Stop is not null);
+            if (node.Stop is { } stop)
+                writer.Number(stop.Order).Flag(stop.MayRejoin);
+        }
+    }
+
+    private static ClusterState ReadDeployment(ref MetadataReader reader, ClusterState state)
+    {
+        NodeInfo[] nodes = [.. state.Nodes];
+        for (int i = 0; i < nodes.Length; i++)
+        {
+            NodeListing listing = new(reader.Text(), reader.Names(), reader.Flag());
+            nodes[i] = nodes[i] with { Listing = listing, Stop = reader.Flag() ? new(reader.Number(), reader.Flag()) : null };
+        }
+
+        return state with { Nodes = nodes };
     }
 
     public static void Write(MetadataWriter writer, HistoryHold hold) =>
@@ -195,6 +222,8 @@ internal static class ClusterStateCodec
             state = ReadHolds(ref reader, state);
         if (format > WithoutSettings)
             state = ReadChanged(ref reader, state);
+        if (format > WithoutDeployment)
+            state = ReadDeployment(ref reader, state);
         return Problem(state) is { } problem ? throw new InvalidDataException($"A cluster state of version {version}: {problem}.") : state;
     }
 

@@ -66,6 +66,15 @@ internal ref struct MetadataReader(ReadOnlySpan<byte> bytes)
 
     public string? OptionalText() => Flag() ? Text() : null;
 
+    /// <summary>Reads a count and that many strings, and joins them with commas.</summary>
+    public string Names()
+    {
+        string[] names = new string[Count()];
+        for (int i = 0; i < names.Length; i++)
+            names[i] = Text();
+        return string.Join(',', names);
+    }
+
     public byte[] Bytes() => Take(Int32()).ToArray();
 
     public readonly bool IsAtEnd => _rest.IsEmpty;

@@ -59,6 +59,10 @@ internal sealed class MetadataWriter
         return this;
     }
 
+    /// <summary>Writes comma-separated names as a count and that many strings, since together they may pass a string's limit.</summary>
+    public MetadataWriter Names(string list) =>
+        list.Split(',').Aggregate(Number(list.AsSpan().Count(',') + 1), static (writer, name) => writer.Text(name));
+
     /// <summary>Writes a flag, followed by the string unless it is null.</summary>
     public MetadataWriter OptionalText(string? value) => value is null ? Flag(false) : Flag(true).Text(value);
 

@@ -30,6 +30,9 @@ namespace ShardForge.Metadata.Group;
 ///  19 label node     | id string | labels string |
 ///  20 begin lease    | id string | run | expected version of the lock leases |
 ///  21 end lease      | number |
+///  22 list nodes     | id string | instance guid | open counter | own name string | list names |
+///  23 stop node      | id string | instance guid | open counter | rejoin flag |
+///  24 forget node    | id string | instance guid | open counter |
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. The log record carries the checksum. An
 /// unknown kind or version stops the replica (R42). Commands are idempotent, so they can be retried after an unknown outcome.
@@ -63,6 +66,9 @@ internal abstract record MetadataCommand
         LabelNode = 19,
         BeginLockLease = 20,
         EndLockLease = 21,
+        ListNodes = 22,
+        StopNode = 23,
+        ForgetNode = 24,
     }
 
     public byte[] Encode()
@@ -147,6 +153,15 @@ internal abstract record MetadataCommand
             case EndLockLeaseCommand end:
                 Head(Kind.EndLockLease).Number(end.Number);
                 break;
+            case ListNodesCommand list:
+                OfRun(Kind.ListNodes, list).Text(list.Name).Names(list.List);
+                break;
+            case StopNodeCommand stop:
+                OfRun(Kind.StopNode, stop).Flag(stop.MayRejoin);
+                break;
+            case ForgetNodeCommand forget:
+                OfRun(Kind.ForgetNode, forget);
+                break;
             default:
                 throw new InvalidOperationException($"No encoding for {GetType().Name}.");
         }
@@ -154,6 +169,7 @@ internal abstract record MetadataCommand
         Invariant.Check(IsReadBack(writer.Written[start..]));
 
         MetadataWriter Head(Kind kind) => writer.Byte((byte)kind).Byte(CommandVersion);
+        MetadataWriter OfRun(Kind kind, DeploymentCommand run) => Head(kind).Text(run.NodeId).Guid(run.InstanceId).Number(run.OpenCounter);
     }
 
     private bool IsReadBack(ReadOnlySpan<byte> written)
@@ -171,7 +187,7 @@ internal abstract record MetadataCommand
     {
         byte kind = reader.Byte();
         byte version = reader.Byte();
-        if (version != CommandVersion || (Kind)kind is < Kind.OracleWindow or > Kind.EndLockLease)
+        if (version != CommandVersion || (Kind)kind is < Kind.OracleWindow or > Kind.ForgetNode)
         {
             throw new ConfigurationException("DataDirectory",
                 $"The metadata group's log has a command of kind {kind} in version {version}, which this build does not know. Nothing was "
@@ -200,6 +216,9 @@ internal abstract record MetadataCommand
             Kind.LabelNode => new LabelNodeCommand(reader.Text(), reader.Text()),
             Kind.BeginLockLease => new BeginLockLeaseCommand(reader.Text(), reader.Number(), reader.Number()),
             Kind.EndLockLease => new EndLockLeaseCommand(reader.Number()),
+            Kind.ListNodes => new ListNodesCommand(reader.Text(), reader.Guid(), reader.Number(), reader.Text(), reader.Names()),
+            Kind.StopNode => new StopNodeCommand(reader.Text(), reader.Guid(), reader.Number(), reader.Flag()),
+            Kind.ForgetNode => new ForgetNodeCommand(reader.Text(), reader.Guid(), reader.Number()),
             Kind.SetSetting => new SetSettingCommand(reader.Text(), reader.OptionalText(), reader.Flag() ? reader.Number() : null,
                 new Timestamp(reader.Number()), reader.Text()),
             Kind.EndAdd => new EndAddCommand(new ShardId(reader.Int32()), new ReplicaId(reader.Number())),

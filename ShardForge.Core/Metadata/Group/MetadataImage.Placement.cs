@@ -1,5 +1,6 @@
 using ShardForge.Consensus;
 using ShardForge.Consensus.Members;
+using ShardForge.Metadata.Members;
 
 namespace ShardForge.Metadata.Group;
 
@@ -56,6 +57,8 @@ internal sealed partial record MetadataImage
                 SupportedFeatureLevel = command.SupportedFeatureLevel,
                 IsRemoved = false,
                 IsLeaving = false,
+                Listing = known.IsRemoved ? NodeListing.None : known.Listing,
+                Stop = null,
                 FirstReplica = new ReplicaId(State.NextReplicaId),
             }),
         };

@@ -91,6 +91,8 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
                 return Changed(Set(set, out outcome));
             case DropHoldCommand drop:
                 return Changed(Drop(drop, out outcome));
+            case DeploymentCommand deployment:
+                return Changed(deployment.Apply(State, out outcome));
             case LabelNodeCommand label:
                 return Changed(Label(label, out outcome));
             case SetSettingCommand set:
@@ -145,6 +147,8 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
                 FirstReplica = known.FirstReplica,
                 LogEnd = known.LogEnd,
                 Labels = known.Labels,
+                Listing = known.Listing,
+                Stop = known.OpenCounter == command.OpenCounter ? known.Stop : null,
             };
         outcome = MetadataOutcome.Ok;
         return registered == known ? null : State with { Nodes = With(State.Nodes, registered) };

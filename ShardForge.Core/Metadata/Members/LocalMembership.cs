@@ -17,7 +17,6 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
 {
     private readonly Lock _gate = new();
     private readonly PeerRefusals _refusals = new();            // under the lock
-    private readonly HashSet<string> _refusers = new(StringComparer.Ordinal);      // under the lock
     private readonly ulong _logEndAtStart = options.LogEnd();
     private Action<ConfigurationException>? _rejected;
     private ulong _reportedLogEnd;
@@ -75,7 +74,8 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
     /// <summary>Handles a peer's refusal of a link from this node.</summary>
     public void OnPeerRefused(PeerRefusal refusal)
     {
-        if (refusal.Error.RefusedBy != RefusedBy.Peer)
+        // Peers refuse a replacement until it is admitted, however long that takes. Only the answer to its join request counts.
+        if (refusal.Error.RefusedBy != RefusedBy.Peer || known.Current is null)
             return;
         FormationRefusal reason = refusal.Error.Code switch
         {
@@ -120,12 +120,8 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
 
     private bool IsRefusedForGood(string? refusedBy)
     {
-        int? memberCount = known.Current?.Nodes.Count(static node => !node.IsRemoved);
+        int otherCount = Math.Max(1, known.State.NodesExcept(options.NodeId).Count());
         lock (_gate)
-        {
-            // A replacement node has no cluster state yet, and knows the other members only from their refusals.
-            _refusers.Add(refusedBy ?? "");
-            return _refusals.Add(refusedBy ?? "", Stopwatch.GetTimestamp(), Math.Max(1, (memberCount - 1) ?? _refusers.Count));
-        }
+            return _refusals.Add(refusedBy ?? "", Stopwatch.GetTimestamp(), otherCount);
     }
 }

@@ -49,8 +49,7 @@ internal sealed class PlacementLoop(
                 ClusterState state = replica.State;
                 LogWaits(state);
                 HomeLayout? homes = load is null ? null : new(state, load());
-                IReadOnlyList<MetadataCommand> planned =
-                    PlacementPlanner.Plan(state, client.IsReachable, ChangesMax, FindOverdue(state), homes);
+                IReadOnlyList<MetadataCommand> planned = DeploymentPlanner.Plan(state, FindGone(state), homes);
                 foreach (MetadataCommand step in Cancellations(state).Concat(planned))
                 {
                     ProposalResult result = await MetadataClient.ProposeHereAsync(replica, step, stop).ConfigureAwait(false);
@@ -69,22 +68,22 @@ internal sealed class PlacementLoop(
         }
     }
 
-    /// <summary>Finds the nodes that have been unreachable for <c>node.replace-after</c>.</summary>
+    /// <summary>Finds the nodes that are unreachable, and for how long.</summary>
     /// <remarks>The time counts only while this node leads the metadata group, since otherwise it may be the one that is cut off.</remarks>
-    private HashSet<string> FindOverdue(ClusterState state)
+    private Dictionary<string, TimeSpan> FindGone(ClusterState state)
     {
-        HashSet<string> overdue = new(StringComparer.Ordinal);
+        Dictionary<string, TimeSpan> gone = new(StringComparer.Ordinal);
         long now = options.TimeProvider.GetTimestamp();
         foreach (NodeInfo node in state.Nodes)
         {
-            if (node.IsRemoved || client.IsReachable(node.NodeId))
-                _deadSince.Remove(node.NodeId);
-            else if (!_deadSince.TryAdd(node.NodeId, now)
-                && options.TimeProvider.GetElapsedTime(_deadSince[node.NodeId], now) >= state.ReplaceAfter)
-                overdue.Add(node.NodeId);
+            string id = node.NodeId;
+            if (node.IsRemoved || client.IsReachable(id))
+                _deadSince.Remove(id);
+            else
+                gone[id] = _deadSince.TryAdd(id, now) ? TimeSpan.Zero : options.TimeProvider.GetElapsedTime(_deadSince[id], now);
         }
 
-        return overdue;
+        return gone;
     }
 
     /// <summary>Logs the steps that are waiting for unreachable nodes, whenever that list changes.</summary>

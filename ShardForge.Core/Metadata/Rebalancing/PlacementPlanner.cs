@@ -74,7 +74,8 @@ internal static class PlacementPlanner
     /// </summary>
     public static CancelAddCommand? CancelHopeless(ClusterState state, ShardId shard, GroupInfo group) =>
         group.Change is { Kind: MemberChange.Add, Replica: RaftMember added }
-            && (state.FindNode(added.NodeId) is not { IsActive: true } node || added.Replica.Value < node.FirstReplica.Value
+            && (state.FindNode(added.NodeId) is not { IsActive: true, Stop: null } node || added.Replica.Value < node.FirstReplica.Value
+            || !state.MayHoldReplicas(node)
                 || (shard != ShardId.Metadata && !PlacementRules.Of(state).Allows(node.Labels)))
             ? new CancelAddCommand(shard, added.Replica)
             : null;
@@ -135,16 +136,20 @@ internal static class PlacementPlanner
         bool IsUnderWay(GroupInfo group) => group.Change is { } change && HasMajorityThroughout(state, group, change, isReachable);
     }
 
-    private static int WantedReplicas(ClusterState state, ShardId shard, int nodeCount)
+    private static int WantedReplicas(ClusterState state, ShardId shard, GroupInfo group, Loads loads)
     {
-        if (shard == ShardId.Metadata)
-            return Placement.MetadataReplicaCount(Math.Max(1, nodeCount));
-        return Math.Min(state.ReplicationFactor, nodeCount);
+        if (shard != ShardId.Metadata)
+            return Math.Min(state.ReplicationFactor, loads.ActiveCount);
+
+        // Five votes become three when only three nodes may have one. Below three, a vote leaves only for a replacement.
+        bool awaitsReplacement = group.Replicas.Any(replica => loads.Find(replica.NodeId) is { IsActive: true, MayVote: false });
+        int fewest = awaitsReplacement ? Math.Min(Placement.DefaultReplicationFactor, loads.ActiveCount) : 1;
+        return Placement.MetadataReplicaCount(Math.Max(fewest, loads.VoterCount));
     }
 
     private static MetadataCommand? Next(ClusterState state, ShardId shard, GroupInfo group, Loads loads)
     {
-        int wanted = WantedReplicas(state, shard, loads.ActiveCount);
+        int wanted = WantedReplicas(state, shard, group, loads);
         List<RaftMember> staying = [], misplaced = [], leaving = [], dead = [];
         foreach (RaftMember replica in group.Replicas)
         {
@@ -152,7 +157,7 @@ internal static class PlacementPlanner
             if (node is null || node.IsLost(replica.Replica))
                 dead.Add(replica);
             else if (node.IsActive)
-                (node.IsOverdue || (node.IsExcluded && shard != ShardId.Metadata) ? misplaced : staying).Add(replica);
+                (node.IsOverdue || !node.MayVote || (node.IsExcluded && shard != ShardId.Metadata) ? misplaced : staying).Add(replica);
             else if (node.IsReachable)
                 leaving.Add(replica);
             else
@@ -252,6 +257,9 @@ internal static class PlacementPlanner
         /// <summary>Whether the node has been unreachable for <c>node.replace-after</c>.</summary>
         public bool IsOverdue { get; init; }
 
+        /// <summary>False for a node in memory beside durable ones (R137), and for one that has stopped and not returned in time.</summary>
+        public bool MayVote { get; init; }
+
         /// <summary>The number of shard replicas on the node, including those being added.</summary>
         public int Replicas { get; set; }
 
@@ -275,6 +283,7 @@ internal static class PlacementPlanner
                 {
                     IsExcluded = !rules.Allows(node.Labels),
                     IsOverdue = !isUp && overdue?.Contains(node.NodeId) == true,
+                    MayVote = state.MayHoldReplicas(node) && (node.Stop is null || overdue?.Contains(node.NodeId) != true),
                 });
             }
 
@@ -292,6 +301,8 @@ internal static class PlacementPlanner
         public bool IsReachable(string nodeId) => Find(nodeId)?.IsReachable == true;
 
         public int ActiveCount => _nodes.Values.Count(static node => node.IsActive);
+
+        public int VoterCount => _nodes.Values.Count(static node => node is { IsActive: true, MayVote: true });
 
         public NodeLoad? Find(string nodeId) => _nodes.GetValueOrDefault(nodeId);
 
@@ -361,7 +372,7 @@ internal static class PlacementPlanner
                 && !anchor.IsOn(WorstOf([.. replicas, new(default, node.NodeId)], anchor)!.Value.NodeId));
 
         private IEnumerable<NodeLoad> Free(List<RaftMember> replicas, bool isMetadata) => _nodes.Values.Where(node =>
-            node.IsActive && node.IsReachable && (isMetadata || !node.IsExcluded)
+            node.IsActive && node.IsReachable && node.MayVote && (isMetadata || !node.IsExcluded)
             && !replicas.Exists(replica => string.Equals(replica.NodeId, node.NodeId, StringComparison.Ordinal)));
 
         public RaftMember? FirstUnreachableOf(List<RaftMember> replicas)

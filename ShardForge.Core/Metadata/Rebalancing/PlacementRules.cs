@@ -27,7 +27,8 @@ internal sealed class PlacementRules(string[] required, string[] forbidden)
     {
         if (IsEmpty)
             return null;
-        NodeInfo[] active = [.. state.Nodes.Where(node => node.IsActive && isReachable?.Invoke(node.NodeId) != false)];
+        NodeInfo[] active =
+            [.. state.Nodes.Where(state.MayHoldReplicas).Where(node => node.IsActive && isReachable?.Invoke(node.NodeId) != false)];
         string[] allowed = [.. active.Where(node => Allows(node.Labels)).Select(static node => node.NodeId)];
         int wanted = Math.Min(state.ReplicationFactor, active.Length);
         if (allowed.Length >= wanted)

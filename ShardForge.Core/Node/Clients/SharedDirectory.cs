@@ -138,6 +138,10 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
             }
 
             NodeRuntime storage = await NodeRuntime.OpenAsync(config, _environment, cancellationToken).ConfigureAwait(false);
+
+            // A node that is not listed any more has found that it was removed, and has no use for the directory.
+            if (storage.Config.Role.IsClient)
+                return _storage = storage;
             (_storage, _ownership) = (storage, ownership);
             _pipe = LocalPipe.TryOpen(
                 pipe => storage.Network.ServeLocalAsync(new PipeConnection(pipe)), Owner.FindPipes, storage.Config.NodeId, _logger);

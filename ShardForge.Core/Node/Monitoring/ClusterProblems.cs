@@ -2,6 +2,7 @@ using System.Net;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.History;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
 
@@ -59,12 +60,25 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
     private IEnumerable<HealthProblem> FindOfNodes(ClusterState state)
     {
         LeaderRanks ranks = LeaderRanks.Of(state);
+        HashSet<string> unlisted = NodeListing.FindUnlisted(state, core.IsReachable);
         foreach (NodeInfo node in state.Nodes.Where(static node => !node.IsRemoved))
         {
             string id = node.NodeId;
+            bool isToBeEmpty = unlisted.Contains(id) || !state.MayHoldReplicas(node);
+            if (isToBeEmpty && state.HasReplicasOn(id))
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.Placement, id,
+                    $"Node {id} {(unlisted.Contains(id) ? "is not in StorageNodes" : "has no DataDirectory")}, and still has replicas.",
+                    "They move by themselves once enough storage nodes with a disk are up. Keep the node running until then.");
+            }
+            else if (isToBeEmpty && !core.IsReachable(id))
+            {
+                continue;
+            }
+
             if (!core.IsReachable(id))
             {
-                string replaced = state.ReplaceAfter is { } after && state.HasReplicasOn(id)
+                string replaced = DeploymentPlanner.GraceOf(state, node) is { } after && state.HasReplicasOn(id)
                     ? $" After {after:c}, its replicas are rebuilt on other nodes if enough are left." : "";
                 yield return HealthProblem.Degraded(HealthProblemKinds.NodeGone, id, $"Node {id} is not connected{WhyNotConnected(node)}",
                     $"Start it, or repair the network. If it is gone for good, run `shardforge node remove {id}`.{replaced}");
@@ -120,7 +134,9 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
             .Select(static problem => problem.Node)];
         Dictionary<string, ulong> firstReplicaOn = state.Nodes.Where(node => !node.IsRemoved && core.IsReachable(node.NodeId))
             .ToDictionary(static node => node.NodeId, static node => node.FirstReplica.Value, StringComparer.Ordinal);
-        int wanted = Math.Min(state.ReplicationFactor, state.Nodes.Count(static node => node.IsActive)), fewest = wanted;
+        HashSet<string> unlisted = NodeListing.FindUnlisted(state, core.IsReachable);
+        int hosts = state.Nodes.Count(node => node.IsActive && state.MayHoldReplicas(node) && !unlisted.Contains(node.NodeId));
+        int wanted = Math.Min(state.ReplicationFactor, hosts), fewest = wanted;
         List<int> underReplicated = [], refusing = [];
         foreach (ShardInfo shard in state.Shards)
         {

@@ -35,8 +35,10 @@ internal sealed partial class ListenerContext(
     public ClientLogin Login { get; } = new(options, engine);
 
     /// <summary>Whether every shard has had a leader since the node was opened. Waits for a while if not.</summary>
+    /// <exception cref="ConfigurationException">The cluster refuses this node, so waiting cannot help.</exception>
     public async ValueTask<bool> IsReadyAsync(CancellationToken cancellationToken)
     {
+        Engine.Client.Context.ThrowIfRejected();
         if (_isReady)
             return true;
         using CancellationTokenSource clock = new(ReadyLimit, TimeProvider);
@@ -46,7 +48,7 @@ internal sealed partial class ListenerContext(
             await waitUntilReady(either.Token).ConfigureAwait(false);
             _isReady = true;
         }
-        catch (Exception error) when (error is ShardForgeException or OperationCanceledException)
+        catch (Exception error) when (error is (ShardForgeException and not ConfigurationException) or OperationCanceledException)
         {
             cancellationToken.ThrowIfCancellationRequested();
         }

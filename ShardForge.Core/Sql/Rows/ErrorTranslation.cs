@@ -43,6 +43,7 @@ internal static class ErrorTranslation
         LeadershipLostException => new SqlException(SqlState.ReadOnlyTransaction, error.Message, innerException: error),
         CorruptionException => new SqlException(SqlState.DataCorrupted, error.Message, innerException: error),
         FeatureNotReadyException => new SqlException(SqlState.FeatureNotSupported, error.Message, innerException: error),
+        ConfigurationException => new SqlException(SqlState.NotInRequiredState, error.Message, innerException: error),
         ShardForgeException => new SqlException(SqlState.InternalError, error.Message, innerException: error),
         _ => null,
     };

@@ -154,6 +154,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         try
         {
             StatementResult? result = null;
+            session.Engine.Client.Context.ThrowIfRejected();
             if (!session.Lease.IsCertain)
                 await session.Lease.ConfirmAsync(Cancellation).ConfigureAwait(false);
             if (index is null)

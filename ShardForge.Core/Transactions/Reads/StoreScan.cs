@@ -27,6 +27,7 @@ internal sealed class StoreScan(TransactionContext context, ReadTimestamps times
         where TShape : struct, IEntryShape<TEntry>
     {
         context.ThrowIfDisposed();
+        context.ThrowIfRejected();
         cancellationToken.ThrowIfCancellationRequested();
         if (options.Limit == 0)
             yield break;

@@ -42,6 +42,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     {
         options.Validate();
         context.ThrowIfDisposed();
+        context.ThrowIfRejected();
         cancellationToken.ThrowIfCancellationRequested();
         try
         {

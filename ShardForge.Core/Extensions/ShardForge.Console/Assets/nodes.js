@@ -3,8 +3,10 @@ import { bytes, count, duration, milliseconds, percent } from './format.js';
 import { action } from './dialog.js';
 import { badge, card, colorOf, meter, muted, numeric, swatch, table, twoLines, when } from './widgets.js';
 
-function state({ isConnected, statistics, isLeaving, isDrained }) {
+function state({ isConnected, statistics, isLeaving, isDrained, isStopping, isUnlisted }) {
+  if (isStopping) return badge(isConnected ? 'Stopping' : 'Stopped', 'warn');
   if (!isConnected) return badge('Down', 'bad');
+  if (isUnlisted) return badge('Unlisted', 'warn');
   if (!statistics) return badge('No answer', 'warn');
   return isLeaving ? badge('Leaving', 'warn') : isDrained ? badge('Drained', 'warn') : badge('Live', 'good');
 }
@@ -17,7 +19,7 @@ const nameOf = (nodes, node) => [swatch(colorOf(nodes, node.id)), h('b', node.id
 
 const actions = ({ id, isDrained }) => [
   isDrained ? action('Undrain', `Undrain node ${id}`, 'undrain', { node: id }) : action('Drain', `Drain node ${id}`, 'drain', { node: id }),
-  action('Remove', `Remove node ${id}`, 'remove', { node: id }, { isDangerous: true, warning: 'A removed node cannot come back.' }),
+  action('Remove', `Remove node ${id}`, 'remove', { node: id }, { isDangerous: true, warning: 'It can return only as a new node.' }),
 ];
 
 const members = nodes => card('Members', { hint: 'CPU and memory are those of the whole process, with its application.' }, table('Nodes', [
@@ -26,6 +28,7 @@ const members = nodes => card('Members', { hint: 'CPU and memory are those of th
     cell: node => [
       twoLines([nameOf(nodes, node), Object.entries(node.labels).map(label => h('span.chip', label.join('=')))], node.address),
       Object.entries(node.gateways).map(gateway => h('div.muted.small', gateway.join(' at '))),
+      node.isInMemory ? h('div.muted.small', 'in memory') : [],
     ],
   },
   { title: 'State', cell: state },

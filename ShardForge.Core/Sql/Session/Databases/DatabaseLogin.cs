@@ -42,6 +42,8 @@ internal sealed record DatabaseLogin(SqlEngine Engine, DatabaseEntry Database, R
     /// <summary>Opens a session of the administrator in this process, or returns null if that needs I/O.</summary>
     public static SqlSession? TryOpenNow(SqlEngine node, string? name)
     {
+        node.Client.Context.ThrowIfRejected();
+
         // Below that level there are no stored settings.
         if (name is null && !node.Client.Context.Features.IsAgreed(FeatureLevels.Locks))
             return new SqlSession(node);

@@ -2,7 +2,7 @@ using System.Net;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Node.Membership;
 
-namespace ShardForge.Tests.Cluster;
+namespace ShardForge.Tests.Cluster.Deployment;
 
 /// <summary>How a process finds itself in <see cref="ShardForgeConfig.StorageNodes"/>.</summary>
 public sealed class NodeRoleTests

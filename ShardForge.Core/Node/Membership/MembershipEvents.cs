@@ -1,0 +1,16 @@
+using Microsoft.Extensions.Logging;
+
+namespace ShardForge.Node.Membership;
+
+/// <summary>The log messages about leaving a cluster and returning to it, with event ids 1080 to 1089.</summary>
+internal static partial class MembershipEvents
+{
+    [LoggerMessage(EventId = 1080, Level = LogLevel.Error,
+        Message = "Node {Node} stopped before its replicas had moved, so these have no majority and are down: {Shards}. "
+            + "Start this node again with its data directory to bring them back")]
+    public static partial void LogLeavesShardsDown(this ILogger logger, string node, string shards);
+
+    [LoggerMessage(EventId = 1081, Level = LogLevel.Information,
+        Message = "Node {Node} was removed from its cluster; it deletes its obsolete files in {Path} and starts as a new node")]
+    public static partial void LogStartsAnew(this ILogger logger, string node, string path);
+}

@@ -1,0 +1,75 @@
+using System.Collections.Concurrent;
+using System.Net;
+using ShardForge.Metadata;
+using ShardForge.Network;
+
+namespace ShardForge.Node.Membership;
+
+/// <summary>Keeps a node that founded its cluster alone, and has returned with an empty disk, from serving a second one (R139).</summary>
+/// <remarks>
+/// Its settings name no other node. But the nodes that joined it keep dialling its address and asking for its id, so the class watches
+/// the handshakes, which are authenticated by the time they reach a policy.
+/// </remarks>
+internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHandshakePolicy
+{
+    /// <summary>The time that a former peer gets to connect, on top of its pause between two attempts.</summary>
+    private static readonly TimeSpan s_connectTime = TimeSpan.FromMilliseconds(250), s_look = TimeSpan.FromMilliseconds(20);
+
+    private readonly ConcurrentDictionary<string, HandshakeHello> _callers = new(StringComparer.Ordinal);
+    private readonly TaskCompletionSource<IReadOnlyList<EndPoint>> _found = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    /// <summary>Whether the node has to listen for former peers before it forms a cluster.</summary>
+    public required bool Waits { get; init; }
+
+    /// <inheritdoc cref="MetadataOptions.FormerPeers"/>
+    public Task<IReadOnlyList<EndPoint>>? FormerPeers => Waits ? _found.Task : null;
+
+    /// <summary>Whether the settings make an empty node form a cluster alone, at an address that other nodes may remember.</summary>
+    public static bool Is(ShardForgeConfig config) =>
+        config is { ListenEndPoint.Port: not 0, Members.Count: <= 1, Join.Count: 0, Role: { IsClient: false, List.Count: <= 1 } };
+
+    public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
+    {
+        if (direction == LinkDirection.Incoming && remote is { Purpose: HandshakePurpose.Link, Role: PeerRole.Peer }
+            && remote.ClusterId != Guid.Empty && remote.ClusterName == core.Config.ClusterName)
+        {
+            if (Waits && !_found.Task.IsCompleted)
+                _callers.TryAdd(remote.NodeId, remote);
+            else if (core.Metadata is { Current: { } own, Record.Nodes.Count: 1 } && own.ClusterId != remote.ClusterId)
+                core.Metadata.Reject(SecondCluster(own, remote));
+        }
+
+        return policy.Check(remote, direction);
+    }
+
+    /// <summary>Listens for one redial period. If nobody has called, the node has formed its cluster when the task completes.</summary>
+    public async Task ListenAsync(CancellationToken cancellationToken)
+    {
+        if (!Waits)
+            return;
+        PeerNetwork network = core.Network;
+        network.PeerRefused += CompleteAddress;
+        await Task.Delay(network.Options.ReconnectDelayMax + s_connectTime, cancellationToken).ConfigureAwait(false);
+
+        // The first handshake of a new process can be slow.
+        for (TimeSpan waited = default; network.IsShakingHands && waited < network.Options.ConnectTimeout; waited += s_look)
+            await Task.Delay(s_look, cancellationToken).ConfigureAwait(false);
+        network.PeerRefused -= CompleteAddress;
+        EndPoint[] peers = [.. _callers.Values.Select(static hello => hello.AdvertisedEndPoint).OfType<EndPoint>()];
+        _found.SetResult(peers);
+        if (peers.Length == 0)
+            await core.Metadata.Formed.WaitAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    // A former peer refuses the new directory. If it advertises a wildcard, only that refusal tells where it has called from.
+    private void CompleteAddress(PeerRefusal refusal)
+    {
+        if (refusal.NodeId is { } id && _callers.TryGetValue(id, out HandshakeHello? hello))
+            _callers[id] = WildcardAddress.Replace(hello, refusal.Remote, isDialled: false);
+    }
+
+    private ConfigurationException SecondCluster(ClusterState own, HandshakeHello remote) => new(nameof(ShardForgeConfig.DataDirectory),
+        $"Node {core.NodeId} has formed a second cluster, {own.ClusterId}: node {remote.NodeId} knows it as a member of cluster "
+        + $"{remote.ClusterId}. It has stopped serving, and nothing was erased. To return to that cluster, move this node's data directory "
+        + "away and restart it. To keep the new cluster, stop the nodes of the old one and restart this node.");
+}
