@@ -268,7 +268,7 @@ internal sealed class NodeCore
     private async Task OpenDirectoriesAsync()
     {
         NodeLogOptions defaults = Config.DataDirectory is null ? NodeLogOptions.InMemory : new();
-        int segmentBytes = _environment.LogSegmentBytes ?? defaults.SegmentBytes;
+        int segmentBytes = IsClient ? NodeLogOptions.SegmentBytesMin : _environment.LogSegmentBytes ?? defaults.SegmentBytes;
         NodeLogOptions options = defaults with
         {
             SegmentBytes = segmentBytes,
