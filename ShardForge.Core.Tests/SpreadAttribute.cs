@@ -3,7 +3,7 @@ using NUnit.Framework.Internal;
 
 namespace ShardForge.Tests;
 
-/// <summary>Makes the nodes that a test or fixture opens spread new tables over all shards, so that it takes the distributed paths.</summary>
+/// <summary>Makes the nodes of a test or fixture spread new tables over all shards, so that it takes the distributed paths.</summary>
 /// <remarks><c>SHARDFORGE_SPREAD=1</c> does so for every test without the attribute.</remarks>
 [AttributeUsage(AttributeTargets.Class | AttributeTargets.Method)]
 public sealed class SpreadAttribute(bool isSpread = true) : PropertyAttribute(Name, isSpread ? 1 : 0)

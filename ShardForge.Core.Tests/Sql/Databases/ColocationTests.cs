@@ -1,8 +1,12 @@
 using System.Collections.Concurrent;
+using Npgsql;
 using ShardForge.Admin;
+using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Testing;
 using ShardForge.Tests.Cli;
 using ShardForge.Tests.Cluster;
@@ -50,6 +54,53 @@ public sealed class ColocationTests
         Assert.That(all[..^1].CountBy(static each => each.Shards.Single()).Select(static each => each.Value), Is.All.EqualTo(2));
         Assert.That(all[^1] is { IsColocated: false, Shards.Count: 4 }, Is.True);
         Assert.That(SystemTables.Slot.Value, Is.InRange(all[0].Home.First, all[0].Home.Last));
+    }
+
+    [Test]
+    public async Task Databases_from_before_feature_level_5_stay_spread_until_they_are_colocated()
+    {
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, InitialFeatureLevel = FeatureLevels.Locks });
+        await node.RunAsync("create table a (id serial); insert into a default values");
+        await node.RunAsync("create database earlier");
+        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Locks));
+        await node.Admin.FinishUpgradeAsync();
+        await node.RunAsync("create table b (id int)");
+        await node.RunAsync("create database later");
+        Assert.That((await node.Admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Null);
+        Assert.That((await node.HomeAsync("earlier")).IsColocated, Is.False);
+        Assert.That((await node.HomeAsync("later")).IsColocated, Is.True);
+
+        await node.RunAsync("alter database postgres colocation true");
+        Assert.That((await node.Admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Not.Null);
+        Assert.That(await node.RunAsync("insert into a default values; select id from a order by 1"), Is.EqualTo("1 2"));
+    }
+
+    [Test]
+    public async Task R122_A_number_that_is_drawn_without_the_lock_fails_the_move_of_its_sequence()
+    {
+        await using ShardForgeCluster node = await OpenAsync();
+        await node.RunAsync("create sequence s; select nextval('s')");
+        await using ShardForgeConnection mover = await node.OpenAsync("begin");
+        AlterSequence move = new(0, new ObjectName(0, null, "s"), IfExists: false, []) { MovesHome = true };
+        using (ScriptRun script = new(mover.Session, new PreparedText([new(move, "ALTER SEQUENCE s")], parameterNames: null), [], default))
+            await script.NextAsync();
+        await mover.LoseLocksAsync();
+        Assert.That(await node.RunAsync("select nextval('s')"), Is.EqualTo("2"));
+        Assert.That(await mover.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await node.RunAsync("select nextval('s')"), Is.EqualTo("3"));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task A_PostgreSQL_client_moves_a_database_with_the_extended_protocol()
+    {
+        await using ShardForgeTestCluster cluster = await TestSettings.StartHealthyClusterAsync(nodes: 1);
+        await cluster[0].RunAsync("create table t as select 1 as n");
+        await using NpgsqlDataSource clients = NpgsqlDataSource.Create(cluster.ConnectionStrings()[0]);
+        await using NpgsqlCommand move = clients.CreateCommand("alter database postgres colocation false; table t");
+        Assert.That(await move.ExecuteScalarAsync(), Is.EqualTo(1));
+        Assert.That((await cluster[0].Admin.GetTablesAsync())[0].Home, Is.Null);
     }
 
     [Test]
