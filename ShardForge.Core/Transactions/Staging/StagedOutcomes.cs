@@ -56,7 +56,8 @@ internal sealed class StagedOutcomes(TransactionContext context)
         {
             StagedTransaction outcome =
                 new() { Id = id, Phase = commit.IsZero ? StagedPhase.Ended : StagedPhase.Committed, Commit = commit };
-            await new StagingRound(context, outcome, start: null, context.StartBackground).RunAsync(SlotRange.All, []).ConfigureAwait(false);
+            await new StagingRound(context, outcome, start: null, context.StartBackground).RunAsync(SlotRange.All, [])
+                .ConfigureAwait(false);
             return true;
         }
         catch (Exception error) when (IsTransient(error))

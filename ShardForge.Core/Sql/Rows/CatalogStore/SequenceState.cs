@@ -32,7 +32,8 @@ internal readonly record struct SequenceState(long Last, bool IsCalled)
     public static byte[] KeyOf(long id) => NamespaceKey.Create(KeyNamespace.Tables, PrefixOf(id), SlotOf(id));
 
     /// <summary>Returns a key prefix that matches only this state's row.</summary>
-    public static byte[] PrefixOf(long id) => NamespaceKey.BytesOf(SystemTables.SequenceValues.Storage.KeyOf([SqlValue.From(id)])).ToArray();
+    public static byte[] PrefixOf(long id) =>
+        NamespaceKey.BytesOf(SystemTables.SequenceValues.Storage.KeyOf([SqlValue.From(id)])).ToArray();
 
     /// <summary>Decodes the state row. A sequence without a row returns <paramref name="start"/> next.</summary>
     public static SequenceState Read(long id, long start, byte[]? value)

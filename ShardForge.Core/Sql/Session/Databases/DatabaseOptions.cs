@@ -16,7 +16,8 @@ internal sealed class DatabaseOptions
     {
         foreach (OptionItem option in options)
         {
-            bool isKnown = option.Name is "owner" or "tablespace" or "is_template" or "allow_connections" or "connection_limit" or "colocation"
+            bool isKnown = option.Name is "owner" or "tablespace" or "is_template" or "allow_connections" or "connection_limit"
+                    or "colocation"
                 || (isNew ? option.Name is "template" or "encoding" or "strategy" or "locale" or "lc_collate" or "lc_ctype" or "icu_locale"
                     or "icu_rules" or "builtin_locale" or "locale_provider" or "collation_version" or "oid" : option.Name == "rename");
             if (!isKnown)
