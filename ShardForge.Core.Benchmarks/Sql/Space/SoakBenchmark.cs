@@ -29,7 +29,7 @@ internal sealed class SoakBenchmark(string[] args)
         using NodeProcesses nodes = await NodeProcesses.StartInAsync(folder: null, 3,
             Option("window", 0) is > 0 and int window ? [("HistoryWindow", $"{TimeSpan.FromSeconds(window)}")] : []);
         await using NpgsqlConnection idle = new(nodes.ConnectionString() + ";Timeout=0");
-        await idle.OpenAsync();
+        await OpenAsync(idle);
         await RunAsync(idle, $"""
             create table jobs (id uuid primary key default gen_random_uuid(), due timestamptz not null default now(), payload text);
             create index on jobs (due);
@@ -87,7 +87,7 @@ internal sealed class SoakBenchmark(string[] args)
     private async Task WorkAsync(NodeProcesses nodes, int client, CancellationToken stop)
     {
         await using NpgsqlConnection connection = new(nodes.ConnectionString(client) + ";Timeout=0;Max Auto Prepare=16");
-        await connection.OpenAsync(CancellationToken.None);
+        await OpenAsync(connection);
         using PeriodicTimer? pace = Option("rate", 0) is > 0 and int rate ? new(TimeSpan.FromSeconds(Option("clients", 6)) / rate) : null;
         Random random = new(client);
         while (!stop.IsCancellationRequested && (pace is null || await pace.WaitForNextTickAsync(CancellationToken.None)))
@@ -123,6 +123,22 @@ internal sealed class SoakBenchmark(string[] args)
                     with expired as (delete from events where id <= $1 - {Events})
                     insert into events (id, detail) select i, md5(i::text) from generate_series($1 - {EventsPerBatch - 1}, $1) i
                     """, [Interlocked.Add(ref _lastEvent, EventsPerBatch)]);
+        }
+    }
+
+    // On a busy machine, a listener may still refuse clients for a moment after its node is ready.
+    private static async Task OpenAsync(NpgsqlConnection connection)
+    {
+        for (int attempt = 1; connection.State != System.Data.ConnectionState.Open; attempt++)
+        {
+            try
+            {
+                await connection.OpenAsync();
+            }
+            catch (PostgresException error) when (error.SqlState == PostgresErrorCodes.CannotConnectNow && attempt < 60)
+            {
+                await Task.Delay(TimeSpan.FromSeconds(1));
+            }
         }
     }
 

@@ -79,11 +79,11 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
         }
     }
 
-    // The fast path for the usual row, whose ids and offsets take one byte each. Returns false for a wider format or a corrupt row.
+    // The fast path for the usual row, whose ids and offsets take one byte each. Returns false for any other, and for a pointer.
     private bool TryReadShort(ReadOnlySpan<byte> row, Span<SqlValue> target)
     {
         const int IdsAt = RowEncoding.HeaderBytes + 2;
-        if (row.Length < IdsAt || row[0] != RowEncoding.ShortFormat)
+        if (row.Length < IdsAt || RowEncoding.WidthOf(row[0]) != 1)
             return false;
         int count = row[IdsAt - 2], endsAt = IdsAt + count + row[IdsAt - 1], valuesAt = endsAt + count;
         if (valuesAt > row.Length)
@@ -106,6 +106,8 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
                 value = SqlValue.From(ReadInteger(row, start, end));
             else if (field.IsNumeric && (uint)(end - start - 1) <= sizeof(long) && row[start] <= OneByteVarintMax)
                 value = SqlValue.From(SqlNumeric.Create(ReadInteger(row, start + 1, end), row[start]));
+            else if (RowEncoding.IsPointer(row, count, index))
+                return false;
             else
                 value = ReadOther(row[start..end], field);
             value.CopyTo(ref target[field.Slot]);
@@ -157,7 +159,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
         RowReader reader = new(row);
         foreach (StoredField field in Stored)
         {
-            if (reader.FindPointer(field.Id) is not null)
+            if (!field.IsInteger && reader.FindPointer(field.Id) is not null)
                 return true;
         }
 

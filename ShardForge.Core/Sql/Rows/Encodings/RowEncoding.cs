@@ -25,9 +25,6 @@ internal static class RowEncoding
 {
     internal const int HeaderBytes = 5, KeyUpdatesId = 0;
 
-    /// <summary>The format of a row that has no pointers, and whose numbers take one byte.</summary>
-    internal const byte ShortFormat = Version;
-
     private const byte Version = 0x01, VersionWithPointers = 0x02;
     private const int StackColumnsMax = 128, KeptBytesMax = 64 * 1024;
 
@@ -82,6 +79,10 @@ internal static class RowEncoding
     /// <summary>Whether a stored row has a value that is stored apart.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool HasLargeValues(ReadOnlySpan<byte> row) => row.Length > 0 && (row[0] & 0x0F) == VersionWithPointers;
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static bool IsPointer(ReadOnlySpan<byte> row, int valueCount, int index) =>
+        HasLargeValues(row) && row[^(valueCount - index)] != 0;
 
     /// <summary>Returns the pointers in a stored row, including those of dropped columns.</summary>
     public static LargeValue[] LargeValuesOf(ReadOnlySpan<byte> row) => HasLargeValues(row) ? new RowReader(row).ListPointers() : [];
@@ -208,7 +209,7 @@ internal readonly ref struct RowReader
         return false;
     }
 
-    private bool IsPointer(int index) => RowEncoding.HasLargeValues(_row) && _row[_row.Length - _valueCount + index] != 0;
+    private bool IsPointer(int index) => RowEncoding.IsPointer(_row, _valueCount, index);
 
     private ReadOnlySpan<byte> BytesAt(int index)
     {
