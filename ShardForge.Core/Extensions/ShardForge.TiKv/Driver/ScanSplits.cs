@@ -11,13 +11,14 @@ namespace ShardForge.TiKv.Driver;
 /// reads it to the end, and continues in the next one. A region's id is a hash of its end key, so it cannot mean another end on another
 /// node or after a restart.
 /// </remarks>
-internal sealed class ScanSplits
+internal sealed class ScanSplits(TimeProvider? time = null)
 {
     private const int SplitsMax = 1_024;
 
     // A client divides its batches at region boundaries, so splits do not stay longer than they are needed.
-    private const long LifeMilliseconds = 10 * 60 * 1_000;
+    private static readonly TimeSpan s_life = TimeSpan.FromMinutes(10);
 
+    private readonly TimeProvider _time = time ?? TimeProvider.System;
     private readonly Lock _gate = new();
     private readonly Dictionary<ulong, (ByteString Key, long UsedAt)> _byId = [];
 
@@ -31,7 +32,7 @@ internal sealed class ScanSplits
         {
             foreach ((ulong id, (_, long usedAt)) in _byId)
             {
-                if (Environment.TickCount64 - usedAt > LifeMilliseconds)
+                if (_time.GetElapsedTime(usedAt) > s_life)
                     _byId.Remove(id);
             }
 
@@ -48,7 +49,7 @@ internal sealed class ScanSplits
         {
             if (!_byId.TryGetValue(regionId, out (ByteString Key, long UsedAt) split))
                 return null;
-            _byId[regionId] = (split.Key, Environment.TickCount64);
+            _byId[regionId] = (split.Key, _time.GetTimestamp());
             return split.Key;
         }
     }
@@ -62,7 +63,7 @@ internal sealed class ScanSplits
         {
             if (_byId.Count == SplitsMax)
                 _byId.Remove(_byId.MinBy(static split => split.Value.UsedAt).Key);
-            _byId[id] = (key, Environment.TickCount64);
+            _byId[id] = (key, _time.GetTimestamp());
         }
     }
 }
