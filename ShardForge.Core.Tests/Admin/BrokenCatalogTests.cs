@@ -40,6 +40,7 @@ public sealed class BrokenCatalogTests
             "alter table t drop constraint t_n_check", "drop table t"),
         Race(Function, "create table t (id int, n int default f(1))", "drop function f", "public.t n: default refers",
             "alter table t alter n drop default", "alter table t drop n", "drop table t"),
+        Race(Function + Table, "create index i on t (f(n))", "drop function f", "public.t i: index refers", "drop index i", "drop table t"),
         Race(Function, "create function g() returns int return f(1)", "drop function f", "public.g g: function refers", "drop function g"),
         Race(Function, "create domain d as int check (f(value) > 0)", "drop function f", "public.d d_check: constraint refers",
             "alter domain d drop constraint d_check", "drop domain d"),

@@ -52,7 +52,7 @@ internal sealed class NodeProcess : IAsyncDisposable
     /// <summary>Starts the process without waiting. All members of a cluster must be started before the first can become ready.</summary>
     public static NodeProcess Start(
         WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports,
-        AddOnEngine? engine = null, int? postgresPort = null, bool sharesDirectory = false)
+        AddOnEngine? engine = null, int? postgresPort = null, bool sharesDirectory = false, bool allowsPartitions = false)
     {
         ProcessStartInfo start = new(DotnetPath())
         {
@@ -67,6 +67,8 @@ internal sealed class NodeProcess : IAsyncDisposable
             start.Environment["NODEHOST_SHARE_DIRECTORY"] = "1";
         if (postgresPort is not null)
             start.Environment["NODEHOST_POSTGRES_PORT"] = $"{postgresPort}";
+        if (allowsPartitions)
+            start.Environment["NODEHOST_PARTITIONS"] = "1";
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));
         start.ArgumentList.Add(directory);
         start.ArgumentList.Add(nodeId);
@@ -79,6 +81,13 @@ internal sealed class NodeProcess : IAsyncDisposable
     public async Task WaitUntilReadyAsync() => await AnswerAsync("ready");
 
     public async Task StartWritersAsync(int writerCount, long first) => await CommandAsync($"write {writerCount} {first}");
+
+    /// <summary>Runs a command such as <c>partition 500</c> or <c>split 0</c> to its end.</summary>
+    public async Task RunAsync(string command)
+    {
+        await CommandAsync(command);
+        await AnswerAsync("done");
+    }
 
     public async Task StopWritersAsync()
     {

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using ShardForge.Testing;
 
 namespace ShardForge.Tests.Processes;
 
@@ -9,6 +10,8 @@ namespace ShardForge.Tests.Processes;
 /// write {writers} {first}     -> try {writer} {number} .  before, and  ack {writer} {number} .  after each acknowledged put, until stopped
 /// stop                        -> stopped .
 /// dump                        -> has {key} {number} .     for each key, read by scan and by get;  then  end {keys} .
+/// partition {milliseconds}    -> done .                   after the links to all peers have been silent for that time
+/// split {number}              -> done .                   after the shard at that position, modulo their count, has been split
 /// exit                        the process ends, the node closed
 /// </code>
 /// Writer w of node n puts the numbers first, first + 1, ... in turn under the keys <c>n/w/{number modulo 32}</c>, with a value that
@@ -21,6 +24,9 @@ internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : I
     private readonly Lock _outputGate = new();
     private readonly List<Task> _writers = [];
     private CancellationTokenSource _stop = new();
+
+    /// <summary>Holds up the links to the node's peers, or is null if the node uses plain sockets.</summary>
+    public ProcessPause? Links { get; init; }
 
     public async Task RunAsync(TextReader input)
     {
@@ -39,6 +45,17 @@ internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : I
                     break;
                 case "dump":
                     await DumpAsync();
+                    break;
+                case "partition":
+                    Links!.Begin();
+                    await Task.Delay(int.Parse(words[1], CultureInfo.InvariantCulture));
+                    Links.End();
+                    Say("done");
+                    break;
+                case "split":
+                    IReadOnlyList<ShardGroupStatus> shards = node.GetStatus().Shards;
+                    await node.SplitShardAsync(shards[int.Parse(words[1], CultureInfo.InvariantCulture) % shards.Count].ShardId);
+                    Say("done");
                     break;
                 case "exit":
                     return;

@@ -1,4 +1,8 @@
 using ShardForge;
+using ShardForge.Network;
+using ShardForge.Node;
+using ShardForge.Testing;
+using ShardForge.Testing.Network;
 using ShardForge.Tests.Processes;
 
 // One node in a process of its own, driven over standard input, for tests that kill it. See NodeSession for the lines.
@@ -26,8 +30,10 @@ try
         return await DescriptorSession.RunAsync(args);
 
     NodeArguments arguments = NodeArguments.Parse(args);
-    await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(arguments.ToConfig());
-    await using NodeSession session = new(node, Console.Out);
+    ProcessPause? links = Environment.GetEnvironmentVariable("NODEHOST_PARTITIONS") is null ? null : new();
+    NodeEnvironment environment = new() { Transport = links is null ? null : new PausableTransport(new TcpTransport(), links) };
+    await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(arguments.ToConfig(), environment, CancellationToken.None);
+    await using NodeSession session = new(node, Console.Out) { Links = links };
     await session.RunAsync(Console.In);
     return 0;
 }

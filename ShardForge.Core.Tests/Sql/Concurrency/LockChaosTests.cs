@@ -68,6 +68,7 @@ public sealed class LockChaosTests
         IEnumerable<WriteRecord> listeners = records.Select(static each => new WriteRecord($"sql-{each.NodeId}"));
         Dictionary<string, int> ports = KilledProcessTests.FindPorts([.. records, .. listeners], skipped: 16);
         NodeProcess[] processes = [.. Enumerable.Range(0, nodes).Select(Start)];
+        int splits = 0;
         try
         {
             await Task.WhenAll(processes.Select(static process => process.WaitUntilReadyAsync()));
@@ -76,13 +77,7 @@ public sealed class LockChaosTests
             for (int round = 0; round < s_rounds; round++)
             {
                 await workload.GoOnAsync();
-                int node = random.Next(nodes);
-                bool kills = round > 0 && random.Next(4) == 0;
-                TimeSpan length = ChooseLength(round == 0, random);
-                TestContext.Out.WriteLine($"{(kills ? "kill" : "stop")} {node} for {length.TotalSeconds} s");
-                await (kills ? processes[node].DisposeAsync().AsTask() : processes[node].SignalAsync("STOP"));
-                await Task.Delay(length);
-                await (kills ? (processes[node] = Start(node)).WaitUntilReadyAsync() : processes[node].SignalAsync("CONT"));
+                await StrikeProcessAsync(random.Next(nodes), round < 4 ? round : random.Next(6), ChooseLength(round == 0, random));
             }
 
             await workload.GoOnAsync();
@@ -96,7 +91,32 @@ public sealed class LockChaosTests
         }
 
         NodeProcess Start(int node) => NodeProcess.Start(records[node], Path.Combine(root, $"n{node}"), $"n{node}", shardCount: 4,
-            records.ToDictionary(static each => each.NodeId, each => ports[each.NodeId]), postgresPort: ports[$"sql-n{node}"]);
+            records.ToDictionary(static each => each.NodeId, each => ports[each.NodeId]), postgresPort: ports[$"sql-n{node}"],
+            allowsPartitions: true);
+
+        async Task StrikeProcessAsync(int node, int kind, TimeSpan length)
+        {
+            TestContext.Out.WriteLine($"fault {kind} of node {node} for {length.TotalSeconds} s");
+            switch (kind)
+            {
+                case 1 when splits++ < 8:
+                    await processes[node].RunAsync($"split {random.Next()}");
+                    break;
+                case 2:
+                    await processes[node].DisposeAsync();
+                    await Task.Delay(length);
+                    await (processes[node] = Start(node)).WaitUntilReadyAsync();
+                    break;
+                case 3 or 4:
+                    await processes[node].RunAsync($"partition {(int)length.TotalMilliseconds}");
+                    break;
+                default:
+                    await processes[node].SignalAsync("STOP");
+                    await Task.Delay(length);
+                    await processes[node].SignalAsync("CONT");
+                    break;
+            }
+        }
 
         async Task<DbConnection> OpenAsync(int node)
         {
