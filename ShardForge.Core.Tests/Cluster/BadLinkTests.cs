@@ -46,6 +46,24 @@ public sealed class BadLinkTests
     }
 
     [Test]
+    public async Task R118_A_statement_that_has_waited_out_its_time_for_a_shard_is_not_run_again()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
+            new() { ReplicationFactor = 1, ShardCount = 3, OperationTimeout = TimeSpan.FromSeconds(2) });
+        int lost = cluster.LeaderOf("k"), attempts = 0;
+        await cluster.KillAsync(lost);
+
+        Task reading = cluster[(lost + 1) % 3].RunInTransactionAsync(async (transaction, token) =>
+        {
+            attempts++;
+            await transaction.GetAsync("k", token);
+        }, ShardForge.Sql.Catalog.Sessions.SettingsView.OptionsFor(TimeSpan.Zero));
+
+        Assert.That(async () => await reading, Throws.InstanceOf<ShardUnavailableException>(), $"seed {cluster.Seed}");
+        Assert.That(attempts, Is.EqualTo(1));
+    }
+
+    [Test]
     public async Task A_write_on_a_deposed_leader_ends_when_its_node_reaches_only_a_follower()
     {
         await using ShardForgeTestCluster cluster =

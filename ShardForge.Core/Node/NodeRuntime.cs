@@ -52,9 +52,6 @@ internal sealed class NodeRuntime
 {
     private static readonly TimeSpan s_drainLimit = TimeSpan.FromSeconds(1);
 
-    /// <summary>The multiple of the operation timeout that the calls of a long-running (SQL) transaction get.</summary>
-    private const int LongCallTimes = 6;
-
     private readonly NodeCore _core;
     private readonly HostingSignal _signal = new();
     private readonly ReplicaSettings _settings;
@@ -325,8 +322,7 @@ internal sealed class NodeRuntime
             ThrowIfRejected = _core.ThrowIfRejected,
             Stopping = _core.Stopping,
             Gates = _gates,
-            StartCall = (limit, token) => StartCall(limit, _core.Live.OperationTimeout, token),
-            StartLongCall = (limit, token) => StartCall(limit, LongCallTimes * _core.Live.OperationTimeout, token),
+            StartCall = StartCall,
         };
         Router.Locks = Transactions.Resolver;
         Transactions.LockLease = new NodeLockLease(Transactions, Config.NodeId, metadata.ProposeAsync);
@@ -409,8 +405,9 @@ internal sealed class NodeRuntime
         };
     }
 
-    private Deadline StartCall(TimeSpan limit, TimeSpan longest, CancellationToken cancellationToken) =>
-        new(limit < longest ? limit : longest, Config.TimeProvider, cancellationToken, _core.Stopping);
+    private Deadline StartCall(TimeSpan limit, CancellationToken cancellationToken) =>
+        new(limit < _core.Live.OperationTimeout ? limit : _core.Live.OperationTimeout, Config.TimeProvider, cancellationToken,
+            _core.Stopping);
 
     private Task StartLoops(ClusterState record)
     {

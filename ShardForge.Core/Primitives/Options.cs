@@ -153,6 +153,9 @@ public sealed record TransactionOptions
     /// </summary>
     internal bool IsPatient { get; init; }
 
+    /// <summary>How long a request may wait if earlier attempts of its call have waited already (R118), and otherwise null.</summary>
+    internal TimeSpan? WaitLeft { get; init; }
+
     /// <summary>
     /// Whether a full disk fails the call immediately. The condition does not clear by itself, and SQL would otherwise retry for minutes.
     /// </summary>

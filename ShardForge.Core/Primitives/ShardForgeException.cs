@@ -13,6 +13,10 @@ public class ShardForgeException : Exception
 
     /// <summary>Whether the error is transient: nothing was written, and a retry may succeed.</summary>
     public bool IsTransient { get; }
+
+    /// <summary>How long the failed request has waited for a leader. The retries of its call get only the time that is left (R118).
+    /// </summary>
+    internal TimeSpan? Waited { get => field ?? (InnerException as ShardForgeException)?.Waited; init; }
 }
 
 /// <summary>

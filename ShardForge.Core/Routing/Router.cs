@@ -215,7 +215,7 @@ internal sealed partial class Router(RouterOptions options)
                 Abandon(unanswered, deadline);
             deadline.ThrowIfCallerCancelled(error);
             if (unanswered is not null)
-                throw RouterErrors.OutcomeUnknown(unanswered, route, target, call, deadline.WhyEnded, Locks);
+                throw RouterErrors.OutcomeUnknown(unanswered, route, target, call, deadline.WhyEnded, Locks, deadline.Limit);
             deadline.ThrowIfOwnerStopped();
             throw RouterErrors.Unavailable(this, _options.NodeId, call, deadline.Limit);
         }

@@ -10,7 +10,10 @@ internal static class RouterErrors
     public static ShardUnavailableException Unavailable(Router router, string nodeId, RoutedCall call, TimeSpan limit)
     {
         string tried = call.LastFailure is null ? "" : $" ({call.FailureCount} attempts; last: {call.LastFailure})";
-        return new($"No leader answered node {nodeId} within {limit.TotalSeconds:0.###} s{tried}.{router.Problems} Nothing was written.");
+        return new($"No leader answered node {nodeId} within {limit.TotalSeconds:0.###} s{tried}.{router.Problems} Nothing was written.")
+        {
+            Waited = limit,
+        };
     }
 
     /// <summary>Returns the exception for a negative response when no attempt is in doubt.</summary>
@@ -56,12 +59,13 @@ internal static class RouterErrors
         };
 
     public static OutcomeUnknownException OutcomeUnknown(WriteRequest request, ShardRoute? route, string target, RoutedCall call,
-        string why, ILockResolver? locks = null) =>
+        string why, ILockResolver? locks = null, TimeSpan? waited = null) =>
         new($"Write {request.Id} of {request.Writes.Length} key(s), the first {FirstKey(request)}, was sent to shard "
             + $"{route?.Shard.ToString() ?? "?"} on {target}: {why} "
             + $"({call.FailureCount} attempts; last: {call.LastFailure ?? "no answer"}). It may or may not have happened.")
         {
             Resolver = request.Step == WriteStep.Commit && locks is not null ? token => locks.FindOutcomeAsync(request, token) : null,
+            Waited = waited,
         };
 
     private static string FirstKey(WriteRequest request) =>

@@ -109,9 +109,6 @@ internal sealed class TransactionContext
     /// <summary>Starts the deadline of one call, with the given limit or the node's operation timeout, whichever is shorter.</summary>
     public required Func<TimeSpan, CancellationToken, Deadline> StartCall { get; init; }
 
-    /// <summary>Starts a longer deadline, for <see cref="TransactionOptions.IsPatient"/>. If null, the normal deadline is used.</summary>
-    public Func<TimeSpan, CancellationToken, Deadline>? StartLongCall { get; init; }
-
     /// <summary>The node's admission control.</summary>
     public required CallGates Gates { get; init; }
 
@@ -162,21 +159,20 @@ internal sealed class TransactionContext
     public Deadline StartDeadline(TransactionOptions options, long begun, CancellationToken cancellationToken)
     {
         TimeSpan left = TimeLeft(options, begun);
-        return left > TimeSpan.Zero ? StartCallOf(options.IsPatient, left, cancellationToken) : throw TimedOut(options, null);
+        TimeSpan limit = options.WaitLeft < left ? options.WaitLeft.Value : left;
+        return left > TimeSpan.Zero ? StartCallOf(options.IsPatient, limit, cancellationToken) : throw TimedOut(options, null);
     }
 
     /// <summary>Starts the deadline of one call. A patient call's longer deadline ends when the node is cut off (R116).</summary>
     public Deadline StartCallOf(bool isPatient, TimeSpan limit, CancellationToken cancellationToken)
     {
-        if (!isPatient || StartLongCall is null)
+        if (!isPatient || Router.Majority is not { } majority)
             return StartCall(limit, cancellationToken);
-        CancellationToken cutOff = Router.Majority?.CutOff ?? default;
-        if (!cutOff.IsCancellationRequested)
-            return StartLongCall(limit, cancellationToken).EndingWith(cutOff);
-
-        // The shard may still have a majority on this side. A statement may make several calls before it gives up.
-        TimeSpan brief = Router.Majority!.OperationTimeout / 4;
-        return StartCall(limit < brief ? limit : brief, cancellationToken);
+        CancellationToken cutOff = majority.CutOff;
+        bool isCutOff = cutOff.IsCancellationRequested;
+        TimeSpan patience = majority.Patience;
+        Deadline deadline = new(limit < patience ? limit : patience, TimeProvider, cancellationToken, Stopping);
+        return isCutOff ? deadline : deadline.EndingWith(cutOff);
     }
 
     public static TransactionTimeoutException TimedOut(TransactionOptions options, Exception? inner) =>

@@ -113,5 +113,8 @@ internal sealed class NodeLockLease(
 
     public ShardUnavailableException Unavailable(Deadline deadline, Exception error) => new(
         $"The metadata group, which knows the nodes that may hold locks, did not answer within {deadline.Limit.TotalSeconds:0.###} s."
-        + $"{context.Router.Problems} Nothing was written.", error);
+        + $"{context.Router.Problems} Nothing was written.", error)
+    {
+        Waited = deadline.Limit,
+    };
 }

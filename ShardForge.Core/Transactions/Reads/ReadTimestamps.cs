@@ -38,7 +38,10 @@ internal sealed class ReadTimestamps(TransactionContext context, BoundedStalenes
             throw new ShardUnavailableException(
                 $"No timestamp within {deadline.Limit.TotalSeconds:0.###} s: node {nodeId} reaches no leader of the metadata group."
                 + $"{context.Router.Problems} Nothing was written.",
-                error);
+                error)
+            {
+                Waited = deadline.Limit,
+            };
         }
     }
 

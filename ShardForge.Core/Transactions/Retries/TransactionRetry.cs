@@ -16,9 +16,6 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     // The most keys to queue for. Queueing for more would delay other calls longer than a conflict does.
     internal const int ContendedKeysMax = 256;
 
-    // For how many operation timeouts a call is retried while every attempt finds a shard unavailable.
-    private const int OutageTimeouts = 5;
-
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(32));
 
     // How long a retry waits for the failed attempt's locks to be removed, which would otherwise block it.
@@ -29,7 +26,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private IReadOnlyList<byte[]> _keysRead = [];
     private Timestamp? _age;
     private RetryAdmission? _admission;
-    private long? _unavailableSince;
+    private long _failedAt;
 
     /// <summary>Whether the first attempt begins with <see cref="StoreClient.BeginAtLastKnown"/>.</summary>
     public bool StartsAtLastKnown { get; init; }
@@ -96,17 +93,21 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private bool IsFinal(ShardForgeException error) =>
         (options.FailsOnFullDisk && error is OverloadedException { Reason: OverloadReason.DiskFull })
         || (options.IsPatient && error is OverloadedException { Reason: OverloadReason.Memory })
-        || (error is ShardUnavailableException && IsOutageLasting());
+        || WaitLeftAfter(error) < s_backoff.Longest;
 
-    // The failed attempt has already waited for a leader until its deadline (R116).
-    private bool IsOutageLasting() => context.Router.Majority is { } majority && (majority.CutOff.IsCancellationRequested
-        || (_unavailableSince is { } since && context.TimeProvider.GetElapsedTime(since) >= OutageTimeouts * majority.OperationTimeout));
+    // Attempts in a row that find a shard unavailable share one deadline, which runs from the start of the first one's wait (R118).
+    private TimeSpan? WaitLeftAfter(ShardForgeException error) =>
+        error is not ShardUnavailableException || context.Router.Majority is not { } majority ? null
+        : majority.CutOff.IsCancellationRequested ? TimeSpan.Zero
+        : options.WaitLeft is { } left ? left - context.TimeProvider.GetElapsedTime(_failedAt)
+        : majority.Patience - error.Waited.GetValueOrDefault();
 
     private async ValueTask PauseAsync(ShardForgeException error, ClientTransaction? failed, int attempt,
         CancellationToken cancellationToken)
     {
         context.Instruments.Retried();
-        _unavailableSince = error is ShardUnavailableException ? _unavailableSince ?? context.TimeProvider.GetTimestamp() : null;
+        options = options with { WaitLeft = WaitLeftAfter(error) };
+        _failedAt = context.TimeProvider.GetTimestamp();
 
         // Exponential backoff with jitter, so that conflicting transactions drift apart instead of colliding again.
         TimeSpan pause = s_backoff.After(attempt) * context.NextRandom();
