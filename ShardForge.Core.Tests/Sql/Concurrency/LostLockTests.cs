@@ -1,4 +1,5 @@
 using ShardForge.Sql;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
@@ -151,6 +152,17 @@ public sealed class LostLockTests
         await cluster.ResumeAsync(there);
         await locked;
         Assert.That(await next.GetStringAsync(guarded), Is.EqualTo(await cluster[there].GetStringAsync(guarded)));
+    }
+
+    [Test]
+    public void R104_The_locks_of_a_commit_that_is_being_settled_cause_no_deadlock([Values] bool isSettling)
+    {
+        SessionReport[] sessions = [.. Enumerable.Range(1, 2).Select(static id => new SessionReport(
+            id, Transaction: null, [], new WaitReport(WaitKind.Table, default, id, id, HasPassedCheck: false, MayEndEarly: false), []))];
+        WaitForGraph graph = new([new LockReport("n1", sessions, [new(1, 2), new(2, 1)]) { Settling = isSettling ? [2] : [] }], []);
+
+        Assert.That(graph.FindCycleToEnd(1) is null, Is.EqualTo(isSettling));
+        Assert.That(graph.BlockersOf(1), Is.EqualTo([2]));
     }
 
     [Category("Slow")]

@@ -242,6 +242,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     private async Task<LockReport> ReportAsync()
     {
         SessionReport?[] sessions = await Task.WhenAll(Local.Sessions.Select(ReportAsync)).ConfigureAwait(false);
+        int[] settling = [.. Local.Sessions.Where(static each => each.IsDetached).Select(static each => each.ProcessId)];
         List<WaitEdge> edges = Local.FindEdges();
         List<AdvisoryLockEntry> advisory = [];
         foreach ((object wanted, int waiter, int first) in Queues.ListParked())
@@ -256,6 +257,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         return new LockReport(_peers.NodeId, [.. sessions.OfType<SessionReport>()], [.. edges])
         {
             ParkedAdvisory = advisory.Count == 0 ? null : advisory,
+            Settling = settling,
         };
     }
 

@@ -33,9 +33,11 @@ internal sealed class WaitForGraph
         IEnumerable<WaitEdge> tables =
             reports.SelectMany(static report => report.Edges).Where(edge => Find(edge.Waiter)?.Wait is not null);
 
-        // A session waits for itself only while an earlier commit of its own is being settled (R104), which is no deadlock.
+        // The locks of a commit that is being settled (R104) bear their session's id, but go whatever that session waits for. So its waits
+        // close no cycle. A real deadlock is found by a later check.
+        HashSet<int> settling = [.. reports.SelectMany(static report => report.Settling ?? [])];
         _edges = tables.Concat(rows).Concat(Advisory.GroupBy(static entry => entry.Key).SelectMany(EdgesOf))
-            .Where(static edge => edge.Waiter != edge.Blocker).Distinct().ToLookup(static edge => edge.Waiter);
+            .Where(edge => edge.Waiter != edge.Blocker && !settling.Contains(edge.Waiter)).Distinct().ToLookup(static edge => edge.Waiter);
         _blockers = [.. _edges.SelectMany(static edges => edges).Select(static edge => edge.Blocker)];
     }
 
