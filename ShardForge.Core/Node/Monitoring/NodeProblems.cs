@@ -7,7 +7,7 @@ namespace ShardForge.Node.Monitoring;
 /// <remarks>Only <see cref="LoadCertificates"/> does I/O. Thread-safe.</remarks>
 internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHealth disk, ReplicaLag lag, SnapshotWatch snapshots)
 {
-    // A snapshot is reported once it keeps this many times the usual history, and at the latest when the sample alert fires.
+    // A session's snapshot is reported once it keeps this many times the usual history, and any snapshot when the sample alert fires.
     private const int LongSnapshotWindows = 6;
     private const double LongSnapshotSecondsMin = 30, LongSnapshotSecondsMax = 6 * 3_600;
 
@@ -48,12 +48,14 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node, idleScans, SnapshotWatch.Remedy));
         }
         else if (oldestAge is { } age && age.TotalSeconds
-            > Math.Clamp(LongSnapshotWindows * state.HistoryWindow.TotalSeconds, LongSnapshotSecondsMin, LongSnapshotSecondsMax))
+            > Math.Clamp(LongSnapshotWindows * state.HistoryWindow.TotalSeconds, LongSnapshotSecondsMin, LongSnapshotSecondsMax)
+            && snapshots.FindOldestOwner() is var session && (session is not null || age.TotalSeconds > LongSnapshotSecondsMax))
         {
+            string holder = session is null ? "A transaction or scan" : $"A snapshot of {session.Describe()}";
             string time = age.TotalHours >= 2 ? $"{(int)age.TotalHours} hours"
                 : age.TotalMinutes >= 2 ? $"{(int)age.TotalMinutes} minutes" : $"{(int)age.TotalSeconds} seconds";
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.HistoryHeld, node,
-                $"{snapshots.DescribeOldest()} on node {node} has been open for {time}, and every value since then is kept for it.",
+                $"{holder} on node {node} has been open for {time}, and every value since then is kept for it.",
                 "Let it finish, or find it with `shardforge sessions list` and terminate it."));
         }
 

@@ -23,9 +23,8 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
         return (review.OldestAge, Describe(review));
     }
 
-    /// <summary>Names whoever has the oldest snapshot, as the subject of a sentence.</summary>
-    public string DescribeOldest() =>
-        snapshots.Review().OldestOwner is { } owner ? $"A snapshot of {owner.Describe()}" : "A transaction or scan";
+    /// <summary>Returns the SQL session that has the oldest snapshot, or null if that belongs to none.</summary>
+    public ISnapshotOwner? FindOldestOwner() => snapshots.Review().OldestOwner;
 
     public async Task RunAsync(CancellationToken cancellationToken)
     {
