@@ -37,6 +37,20 @@ internal abstract class SystemRows
     /// </summary>
     public Func<ServerView, StatementRun, ValueTask>? Load { get; init; }
 
+    /// <summary>Whether this part of a relation has the same rows in every catalog, with their OID in the first column.</summary>
+    public bool IsBuiltIn { get; init; }
+
+    /// <summary>The rows of the relation's built-in part by their OID, or null if it has no such part.</summary>
+    public Dictionary<uint, object>? BuiltIn { get; private init; }
+
+    private SystemRows[] Parts { get; init; } = [];
+
+    /// <summary>Reads the rows that are not in <see cref="BuiltIn"/>.</summary>
+    public IEnumerable<object> ReadDefined(ServerView server) => ReadAll(Parts.Where(static part => !part.IsBuiltIn), server);
+
+    private static IEnumerable<PartRow> ReadAll(IEnumerable<SystemRows> parts, ServerView server) =>
+        parts.SelectMany(part => part.Read(server), static (part, row) => new PartRow(part, row));
+
     public abstract IEnumerable<object> Read(ServerView server);
 
     public SqlValue Get(object row, int column, EvaluationContext context) => _cells[column](row, context);
@@ -56,8 +70,11 @@ internal abstract class SystemRows
         }
 
         return parts is [var only] ? only
-            : new SystemRows<PartRow>(server => parts.SelectMany(part => part.Read(server), static (part, row) => new PartRow(part, row)))
+            : new SystemRows<PartRow>(server => ReadAll(parts, server))
             {
+                Parts = parts,
+                BuiltIn = Array.Find(parts, static part => part.IsBuiltIn) is not { } same ? null : ReadAll([same], server: null!)
+                    .ToDictionary(each => (uint)same.Get(each.Row, 0, EvaluationContext.Default).Integer, static each => (object)each),
                 IsCached = parts.All(static part => part.IsCached),
                 _cells = [.. Enumerable.Range(0, relation.Columns.Count).Select(PartRow.CellAt)],
             };

@@ -27,6 +27,11 @@ internal sealed class SystemTable(SystemRelation relation)
         ServerView server = context.Server!;
         if (value.IsNull)
             return [];
+
+        // Drivers look up hundreds of built-in types and functions in each database that they connect to.
+        Dictionary<uint, object>? builtIn = column == 0 ? _source.BuiltIn : null;
+        if (builtIn is not null && value.Integer == (uint)value.Integer && builtIn.TryGetValue((uint)value.Integer, out object? found))
+            return [found];
         if (_lookups.TryGetValue(column, out ILookup<SqlValue, object>? lookup))
             return lookup[value];
         ValueComparer comparer = new(TypeOf(column));
@@ -34,10 +39,12 @@ internal sealed class SystemTable(SystemRelation relation)
             && Interlocked.Increment(ref _singleLookupCount)
                 < SingleLookupsMin + (server.Catalog.Contents.Rows.Count / CatalogRowsPerLookup))
         {
-            return _source.Read(server.LimitTo(objects)).Where(row => comparer.Equals(Get(row, column, context), value));
+            return (builtIn is null ? _source.Read(server.LimitTo(objects)) : _source.ReadDefined(server.LimitTo(objects)))
+                .Where(row => comparer.Equals(Get(row, column, context), value));
         }
 
-        return _lookups.GetOrAdd(column, GetRows(server).ToLookup(row => Get(row, column, context), comparer))[value];
+        IEnumerable<object> rows = builtIn is null ? GetRows(server) : _source.ReadDefined(server);
+        return _lookups.GetOrAdd(column, rows.ToLookup(row => Get(row, column, context), comparer))[value];
     }
 
     /// <summary>Finds the rows with any of the values.</summary>

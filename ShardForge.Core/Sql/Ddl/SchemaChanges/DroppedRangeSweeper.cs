@@ -27,7 +27,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     public const string TaskName = "dropped table cleanup";
 
     private const int TableId = 22, ErasuresId = 2;
-    private const int NotesAtOnce = 256, KeysAtOnce = 4_000;
+    private const int NotesAtOnce = 256, NotesPerCommit = 64, KeysAtOnce = 4_000;
 
     // The size from which a range is erased instead of deleted, and the same while a disk is full.
     private const long LargeBytes = 16 * 1024 * 1024, LargeBytesOnFullDisk = 64 * 1024;
@@ -86,27 +86,48 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             await ReadAsync(TableIndex.PrimaryId, nowMilliseconds, cancellationToken).ConfigureAwait(false);
         if (notes.Count == 0)
             return;
+        foreach (KeyValuePair<byte[], byte[]>[] some in notes.Chunk(_client.Context.IsAnyDiskFull() ? 1 : NotesPerCommit))
+            await SweepAsync(some, nowMilliseconds, cancellationToken).ConfigureAwait(false);
+        Wake();
+    }
+
+    // A dropped database leaves many small ranges, which share their deletes and one commit.
+    private async Task SweepAsync(KeyValuePair<byte[], byte[]>[] notes, long nowMilliseconds, CancellationToken cancellationToken)
+    {
+        SortedSet<byte[]> keys = new(ByteOrder.Instance);
+        List<StoredEntry> writes = [];
         foreach ((byte[] note, byte[] prefix) in notes)
         {
-            bool isFirst = note.AsSpan().SequenceEqual(NoteOf(prefix));
-            byte[]? erasure = await TryDeleteAsync(prefix, cancellationToken).ConfigureAwait(false) ? null
-                : KeyOf(ErasuresId, (long)(await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Value, prefix);
-            if (!isFirst && TableEpoch.PrefixOfEpochs(prefix) is { } epochs)
-                await TryDeleteAsync(epochs, cancellationToken).ConfigureAwait(false);
-            await _client.RunSystemTransactionAsync(
-                (transaction, _) =>
-                {
-                    transaction.Put(note, null);
-                    if (isFirst)
-                        transaction.Put(NoteOf(prefix, nowMilliseconds + (long)s_secondSweepAfter.TotalMilliseconds), prefix);
-                    if (erasure is not null)
-                        transaction.Put(erasure, prefix);
-                    return Task.FromResult(true);
-                },
-                SystemTransactions.ForDrops, cancellationToken).ConfigureAwait(false);
+            writes.Add(new(note, null));
+            if (!await TryDeleteAsync(prefix, keys, cancellationToken).ConfigureAwait(false))
+            {
+                Timestamp now = await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+                writes.Add(new(KeyOf(ErasuresId, (long)now.Value, prefix), prefix));
+            }
+
+            if (note.AsSpan().SequenceEqual(NoteOf(prefix)))
+                writes.Add(new(NoteOf(prefix, nowMilliseconds + (long)s_secondSweepAfter.TotalMilliseconds), prefix));
+            else if (TableEpoch.PrefixOfEpochs(prefix) is { } epochs)
+                await TryDeleteAsync(epochs, keys, cancellationToken).ConfigureAwait(false);
         }
 
-        Wake();
+        await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
+        await _client.RunSystemTransactionAsync(
+            (transaction, _) =>
+            {
+                writes.ForEach(write => transaction.PutOwned(write.Key, write.Value));
+                return Task.FromResult(true);
+            },
+            SystemTransactions.ForDrops, cancellationToken).ConfigureAwait(false);
+    }
+
+    private Task FlushAsync(SortedSet<byte[]> keys, CancellationToken cancellationToken)
+    {
+        EntryBuffer entries = new();
+        foreach (byte[] key in keys)
+            entries.Add(key, []);
+        keys.Clear();
+        return BulkEntries.WriteAsync(_client.Context, entries, deletes: true, cancellationToken);
     }
 
     /// <summary>Erases the large ranges that nobody can read any more, if this node leads the metadata group.</summary>
@@ -140,25 +161,28 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         return _client.ScanAsync(range, new ScanOptions { Limit = NotesAtOnce }, cancellationToken).ToListAsync(cancellationToken);
     }
 
+    /// <summary>Deletes the keys of a range. The last ones stay in <paramref name="keys"/>, which the caller flushes.</summary>
     /// <returns>False if the range has turned out to be large, so that the rest of it is to be erased.</returns>
-    private async Task<bool> TryDeleteAsync(byte[] prefix, CancellationToken cancellationToken)
+    private async Task<bool> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, CancellationToken cancellationToken)
     {
         TransactionContext context = _client.Context;
-        EntryBuffer keys = new();
         long bytes = 0, bytesMax = FindBytesMax();
         await foreach ((byte[] key, byte[] value) in _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
             .ConfigureAwait(false))
         {
             if ((bytes += key.Length + value.Length) > bytesMax)
+            {
+                keys.RemoveWhere(each => NamespaceKey.BytesOf(each).StartsWith(prefix));
                 return false;
-            keys.Add(key, []);
+            }
+
+            keys.Add(key);
             if (keys.Count < KeysAtOnce)
                 continue;
-            await BulkEntries.WriteAsync(context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
-            (keys, bytesMax) = (new EntryBuffer(), FindBytesMax());
+            await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
+            bytesMax = FindBytesMax();
         }
 
-        await BulkEntries.WriteAsync(context, keys, deletes: true, cancellationToken).ConfigureAwait(false);
         return true;
 
         long FindBytesMax() =>

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Joins;
@@ -83,7 +84,8 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
     public override AccessPath Plan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, RowGoal goal)
     {
         double rows = Math.Max(RowsAssumed * new Selectivity(plan, [this]).Of(conditions), 1);
-        AccessPath best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows, RowsAssumed);
+        AccessPath best = new(new SystemScanNode(relation, names, keyColumn: -1, key: null, conditions), rows,
+            RowsAssumed + (relation.Rows.BuiltIn?.Count ?? 0));
         foreach (BoundExpression condition in conditions)
         {
             (int column, BoundExpression value) = condition switch
@@ -101,6 +103,7 @@ internal sealed class SystemRelationItem(SystemRelation relation, ScopeTable nam
 
             // Rows that are not cached are rebuilt for each lookup. Other lookups build them once, unless the column is a key.
             double cost = !relation.Rows.IsCached ? RowsAssumed - (1 / RowsPerValue(column))
+                : column == 0 && relation.Rows.BuiltIn is not null ? CostModel.HashProbe
                 : RowsPerValue(column) + (SystemKeys.Has(relation, column) ? 0 : UnkeyedLookupCost);
             if (cost < best.Cost)
                 best = new AccessPath(new SystemScanNode(relation, names, column, value, others), rows, cost);

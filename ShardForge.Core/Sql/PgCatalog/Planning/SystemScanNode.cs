@@ -18,7 +18,12 @@ namespace ShardForge.Sql.PgCatalog.Planning;
 internal sealed class SystemScanNode(
     SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
 {
+    private bool? _usesSizes, _usesStatistics;
+
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
+
+    private (int Column, int Slot)[] Used =>
+        field ??= [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(static each => each.UsedSlot >= 0)];
 
     private string Method => key is null ? "Seq Scan" : "Index Scan";
 
@@ -34,32 +39,32 @@ internal sealed class SystemScanNode(
             await load(server, source).ConfigureAwait(false);
 
         // These columns are expensive, so their data is loaded only for a query that uses them.
-        if (Uses("n_live_tup", "n_dead_tup"))
+        if (_usesSizes ??= Uses("n_live_tup", "n_dead_tup"))
             await ActivityRelations.LoadSizesAsync(server, source).ConfigureAwait(false);
         SystemTable table = server.GetTable(relation);
         IReadOnlyList<object> entries = key?.Evaluate(seed, run) is not { } value ? table.GetRows(server)
             : key.Type.IsArray && !value.IsNull ? [.. table.FindAny(keyColumn, value.Array.Elements, source.Context)]
             : [.. table.Find(keyColumn, value, source.Context)];
-        if (Uses("reltuples", "relpages", "last_analyze"))
+        if (_usesStatistics ??= Uses("reltuples", "relpages", "last_analyze"))
         {
             IEnumerable<Table> tables = entries.Select(static each => (each as RelationEntry)?.Table).OfType<Table>();
             await StatisticsRelations.LoadAsync(server, source, tables).ConfigureAwait(false);
         }
 
-        (int Column, int Slot)[] used = [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(
-            static each => each.UsedSlot >= 0)];
+        SqlValue[]? row = null;
         List<SqlValue[]> rows = [];
         foreach (object entry in entries)
         {
             if (relation.Schema == SystemRelation.InformationSchema
                 && !PrivilegeRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
                 continue;
-            SqlValue[] row = Copy(seed);
-            foreach ((int column, int slot) in used)
+            row ??= Copy(seed);
+            foreach ((int column, int slot) in Used)
                 row[slot] = column < relation.Columns.Count ? table.Get(entry, column, source.Context) : Cell.Number(relation.Oid);
             if (!FilterNode.Holds(filter, row, run))
                 continue;
             rows.Add(row);
+            row = null;
             if (rows.Count < BatchRowsMax)
                 continue;
             run.Cancellation.ThrowIfCancellationRequested();

@@ -39,6 +39,7 @@ internal static class TypeRelations
     {
         ["pg_type"] = new SystemRows<SqlType>(static _ => SqlTypes.WithArrays.Union([SqlTypes.Unknown]))
         {
+            IsBuiltIn = true,
             IsCached = true,
             ["oid"] = static type => Number(type.Oid),
             ["typname"] = static type => Text(type.Name),
@@ -69,6 +70,7 @@ internal static class TypeRelations
         },
         ["pg_proc"] = new SystemRows<BuiltInFunction>(static _ => BuiltInFunction.All)
         {
+            IsBuiltIn = true,
             IsCached = true,
             ["oid"] = static function => Number(function.Oid),
             ["proname"] = static function => Text(function.Name),
