@@ -51,11 +51,22 @@ internal sealed class PoolGrowthTests
         int told = 0;
         for (int look = 0; look <= 2 * PoolGrowth.StuckLooksMin + 5; look++)
         {
-            growth.Sample(isStuck: look != PoolGrowth.StuckLooksMin + 2, threads: 2);
+            growth.Sample(isStuck: look != PoolGrowth.StuckLooksMin + 2, threads: 50);
             told += growth.IsWorthTelling ? 1 : 0;
         }
 
         Assert.That(told, Is.EqualTo(2));
+    }
+
+    [Test]
+    public void A_stall_of_a_few_threads_blames_no_caller()
+    {
+        PoolGrowth growth = new(usualThreads: 2);
+        for (int look = 0; look < 100; look++)
+        {
+            growth.Sample(isStuck: true, threads: 4);
+            Assert.That(growth.IsWorthTelling, Is.False);
+        }
     }
 
     [Test]

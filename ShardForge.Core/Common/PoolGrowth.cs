@@ -44,12 +44,17 @@ internal sealed class PoolGrowth(int usualThreads)
 
     private readonly int _usualThreads = usualThreads;
     private int _calmLooks, _stuckLooks, _blockedLooks;
+    private bool _showsBlocking;
 
     /// <summary>The minimum that the pool should have now.</summary>
     public int MinimumThreads { get; private set; } = usualThreads;
 
-    /// <summary>Whether the last sample was the first to add threads for blocking callers, which deserves a warning.</summary>
-    public bool IsWorthTelling => _blockedLooks == StuckLooksMin;
+    /// <summary>Whether the last sample was the first of a stall to show that callers block, which deserves a warning.</summary>
+    /// <remarks>
+    /// A few stuck threads prove nothing: on a busy machine, they wait for the CPU, the JIT or a file, and the process looks idle. Only
+    /// callers that block also use up the dozens of threads that are then added.
+    /// </remarks>
+    public bool IsWorthTelling { get; private set; }
 
     /// <summary>Processes one sample of the pool.</summary>
     /// <param name="isStuck">True if work has waited for a thread since the last sample and none has completed.</param>
@@ -61,6 +66,8 @@ internal sealed class PoolGrowth(int usualThreads)
         int before = MinimumThreads;
         _stuckLooks = isStuck ? _stuckLooks + 1 : 0;
         _blockedLooks = isStuck && !computes ? _blockedLooks + 1 : 0;
+        bool showsBlocking = _blockedLooks >= StuckLooksMin && threads > _usualThreads + ComputingThreadsMax;
+        (IsWorthTelling, _showsBlocking) = (showsBlocking && !_showsBlocking, showsBlocking);
         if (isStuck)
         {
             _calmLooks = 0;

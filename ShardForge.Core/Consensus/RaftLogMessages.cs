@@ -6,7 +6,7 @@ namespace ShardForge.Consensus;
 /// <summary>The consensus layer's log messages, with event ids 3000 to 3099.</summary>
 internal static partial class RaftLogMessages
 {
-    [LoggerMessage(3000, LogLevel.Information, "Shard {Shard}, replica {Replica}: {Role} in term {Term}, leader {Leader}")]
+    [LoggerMessage(3000, LogLevel.Debug, "Shard {Shard}, replica {Replica}: {Role} in term {Term}, leader {Leader}")]
     public static partial void StatusChanged(ILogger logger, ShardId shard, ReplicaId replica, RaftRole role, Term term, ReplicaId? leader);
 
     [LoggerMessage(3001, LogLevel.Error, "Shard {Shard}, replica {Replica}: stopped by an error; it is unavailable until it is reopened")]

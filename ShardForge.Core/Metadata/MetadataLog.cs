@@ -15,7 +15,7 @@ internal static partial class MetadataLog
     [LoggerMessage(6002, LogLevel.Error, "{Node}: cannot become a member: {Reason}")]
     public static partial void Refused(ILogger logger, string node, string reason);
 
-    [LoggerMessage(6003, LogLevel.Information, "{Node}: cluster state is now version {Version}, feature level {FeatureLevel}")]
+    [LoggerMessage(6003, LogLevel.Debug, "{Node}: cluster state is now version {Version}, feature level {FeatureLevel}")]
     public static partial void StateChanged(ILogger logger, string node, ulong version, int featureLevel);
 
     [LoggerMessage(6004, LogLevel.Warning, "{Node}: registration refused: {Outcome}")]
@@ -44,7 +44,7 @@ internal static partial class MetadataLog
     [LoggerMessage(6011, LogLevel.Information, "{Node}: placement: {Step} ({Outcome})")]
     public static partial void Placed(ILogger logger, string node, string step, MetadataOutcome outcome);
 
-    [LoggerMessage(6012, LogLevel.Information, "{Node}: leadership of shard {Shard} was transferred to its preferred replica {Replica}")]
+    [LoggerMessage(6012, LogLevel.Debug, "{Node}: leadership of shard {Shard} was transferred to its preferred replica {Replica}")]
     public static partial void HandedOver(ILogger logger, string node, ShardId shard, ReplicaId replica);
 
     [LoggerMessage(6013, LogLevel.Information,

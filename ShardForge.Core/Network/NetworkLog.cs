@@ -5,7 +5,7 @@ namespace ShardForge.Network;
 /// <summary>The log messages of the peer network, which report state changes and never single requests. Event ids 2000 to 2099.</summary>
 internal static partial class NetworkLog
 {
-    [LoggerMessage(2000, LogLevel.Information, "{Node}: listening for peers on {EndPoint}")]
+    [LoggerMessage(2000, LogLevel.Debug, "{Node}: listening for peers on {EndPoint}")]
     public static partial void Listening(ILogger logger, string node, string endPoint);
 
     [LoggerMessage(
@@ -20,7 +20,7 @@ internal static partial class NetworkLog
     [LoggerMessage(2003, LogLevel.Information, "{Node}: link to {Peer} was lost: {Reason}")]
     public static partial void LinkLost(ILogger logger, string node, string peer, string reason);
 
-    [LoggerMessage(2004, LogLevel.Information, "{Node}: {Peer} at {EndPoint} is unreachable, retrying: {Reason}")]
+    [LoggerMessage(2004, LogLevel.Debug, "{Node}: {Peer} at {EndPoint} is unreachable, retrying: {Reason}")]
     public static partial void LinkDown(ILogger logger, string node, string peer, string endPoint, string reason);
 
     [LoggerMessage(2005, LogLevel.Warning, "{Node}: connection with {Peer} at {EndPoint} refused ({Code}, by {By}): {Reason}")]

@@ -32,7 +32,7 @@ internal static partial class NodeEvents
         Message = "Node {Node}: could not shut down {What} cleanly")]
     public static partial void LogStepFailed(this ILogger logger, string node, string what, Exception error);
 
-    [LoggerMessage(EventId = 1007, Level = LogLevel.Information,
+    [LoggerMessage(EventId = 1007, Level = LogLevel.Debug,
         Message = "Node {Node}: the leadership of shard {Shard} was not transferred")]
     public static partial void LogNotHandedOver(this ILogger logger, string node, ShardId shard, Exception? error);
 
@@ -87,6 +87,10 @@ internal static partial class NodeEvents
     [LoggerMessage(EventId = 1022, Level = LogLevel.Warning,
         Message = "Node {Node} waits for others: {Problems}")]
     public static partial void LogWaits(this ILogger logger, string node, string problems);
+
+    [LoggerMessage(EventId = 1029, Level = LogLevel.Information,
+        Message = "Node {Node} is starting, and waits for others: {Problems}")]
+    public static partial void LogWaitsAtStart(this ILogger logger, string node, string problems);
 
     [LoggerMessage(EventId = 1023, Level = LogLevel.Warning,
         Message = "Node {Node}: transferred {Count} leaderships, because of a full or failing disk, a corrupt replica or a drain")]

@@ -19,6 +19,9 @@ internal sealed class StatusReport(
 {
     private const int ProblemsDescribedMax = 4;
     private static readonly TimeSpan s_describedFor = TimeSpan.FromMilliseconds(250), s_describedPerShard = TimeSpan.FromMilliseconds(2);
+    // The copies of a deployment may start a minute apart, which deserves no warning.
+    private const int StartLooksMax = 12;
+
     private static readonly TimeSpan s_firstLook = TimeSpan.FromSeconds(2), s_nextLook = TimeSpan.FromSeconds(5),
         s_saidAgain = TimeSpan.FromMinutes(5);
 
@@ -54,6 +57,7 @@ internal sealed class StatusReport(
         long saidAt = 0;
         try
         {
+            bool isStarting = true;
             for (TimeSpan pause = s_firstLook; ; pause = s_nextLook)
             {
                 await Task.Delay(pause, core.Stopping).ConfigureAwait(false);
@@ -62,7 +66,12 @@ internal sealed class StatusReport(
                     shard => router.GetLeader(shard.Shard) is not null || clusterProblems.Links.IsRelayed(shard.Shard, out _)))
                 {
                     looks = 0;
-                    saidAt = 0;
+                    (saidAt, isStarting) = (0, false);
+                }
+                else if (isStarting && looks < StartLooksMax)
+                {
+                    if (++looks == 2 && DescribeProblems() is var problems)
+                        core.Logger.LogWaitsAtStart(core.NodeId, problems);
                 }
                 else if (++looks >= 2 && (saidAt == 0 || Stopwatch.GetElapsedTime(saidAt) > s_saidAgain))
                 {

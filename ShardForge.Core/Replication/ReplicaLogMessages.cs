@@ -5,11 +5,11 @@ namespace ShardForge.Replication;
 /// <summary>A replica's log messages. They report state changes, never single requests.</summary>
 internal static partial class ReplicaLogMessages
 {
-    [LoggerMessage(EventId = 5001, Level = LogLevel.Information,
+    [LoggerMessage(EventId = 5001, Level = LogLevel.Debug,
         Message = "Shard {Shard} on {Node}: serves in term {Term}, from timestamp {Timestamp}")]
     public static partial void Serving(ILogger logger, ShardId shard, string node, Term term, Timestamp timestamp);
 
-    [LoggerMessage(EventId = 5002, Level = LogLevel.Information,
+    [LoggerMessage(EventId = 5002, Level = LogLevel.Debug,
         Message = "Shard {Shard} on {Node}: lost leadership of term {Term} to {Leader} in term {NewTerm}")]
     public static partial void Lost(ILogger logger, ShardId shard, string node, Term term, ReplicaId? leader, Term newTerm);
 

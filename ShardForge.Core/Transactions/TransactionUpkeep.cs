@@ -75,7 +75,10 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
             {
                 if (cancellationToken.IsCancellationRequested)
                     return;
-                LogRoundFailed(logger, error);
+
+                // An election, as in any deployment, fails a round too. The node's health reports a task that keeps failing.
+                if (error is not (ShardUnavailableException or OperationCanceledException))
+                    LogRoundFailed(logger, error);
                 context.Tasks.NoteFailure(name, error);
             }
         }

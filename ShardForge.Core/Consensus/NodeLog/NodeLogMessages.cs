@@ -6,7 +6,7 @@ namespace ShardForge.Consensus.NodeLog;
 internal static partial class NodeLogMessages
 {
     [LoggerMessage(
-        3100, LogLevel.Information,
+        3100, LogLevel.Debug,
         "Node log in {Directory}: recovered {Replicas} replicas from {Segments} segments; the log continues at offset {Offset} of segment "
         + "{Segment}")]
     public static partial void Recovered(ILogger logger, string directory, int replicas, int segments, long offset, long segment);

@@ -6,7 +6,7 @@ namespace ShardForge.Storage.Lsm;
 internal static partial class LsmLog
 {
     [LoggerMessage(
-        4000, LogLevel.Information, "{Engine}: opened with {Tables} tables of {Bytes} bytes, {Replayed} operations replayed from logs")]
+        4000, LogLevel.Debug, "{Engine}: opened with {Tables} tables of {Bytes} bytes, {Replayed} operations replayed from logs")]
     public static partial void Opened(ILogger logger, string engine, int tables, long bytes, long replayed);
 
     [LoggerMessage(
