@@ -195,6 +195,17 @@ public sealed class ConfigurationTests
     }
 
     [Test]
+    public void A_test_host_can_change_settings_as_arguments_and_after_the_registration()
+    {
+        HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
+        builder.Configuration.AddCommandLine(["--ShardForge=", "--ShardForge:NodeId=early", "--ShardForge:ShardCount=1"]);
+        builder.Services.AddShardForge(builder.Configuration);
+        builder.Configuration.AddInMemoryCollection([new("ShardForge:NodeId", "late")]);
+        using IHost host = builder.Build();
+        Assert.That(host.Services.GetRequiredService<ShardForgeCluster>().NodeId, Is.EqualTo("late"));
+    }
+
+    [Test]
     public void The_configuration_reader_knows_every_setting()
     {
         Check<ShardForgeConfig>(SettingsReader.Node);

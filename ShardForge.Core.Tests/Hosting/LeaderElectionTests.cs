@@ -7,6 +7,7 @@ using Npgsql;
 using ShardForge.Hosting;
 using ShardForge.Sql;
 using ShardForge.Testing;
+using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Hosting;
@@ -137,6 +138,32 @@ public sealed class LeaderElectionTests
         Assert.That((await started.Reader.ReadAsync(limit.Token)).Number, Is.EqualTo(3 - job.Number - killed.Number));
         await Task.WhenAll(hosts.Select(host => host.StopAsync(limit.Token)));
         Array.ForEach(hosts, static host => host.Dispose());
+    }
+
+    [Test, Category("Slow")]
+    public async Task A_client_node_leads_enlists_and_watches_before_and_after_it_takes_over_a_directory()
+    {
+        using CancellationTokenSource limit = new(2 * SqlCalls.Limit);
+        using TempFolder folder = new();
+        ShardForgeConfig config = new() { DataDirectory = folder, ShareDirectory = true, Enlist = true, ShardCount = 2 };
+        await using ShardForgeCluster owner = await ShardForgeCluster.OpenAsync(config), node = await ShardForgeCluster.OpenAsync(config);
+        await node.RunAsync("create table t (n int)");
+        Task<int> watched = node.Sql.WatchTableAsync("t", await node.GetFeedPositionAsync()).SelectMany(static set => set.Changes)
+            .Take(12).CountAsync(limit.Token).AsTask();
+        await LeadAsync();
+        await owner.DisposeAsync();
+        await SqlCalls.UntilAsync(() => Task.FromResult(!node.IsClientNode), "the takeover");
+        await LeadAsync();
+        Assert.That($"{await watched}", Is.EqualTo(await node.RunAsync("select count(*) from t")));
+
+        Task LeadAsync() => node.RunAsLeaderAsync("job", async token =>
+        {
+            Assert.That(await CountWritesAsync(node, Task.CompletedTask), Is.EqualTo(s_writes.Length));
+            using TransactionScope scope = new(TransactionScopeAsyncFlowOption.Enabled);
+            await node.PutAsync("key", "", token);
+            await WithNpgsqlAsync(node, InsertAsync);
+            scope.Complete();
+        }, limit.Token);
     }
 
     /// <summary>Tries every way to write, and counts those that were not fenced.</summary>

@@ -86,7 +86,8 @@ public sealed class TableFeedTests
         Assert.That(() => old.Get<int>("n"), Throws.TypeOf<InvalidCastException>());
         Assert.That(() => old["none"], Throws.TypeOf<KeyNotFoundException>());
         foreach (string name in (string[])["Orders", "pg_class", "a.b.c.d", "\""])
-            Assert.That(await cluster[0].Sql.WatchTableAsync(name, default).FirstAsync().AsTask().StateAsync(), Is.EqualTo("42P01"));
+            Assert.That(await cluster[0].Sql.WatchTableAsync(name, limit.Token).AnyAsync().AsTask().StateAsync(), Is.EqualTo("42P01"));
+        Assert.That((await shop.WatchTableAsync("Orders", limit.Token).FirstAsync()).IsReset);
     }
 
     [Test, Category("Slow")]

@@ -93,7 +93,7 @@ internal static partial class NodeEvents
     public static partial void LogWaitsAtStart(this ILogger logger, string node, string problems);
 
     [LoggerMessage(EventId = 1023, Level = LogLevel.Warning,
-        Message = "Node {Node}: transferred {Count} leaderships, because of a full or failing disk, a corrupt replica or a drain")]
+        Message = "Node {Node}: transferred {Count} leaderships, because of bad links, a full or failing disk, corruption or a drain")]
     public static partial void LogEvacuated(this ILogger logger, string node, int count);
 
     [LoggerMessage(EventId = 1030, Level = LogLevel.Error,

@@ -29,8 +29,20 @@ public sealed partial class ShardForgeDataSource
         return TableFeed.RunAsync(this, table, from, options ?? WatchOptions.Default, cancellationToken);
     }
 
+    /// <summary>
+    /// Streams the changes of a table from now on, for a cache. The first set is a reset (<see cref="TableChangeSet.IsReset"/>), and so is
+    /// the first one after an outage that has outlasted the history window.
+    /// </summary>
+    /// <inheritdoc cref="WatchTableAsync(string, FeedPosition, WatchOptions?, CancellationToken)" path="/param"/>
+    /// <exception cref="ShardForgeSqlException">The table does not exist, or was dropped (<c>42P01</c>).</exception>
+    public IAsyncEnumerable<TableChangeSet> WatchTableAsync(string table, CancellationToken cancellationToken)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(table);
+        return TableFeed.RunAsync(this, table, from: null, WatchOptions.Default, cancellationToken);
+    }
+
     /// <summary>Streams the rows that a table had at a position of its feed. The changes after that position apply to them.</summary>
-    /// <param name="table">The name, as for <see cref="WatchTableAsync"/>.</param>
+    /// <param name="table">The name, as for <see cref="WatchTableAsync(string, CancellationToken)"/>.</param>
     /// <param name="at">The position, or <see cref="FeedPosition.Now"/>.</param>
     /// <param name="cancellationToken">Cancels the read.</param>
     /// <exception cref="ShardForgeSqlException">The table does not exist (<c>42P01</c>).</exception>

@@ -12,15 +12,16 @@ namespace ShardForge.Sql.AdoNet.Feed;
 /// One feed watches the rows and the catalog's version row, so DDL arrives in commit order with the writes. A commit at 70 is decoded with
 /// the catalog at 70, and its old rows are read at 69. If it gives the table other storage, a new feed continues from 70 on that storage.
 /// What an online rewrite has copied there has earlier timestamps, and the sweep of the old storage has later ones, so neither is seen.
+/// A consumer that gives no position gets a reset whenever the feed starts at the present.
 /// </remarks>
-internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPosition from, WatchOptions options) : IAsyncDisposable
+internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPosition? from, WatchOptions options) : IAsyncDisposable
 {
     private const int RowsAtOnce = 256;
 
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(200);
     private static readonly PlacedRange s_version = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.Version.Id);
 
-    private FeedPosition _position = from;
+    private FeedPosition _position = from ?? FeedPosition.Now;
     private WatchedTable? _table;
     private WatchedPart[] _parts = [];
     private IAsyncEnumerator<ChangeSet>? _keys;
@@ -29,7 +30,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
     private bool HasPosition => !_position.IsNow && !_position.IsBeginning;
 
-    public static async IAsyncEnumerable<TableChangeSet> RunAsync(ShardForgeDataSource source, string name, FeedPosition from,
+    public static async IAsyncEnumerable<TableChangeSet> RunAsync(ShardForgeDataSource source, string name, FeedPosition? from,
         WatchOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         TableFeed feed = new(source, name, from, options);
@@ -71,6 +72,11 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
                 Invariant.Require(await _keys.MoveNextAsync().ConfigureAwait(false));
                 return await TranslateAsync(_keys.Current, cancellationToken).ConfigureAwait(false);
             }
+            catch (HistoryGoneException) when (from is null)
+            {
+                await CloseAsync().ConfigureAwait(false);
+                (_position, _table) = (FeedPosition.Now, null);
+            }
             catch (Exception error) when (
                 error is ShardForgeException { IsTransient: true } or ShardForgeSqlException { IsTransient: true })
             {
@@ -98,7 +104,8 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
             (gone, added) = (Except(_parts, parts), Except(parts, _parts));
         }
 
-        List<TableRowChange>? changes = set.IsProgress ? []
+        List<TableRowChange>? changes = from is null && !HasPosition ? null
+            : set.IsProgress ? []
             : await HaveRowsAsync(gone, at.Previous, cancellationToken).ConfigureAwait(false)
                 || await HaveRowsAsync(added, at, cancellationToken).ConfigureAwait(false) ? null
             : await DecodeAsync(set, Except(parts, added), cancellationToken).ConfigureAwait(false);

@@ -1,0 +1,119 @@
+# Three storage nodes and any number of client nodes, all with the same image and settings. See docs/deploying.md.
+apiVersion: v1
+kind: ConfigMap
+metadata: { name: shop }
+data:
+  ShardForge__DataDirectory: /data/shop
+  ShardForge__StorageNodes: shop-0.shop:7400, shop-1.shop:7400, shop-2.shop:7400
+---
+apiVersion: v1
+kind: Secret
+metadata: { name: shop }
+stringData:
+  # Put a long random text here. No node starts while it is empty.
+  ShardForge__ClusterSecret: ""
+---
+# The names of the storage nodes. They have to resolve before the pods are ready, because no node is ready alone.
+apiVersion: v1
+kind: Service
+metadata: { name: shop }
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app: shop, role: storage }
+  ports:
+    - { name: peers, port: 7400 }
+---
+apiVersion: v1
+kind: Service
+metadata: { name: shop-http }
+spec:
+  selector: { app: shop }
+  ports:
+    - { name: http, port: 80, targetPort: http }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: { name: shop }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: shop, role: storage }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: shop }
+spec:
+  serviceName: shop
+  replicas: 3
+  podManagementPolicy: Parallel     # the first start needs all three; updates still go one by one
+  minReadySeconds: 10
+  selector:
+    matchLabels: { app: shop, role: storage }
+  template:
+    metadata:
+      labels: { app: shop, role: storage }
+    spec:
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: shop, role: storage }
+      terminationGracePeriodSeconds: 40
+      securityContext: { runAsNonRoot: true, runAsUser: 1654, fsGroup: 1654, fsGroupChangePolicy: OnRootMismatch }
+      containers:
+        - name: shop
+          image: shop
+          imagePullPolicy: IfNotPresent
+          envFrom:
+            - configMapRef: { name: shop }
+            - secretRef: { name: shop }
+          ports:
+            - { name: http, containerPort: 8080 }
+          resources:
+            requests: { cpu: 500m, memory: 1Gi }
+            limits: { memory: 1Gi }
+          startupProbe: { httpGet: { path: /live, port: http }, periodSeconds: 2, failureThreshold: 300 }
+          livenessProbe: { httpGet: { path: /live, port: http }, timeoutSeconds: 5 }
+          readinessProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
+          lifecycle: { preStop: { sleep: { seconds: 5 } } }     # until the service sends no more requests
+          volumeMounts:
+            - { name: data, mountPath: /data }
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 10Gi }
+---
+# These pods are not in StorageNodes, so they are client nodes. Scale them freely.
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: shop-web }
+spec:
+  replicas: 2
+  selector:
+    matchLabels: { app: shop, role: client }
+  template:
+    metadata:
+      labels: { app: shop, role: client }
+    spec:
+      terminationGracePeriodSeconds: 40
+      securityContext: { runAsNonRoot: true, runAsUser: 1654, fsGroup: 1654, fsGroupChangePolicy: OnRootMismatch }
+      containers:
+        - name: shop
+          image: shop
+          imagePullPolicy: IfNotPresent
+          envFrom:
+            - configMapRef: { name: shop }
+            - secretRef: { name: shop }
+          ports:
+            - { name: http, containerPort: 8080 }
+          resources:
+            requests: { cpu: 500m, memory: 1Gi }
+            limits: { memory: 1Gi }
+          startupProbe: { httpGet: { path: /live, port: http }, periodSeconds: 2, failureThreshold: 300 }
+          livenessProbe: { httpGet: { path: /live, port: http }, timeoutSeconds: 5 }
+          readinessProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
+          lifecycle: { preStop: { sleep: { seconds: 5 } } }     # until the service sends no more requests
