@@ -73,6 +73,18 @@ public sealed class DeploymentPlannerTests
         }
     }
 
+    [Test]
+    public void R139_A_stopped_node_in_memory_is_forgotten_only_if_it_can_find_its_cluster_again([Values] bool mayRejoin)
+    {
+        Model model = new(4, 3, inMemory: 1);
+        NodeInfo node = model.State.Nodes[0];
+        model.Apply(new StopNodeCommand(node.NodeId, node.InstanceId, node.OpenCounter, mayRejoin));
+        model.Gone[node.NodeId] = TimeSpan.FromHours(1);
+        for (int i = 0; i < 40; i++)
+            model.Step(static () => true);
+        Assert.That(model.State.FindNode(node.NodeId)!.IsRemoved, Is.EqualTo(mayRejoin));
+    }
+
     private sealed class Model
     {
         public Model(int nodes, int factor, int inMemory = 0)

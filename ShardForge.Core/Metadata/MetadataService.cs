@@ -150,6 +150,8 @@ internal sealed class MetadataService : IAsyncDisposable
             if (Current is not null || Rejection is not null)
                 return [];
             string[] joining = [.. _joinWaits.Select(static wait => $"It asks to join at {wait.Key}: {wait.Value}")];
+            if (joining.Length > 0 && _options.FormerPeers is not null)
+                return [.. joining, "Those nodes know it as a member. To form a new cluster instead, stop them and restart this node."];
             return joining.Length > 0 || _options.EnterAsClient is not null ? joining : Volatile.Read(ref _formation).Waits;
         }
     }
@@ -378,7 +380,8 @@ internal sealed class MetadataService : IAsyncDisposable
             if (_options.FormerPeers is { } calling && await calling.WaitAsync(_stop.Token).ConfigureAwait(false) is [_, ..] peers)
             {
                 await JoinAsync(peers).ConfigureAwait(false);
-                return;
+                if (_formed.Task.IsCompleted)
+                    return;
             }
 
             _formation.Start();
@@ -406,12 +409,19 @@ internal sealed class MetadataService : IAsyncDisposable
     {
         try
         {
-            await new ClusterInquiry(_options).RequireOneClusterAsync(_options.Role.Others, _stop.Token).ConfigureAwait(false);
+            ClusterInquiry inquiry = new(_options);
+            await inquiry.RequireOneClusterAsync(_options.Role.Others, _stop.Token).ConfigureAwait(false);
             while (!await _addresses.TryFindOwnToJoinAsync(addresses, NoteJoinWait).ConfigureAwait(false))
                 await Task.Delay(MetadataClient.Backoff.Longest, _stop.Token).ConfigureAwait(false);
-            ClusterState state = await ClusterJoin.RunAsync(
+
+            // If a founder's former peers have returned empty too, they wait for it to form a cluster.
+            async Task<bool> IsGoneAsync() =>
+                _options.FormerPeers is not null && await inquiry.AreAllEmptyAsync(addresses, _stop.Token).ConfigureAwait(false);
+            ClusterState? state = await ClusterJoin.RunAsync(
                 new() { ClusterName = _options.ClusterName, Node = _registration.Describe() }, addresses, _options.Link!, NoteJoinWait,
-                _options.Logger, _stop.Token).ConfigureAwait(false);
+                _options.Logger, IsGoneAsync, _stop.Token).ConfigureAwait(false);
+            if (state is null)
+                return;
             await _files.SaveRecordAsync(state).ConfigureAwait(false);
             ClusterFormation unformed = _formation;
             Volatile.Write(ref _formation, NewFormation(state));

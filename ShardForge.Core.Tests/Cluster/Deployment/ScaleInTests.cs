@@ -82,6 +82,20 @@ public sealed class ScaleInTests
     }
 
     [Test]
+    public async Task R137_Workers_without_a_disk_cannot_replace_a_member_that_has_one()
+    {
+        await using ServiceCopies copies = new();
+        await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
+        await copies.WriteAndVerifyAsync();
+        await Assert.ThatAsync(() => copies.DeployAsync(copy => copies.Listing(1, 2, 3)(copy) with { DataDirectory = null }, 3),
+            Throws.TypeOf<ConfigurationException>().With.Message.Contains("has no DataDirectory"));
+
+        await copies.DeployAsync(copies.Listing(1, 2, 3), 3);
+        await copies.StopAsync(1);
+        await copies.WriteAndVerifyAsync();
+    }
+
+    [Test]
     public async Task R137_Replicas_and_votes_move_from_memory_to_disks()
     {
         await using ServiceCopies copies = new();

@@ -42,7 +42,15 @@ internal sealed class ClusterInquiry(MetadataOptions options)
         }
     }
 
-    private async Task<ClusterState?> AskAsync(EndPoint address, CancellationToken cancellationToken)
+    /// <summary>Whether every one of the nodes answers that it has no data.</summary>
+    public async Task<bool> AreAllEmptyAsync(IReadOnlyList<EndPoint> addresses, CancellationToken cancellationToken) =>
+        (await Task.WhenAll(addresses.Select(address => AskForViewAsync(address, cancellationToken))).ConfigureAwait(false))
+            .All(static view => view?.Standing == FormationStatus.Empty);
+
+    private async Task<ClusterState?> AskAsync(EndPoint address, CancellationToken cancellationToken) =>
+        (await AskForViewAsync(address, cancellationToken).ConfigureAwait(false))?.Record;
+
+    private async Task<FormationView?> AskForViewAsync(EndPoint address, CancellationToken cancellationToken)
     {
         FormationView question = new()
         {
@@ -60,7 +68,7 @@ internal sealed class ClusterInquiry(MetadataOptions options)
                 .ConfigureAwait(false);
 
             // Join may have this node's own address.
-            return FormationMessage.Decode(answer) is FormationView view && view.InstanceId != options.InstanceId ? view.Record : null;
+            return FormationMessage.Decode(answer) is FormationView view && view.InstanceId != options.InstanceId ? view : null;
         }
         catch (Exception error) when (error is PeerUnavailableException or OverloadedException or InvalidDataException)
         {

@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Net;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Network;
 
@@ -27,13 +28,14 @@ internal static class ClusterJoin
     /// <param name="link">The link to those addresses.</param>
     /// <param name="note">Receives the reason whenever an address has not admitted the node yet.</param>
     /// <param name="logger">Receives reports of invalid responses.</param>
+    /// <param name="isGone">Tells after a round without success whether the cluster no longer exists.</param>
     /// <param name="cancellationToken">Ends the attempts.</param>
-    /// <returns>A cluster state that includes the node.</returns>
+    /// <returns>A cluster state that includes the node, or null if the cluster is gone.</returns>
     /// <exception cref="ConfigurationException">The cluster name differs, the node id is in use, or the node's build is too
     /// old.</exception>
-    public static async Task<ClusterState> RunAsync(
+    public static async Task<ClusterState?> RunAsync(
         JoinRequest request, IReadOnlyList<EndPoint> addresses, IMetadataLink link, Action<EndPoint, string> note, ILogger logger,
-        CancellationToken cancellationToken)
+        Func<Task<bool>> isGone, CancellationToken cancellationToken)
     {
         byte[] question = request.Encode();
         long begun = Stopwatch.GetTimestamp();
@@ -44,9 +46,13 @@ internal static class ClusterJoin
             if (await AskAsync(request, question, addresses[i], mayBeTaken, link, note, logger,
                     cancellationToken).ConfigureAwait(false) is { } state)
                 return state;
+            if (i < addresses.Count - 1)
+                continue;
+            if (await isGone().ConfigureAwait(false))
+                return null;
+
             // Use real time, so that a frozen test clock does not stop the join.
-            if (i == addresses.Count - 1)
-                await s_backoff.WaitAsync(++rounds, TimeProvider.System, cancellationToken).ConfigureAwait(false);
+            await s_backoff.WaitAsync(++rounds, TimeProvider.System, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -65,6 +71,12 @@ internal static class ClusterJoin
             {
                 note(address, $"a node {nodeId} with another data directory is still connected there.");
                 return null;
+            }
+
+            if (answer.Refusal == FormationRefusal.OtherInstance && InMemoryInstance.Is(request.Node.InstanceId))
+            {
+                throw new ConfigurationException("DataDirectory", $"Node {nodeId} has no DataDirectory, and is known to the cluster with "
+                    + "another data directory. Two nodes have one id, or the setting is missing. Set DataDirectory, or another NodeId.");
             }
 
             if (answer.Refusal != FormationRefusal.None)

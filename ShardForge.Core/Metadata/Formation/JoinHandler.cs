@@ -1,4 +1,5 @@
 using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 
 namespace ShardForge.Metadata.Formation;
@@ -36,7 +37,9 @@ internal sealed class JoinHandler(MetadataOptions options, KnownClusterState kno
             {
                 ReplaceNodeCommand replace =
                     new(earlier.NodeId, node.Address, earlier.InstanceId, node.InstanceId, node.OpenCounter, node.SupportedFeatureLevel);
-                if (client.IsInUse(replace))
+
+                // A replacement voids the old directory, and one in memory could not even take over its replicas (R137).
+                if (client.IsInUse(replace) || (earlier is { HasDisk: true, IsRemoved: false } && InMemoryInstance.Is(node.InstanceId)))
                     return notYet with { Refusal = FormationRefusal.OtherInstance };
                 command = replace;
             }

@@ -51,9 +51,13 @@ internal static class DeploymentPlanner
                 return null;
             if (unlisted.Contains(node.NodeId))
                 return node.Stop is null ? s_unlistedPatience : TimeSpan.Zero;
+
+            // Nobody dials a removed node, so a sole founder would return to a second cluster, and never learn of the first.
+            if (node.Stop is { MayRejoin: false })
+                return null;
             if (!state.MayHoldReplicas(node))
                 return node.Stop is null ? s_inMemoryPatience : TimeSpan.Zero;
-            return node.Stop is { MayRejoin: true } && !IsExpected(node) ? GraceOf(state, node) : null;
+            return node.Stop is not null && !IsExpected(node) ? GraceOf(state, node) : null;
         }
 
         bool IsExpected(NodeInfo node) => state.Nodes.Any(other => other is { IsActive: true, Stop: null } && other.Listing.Lists(node));

@@ -33,9 +33,10 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
         if (direction == LinkDirection.Incoming && remote is { Purpose: HandshakePurpose.Link, Role: PeerRole.Peer }
             && remote.ClusterId != Guid.Empty && remote.ClusterName == core.Config.ClusterName)
         {
+            // A cluster that was formed without a listener, as by a recovery, is not the accident of a returning founder.
             if (Waits && !_found.Task.IsCompleted)
                 _callers.TryAdd(remote.NodeId, remote);
-            else if (core.Metadata is { Current: { } own, Record.Nodes.Count: 1 } && own.ClusterId != remote.ClusterId)
+            else if (core.Metadata is { Current: { } own, Record.Nodes: [{ Address: not "" }] } && own.ClusterId != remote.ClusterId)
                 core.Metadata.Reject(SecondCluster(own, remote));
         }
 
