@@ -321,6 +321,20 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
+    public async Task R21_A_prewrite_that_is_refused_after_a_lost_request_fails_as_a_conflict()
+    {
+        await using TwoShards world = await TwoShards.OpenAsync();
+        await world.Shards[1].Leader.ExecuteAsync(Replication.Requests.Put(Text(world.Key(2))!, "changed"), CancellationToken.None);
+        world.OnRequest = static request => request.Request is WriteRequest { Step: WriteStep.Prewrite, IsRetry: false }
+            ? throw new ShardLinkException("the request is lost", mayHaveLeft: true) : Task.CompletedTask;
+
+        Assert.ThrowsAsync<TransactionConflictException>(async () =>
+            await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, CancellationToken.None));
+        Assert.That(await world.GetAsync(world.Context, world.Key(1)), Is.Null);
+        Assert.That(await world.GetAsync(world.Context, world.Key(2)), Is.EqualTo("changed"));
+    }
+
+    [Test]
     public async Task R21_Without_the_primary_the_outcome_is_unknown_until_it_is_resolved_later()
     {
         await using TwoShards world = await TwoShards.OpenAsync();

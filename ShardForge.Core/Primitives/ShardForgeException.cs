@@ -100,6 +100,9 @@ public sealed class OutcomeUnknownException : ShardForgeException
     /// <summary>Whether the write's outcome record may already be gone (R18), so that asking again is useless.</summary>
     internal bool IsForgotten { get; init; }
 
+    /// <summary>The conflict that the last attempt met, if any. It is the error to report once nothing can be written any more.</summary>
+    internal TransactionConflictException? Refusal { get; init; }
+
     /// <summary>
     /// Determines whether the write committed, once its shard is reachable again. If it has not, this call ensures that it never will.
     /// </summary>

@@ -189,7 +189,8 @@ internal sealed partial class Router(RouterOptions options)
                             return final.Status == ShardStatus.Conflict ? throw RouterErrors.Of(final, request, route, target) : final;
                         if (hasLeftNode && response!.Status != ShardStatus.TooOld)
                             Abandon(inDoubt, deadline);
-                        throw RouterErrors.OutcomeUnknown(inDoubt, route, target, call, response!.Message ?? $"{response.Status}", Locks);
+                        throw RouterErrors.OutcomeUnknown(inDoubt, route, target, call, response!.Message ?? $"{response.Status}", Locks,
+                            refusal: RouterErrors.Of(response, request, route, target) as TransactionConflictException);
                     case CallState.Refused:
                         await PauseAsync(route, call, deadline).ConfigureAwait(false);
                         break;

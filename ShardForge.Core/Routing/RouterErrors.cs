@@ -59,13 +59,14 @@ internal static class RouterErrors
         };
 
     public static OutcomeUnknownException OutcomeUnknown(WriteRequest request, ShardRoute? route, string target, RoutedCall call,
-        string why, ILockResolver? locks = null, TimeSpan? waited = null) =>
+        string why, ILockResolver? locks = null, TimeSpan? waited = null, TransactionConflictException? refusal = null) =>
         new($"Write {request.Id} of {request.Writes.Length} key(s), the first {FirstKey(request)}, was sent to shard "
             + $"{route?.Shard.ToString() ?? "?"} on {target}: {why} "
             + $"({call.FailureCount} attempts; last: {call.LastFailure ?? "no answer"}). It may or may not have happened.")
         {
             Resolver = request.Step == WriteStep.Commit && locks is not null ? token => locks.FindOutcomeAsync(request, token) : null,
             Waited = waited,
+            Refusal = refusal,
         };
 
     private static string FirstKey(WriteRequest request) =>

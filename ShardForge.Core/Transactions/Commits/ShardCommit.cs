@@ -380,6 +380,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             {
                 Resolver = AskAgainAsync,
             },
+            _ when error is OutcomeUnknownException { Refusal: { } conflict } => throw conflict,
             _ => throw (error is OutcomeUnknownException or OperationCanceledException or ObjectDisposedException
                 ? new ShardUnavailableException(
                     $"{commit} was rolled back, since a shard did not answer in time: "
