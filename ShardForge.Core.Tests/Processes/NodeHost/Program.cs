@@ -26,6 +26,8 @@ try
         return await ColdSession.RunAsync(args);
     if (args[0] == "silent")
         return await SilentStoreSession.RunAsync(args);
+    if (args[0] == "service")
+        return await ServiceSession.RunAsync(args);
     if (args[0] == "descriptors")
         return await DescriptorSession.RunAsync(args);
 
