@@ -26,6 +26,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private IReadOnlyList<byte[]> _keysRead = [];
     private Timestamp? _age;
     private RetryAdmission? _admission;
+    private TimeSpan? _waitLeft;
     private long _failedAt;
 
     /// <summary>Whether the first attempt begins with <see cref="StoreClient.BeginAtLastKnown"/>.</summary>
@@ -33,6 +34,8 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
 
     /// <summary>What each attempt reads at its start timestamp, if that is known.</summary>
     public ReadIntent? Intent { get; init; }
+
+    private TransactionOptions OptionsOfAttempt => _waitLeft is null ? options : options with { WaitLeft = _waitLeft };
 
     /// <summary>Runs the work until it commits or fails permanently.</summary>
     public async Task<T> RunAsync<T>(Func<ClientTransaction, CancellationToken, Task<T>> work, CancellationToken cancellationToken)
@@ -56,7 +59,7 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
                     }
 
                     transaction = StartsAtLastKnown && attempt == 1 ? client.BeginAtLastKnown(options, _begun)
-                        : await client.BeginAsync(options, _begun, _age, cancellationToken, Intent).ConfigureAwait(false);
+                        : await client.BeginAsync(OptionsOfAttempt, _begun, _age, cancellationToken, Intent).ConfigureAwait(false);
                     _age ??= transaction.Start;
                     try
                     {
@@ -99,14 +102,14 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private TimeSpan? WaitLeftAfter(ShardForgeException error) =>
         error is not ShardUnavailableException || context.Router.Majority is not { } majority ? null
         : majority.CutOff.IsCancellationRequested ? TimeSpan.Zero
-        : options.WaitLeft is { } left ? left - context.TimeProvider.GetElapsedTime(_failedAt)
+        : _waitLeft is { } left ? left - context.TimeProvider.GetElapsedTime(_failedAt)
         : majority.Patience - error.Waited.GetValueOrDefault();
 
     private async ValueTask PauseAsync(ShardForgeException error, ClientTransaction? failed, int attempt,
         CancellationToken cancellationToken)
     {
         context.Instruments.Retried();
-        options = options with { WaitLeft = WaitLeftAfter(error) };
+        _waitLeft = WaitLeftAfter(error);
         _failedAt = context.TimeProvider.GetTimestamp();
 
         // Exponential backoff with jitter, so that conflicting transactions drift apart instead of colliding again.
