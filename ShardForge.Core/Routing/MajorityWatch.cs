@@ -20,6 +20,8 @@ internal sealed class MajorityWatch(Func<bool> hasMajority, Func<TimeSpan> timeo
     /// <summary>Cancelled once the node counts as cut off, or stops. There is a new token when the majority is back.</summary>
     public CancellationToken CutOff => _period.Token;
 
+    public TimeSpan OperationTimeout => timeout();
+
     /// <summary>How long a statement may wait for leaders without progress, over all its attempts (R118).</summary>
     /// <remarks>A node that is cut off still waits briefly, because the shard may have a majority on its side.</remarks>
     public TimeSpan Patience => CutOff.IsCancellationRequested ? timeout() / 4 : timeout() * 6;

@@ -96,9 +96,10 @@ internal sealed class TransactionRetry(StoreClient client, TransactionContext co
     private bool IsFinal(ShardForgeException error) =>
         (options.FailsOnFullDisk && error is OverloadedException { Reason: OverloadReason.DiskFull })
         || (options.IsPatient && error is OverloadedException { Reason: OverloadReason.Memory })
-        || WaitLeftAfter(error) < s_backoff.Longest;
+        || WaitLeftAfter(error) < context.Router.Majority?.OperationTimeout;
 
     // Attempts in a row that find a shard unavailable share one deadline, which runs from the start of the first one's wait (R118).
+    // No attempt begins with less than an operation timeout, which its requests may need also after the shard is back.
     private TimeSpan? WaitLeftAfter(ShardForgeException error) =>
         error is not ShardUnavailableException || context.Router.Majority is not { } majority ? null
         : majority.CutOff.IsCancellationRequested ? TimeSpan.Zero
