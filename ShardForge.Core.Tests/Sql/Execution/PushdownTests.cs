@@ -61,7 +61,7 @@ public sealed class PushdownTests
         IScanResult there = PushdownCodec.TryDecode(program.Encoded!, CancellationToken.None)!.Begin();
         for (long value = 1; value <= 10; value++)
             there.Add([], RowEncoding.Encode(0, [2], [number], [SqlValue.From(value)]));
-        SqlValue[] partial = ((PushdownProgram.Page)program.Decode(there.TryEncode())).Finish().Single().Single();
+        SqlValue[] partial = ((PushdownProgram.Page)program.Decode(there.TryEncode())).TakeRows().Single().Single();
         Assert.That((partial[2].Integer, partial[3].Numeric.ToString()), Is.EqualTo((3L, "27")));
         for (int length = 0; length < program.Encoded!.Length; length++)
             Assert.That(PushdownCodec.TryDecode(program.Encoded[..length], CancellationToken.None), Is.Null);

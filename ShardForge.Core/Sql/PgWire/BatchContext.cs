@@ -50,7 +50,7 @@ internal sealed class BatchContext(SqlSession session, NpgsqlCallers? callers)
 
     private async ValueTask EnterAsync(SharedTransaction shared)
     {
-        await shared.EnterAsync().ConfigureAwait(false);
+        await shared.WaitForGateAsync().ConfigureAwait(false);
         _entered = shared;
         if (shared is { Session: null, HasEnded: false })
             shared.Attach(session);

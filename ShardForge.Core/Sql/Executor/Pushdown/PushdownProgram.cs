@@ -147,7 +147,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         public IEnumerable<List<SqlValue[]>>? Received { private get; init; }
 
         /// <summary>Returns the result rows of a page that has deferred none. May be called only once.</summary>
-        public IEnumerable<List<SqlValue[]>> Finish()
+        public IEnumerable<List<SqlValue[]>> TakeRows()
         {
             Invariant.Require(_deferred is null);
             return (Received ?? [_sink.Finish()]).Where(static rows => rows.Count > 0);
@@ -157,7 +157,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         public IAsyncEnumerable<List<SqlValue[]>> FinishAsync()
         {
             (List<SqlValue[]>? deferred, _deferred) = (_deferred, null);
-            IAsyncEnumerable<List<SqlValue[]>> ready = Finish().ToAsyncEnumerable();
+            IAsyncEnumerable<List<SqlValue[]>> ready = TakeRows().ToAsyncEnumerable();
             return deferred is null ? ready
                 : ready.Concat(Program.Stage!.ApplyAsync(LargeValueRows.FinishAllAsync(deferred, Program.Filter, _run), _run));
         }
@@ -249,7 +249,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         {
             if (_hasFailed)
                 return null;
-            foreach (SqlValue[] row in _page.Finish().SelectMany(static rows => rows))
+            foreach (SqlValue[] row in _page.TakeRows().SelectMany(static rows => rows))
                 _answer.Add(row);
             return _answer.ToArray(_page.Count);
         }

@@ -90,7 +90,7 @@ internal static class PushdownScans
         await foreach (PushdownProgram.Page page in results.Cast<PushdownProgram.Page>().ConfigureAwait(false))
         {
             int before = waiting.Count;
-            foreach (SqlValue[] entry in page.Finish().SelectMany(static rows => rows))
+            foreach (SqlValue[] entry in page.TakeRows().SelectMany(static rows => rows))
                 waiting.Enqueue(entry[1].Bytes, entry[0].Bytes);
 
             // The scan counts the entries that have passed the filter when it decodes them.

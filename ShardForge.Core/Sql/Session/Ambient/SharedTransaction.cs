@@ -76,7 +76,7 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
     }
 
     /// <summary>Waits for the gate, also if the transaction has ended.</summary>
-    public async ValueTask EnterAsync()
+    public async ValueTask WaitForGateAsync()
     {
         await _gate.WaitAsync(CancellationToken.None).ConfigureAwait(false);
         _isInSql = true;
