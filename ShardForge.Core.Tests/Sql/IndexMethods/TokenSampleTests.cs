@@ -23,8 +23,8 @@ public sealed class TokenSampleTests
     public async Task Samples_are_limited_in_size_and_are_taken_once_there_is_room()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        node.Node.Sql.Statistics.TokenBytesMax = 1_000;
         await using ShardForgeConnection session = await node.OpenAsync($"{Schema}; create index on t using gin (words)");
+        node.Node.Sql.Statistics.TokenBytesMax = 1_000;
         Assert.That(await SampleAsync(node, session, "select from t where words @> '{a}'"), Is.Empty);
 
         node.Node.Sql.Statistics.TokenBytesMax = 1_000_000;

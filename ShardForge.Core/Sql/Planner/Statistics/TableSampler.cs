@@ -1,5 +1,6 @@
 using System.Numerics;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
@@ -83,9 +84,9 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         return table.Indexes.Select(table.Storage.LayoutOf).Where(static layout => layout.Inverted is not null)
             .ToDictionary(static layout => layout.Index.Id, Sample);
 
-        async Task<List<SqlValue[]>> ReadEndAsync(bool isLast) =>
+        async Task<List<SqlValue[]>> ReadEndAsync(bool isLast) => await LoadIndexedAsync(
             (await ReadAsync(new ScanOptions { Limit = TokenSample.RowsMax, Reverse = isLast }, TokenBytesMax).ConfigureAwait(false))
-                .ConvertAll(Decode);
+                .ConvertAll(Decode)).ConfigureAwait(false);
 
         TokenSample[] Sample(IndexLayout layout)
         {
@@ -100,6 +101,36 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
                 return [];
             }
         }
+    }
+
+    /// <summary>Reads as many indexed large values as fit into a sample. One that has changed since its row was read stays unread.
+    /// </summary>
+    private async Task<List<SqlValue[]>> LoadIndexedAsync(List<SqlValue[]> rows)
+    {
+        int room = TokenBytesMax;
+        foreach (SqlValue[] row in rows)
+        {
+            for (int i = 0; i < row.Length; i++)
+            {
+                if (row[i].Reference is not UnreadValue unread || unread.Pointer.Length > room || !table.Storage.LargeValues.IsIndexed(i))
+                    continue;
+                room -= unread.Pointer.Length;
+                List<byte> bytes = new(unread.Pointer.Length);
+                for (int number = 0; number < unread.Pointer.ChunkCount; number++)
+                {
+                    byte[] key = unread.Pointer.ChunkKeyOf(unread.RowKey, number);
+                    PlacedRange chunk = new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(key)), table.Home);
+                    await foreach ((_, byte[] part) in scan(chunk, new ScanOptions { Limit = 1 }, cancellationToken).ConfigureAwait(false))
+                        bytes.AddRange(part);
+                }
+
+                byte[] stored = [.. bytes];
+                if (LargeValue.Of(unread.Pointer.ColumnId, stored) == unread.Pointer)
+                    row[i] = StoredValue.Read(stored, unread.Type);
+            }
+        }
+
+        return rows;
     }
 
     private async Task<List<KeyValuePair<byte[], byte[]>>> ReadAsync(ScanOptions options, int bytesMax = QuickBytesMax)
