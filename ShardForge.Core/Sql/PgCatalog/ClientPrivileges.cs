@@ -14,7 +14,7 @@ internal static class ClientPrivileges
             {
                 DatabaseId = client.DatabaseId,
                 UserOid = client.UserOid,
-            HistoryFrom = client.HistoryFrom,
+                HistoryFrom = client.HistoryFrom,
                 Query = "<insufficient privilege>",
             };
 
