@@ -56,6 +56,7 @@ public sealed class HealthTests
     }
 
     [Category("Slow")]
+    [Spread]
     [Test]
     public async Task SQL_goes_on_through_every_node_while_one_has_no_byte_left_and_that_node_catches_up()
     {
