@@ -36,6 +36,7 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
         ProcessStartInfo start = new("dotnet", ["Shop.dll", $"--Urls={Http.BaseAddress}", "--Logging:Console:FormatterName=systemd"])
         {
             WorkingDirectory = AppContext.BaseDirectory,
+            UseShellExecute = false,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             Environment = { ["ShardForge__NodeId"] = container.HostName, ["DOTNET_TieredPGO"] = "0" },
