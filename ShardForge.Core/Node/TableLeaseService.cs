@@ -54,13 +54,13 @@ internal sealed class TableLeaseService : IPeerRequestHandler
     {
         string[] members = [_peers.NodeId, .. OtherHolders];
         byte[] message = [RevokeAll, .. Encode(members)];
-        Dictionary<Task<byte[]?>, string> asked = members.ToDictionary(node => AskAsync(node, message), static node => node);
+        Task<(string, byte[]?)>[] asked = [.. members.Select(async node => (node, await AskAsync(node, message).ConfigureAwait(false)))];
         HashSet<string> silent = new(members, StringComparer.Ordinal), noticed = new(StringComparer.Ordinal);
-        await foreach (Task<byte[]?> answer in Task.WhenEach(asked.Keys).ConfigureAwait(false))
+        await foreach (Task<(string, byte[]?)> answer in Task.WhenEach(asked).ConfigureAwait(false))
         {
-            if (await answer.ConfigureAwait(false) is not [RevokeAll, ..] names)
+            if (await answer.ConfigureAwait(false) is not (string member, [RevokeAll, ..] names))
                 continue;
-            silent.Remove(asked[answer]);
+            silent.Remove(member);
             noticed.UnionWith(Decode(names.AsSpan(1)));
             if (noticed.Except(members, StringComparer.Ordinal).Any())
                 return false;
