@@ -4,6 +4,7 @@ using Npgsql;
 using ShardForge.Admin;
 using ShardForge.Backup;
 using ShardForge.Metadata;
+using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql;
@@ -184,6 +185,37 @@ public sealed class ClientNodeTests
 
         await cluster.StopAsync(nodes);
         await SqlCalls.UntilAsync(() => cluster[0].Node.LeaseHolders.RevokeAsync(""), "the last lease to expire");
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R132_A_restarted_node_lets_the_catalog_leases_of_its_earlier_run_expire()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 1, clients: 0);
+        await cluster.KillAsync(0);
+        Task expiry = Task.Delay(KeyLeaseGrants.Life * 0.8);
+        await cluster.RestartAsync(0);
+        Assert.That(!await cluster[0].Node.LeaseHolders.RevokeAsync("") || expiry.IsCompleted);
+        await SqlCalls.UntilAsync(() => cluster[0].Node.LeaseHolders.RevokeAsync(""), "the last lease to expire");
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R116_A_client_node_is_ready_and_works_through_any_one_storage_node([Range(0, 2)] int reached)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 1);
+        ShardForgeCluster client = cluster[3];
+        cluster.CutLink(3, (reached + 1) % 3);
+        cluster.CutLink(3, (reached + 2) % 3);
+        await UntilAsync(() => client.GetStatus() is { IsReady: true, Health: ClusterHealth.Degraded } status
+            && status.Nodes.Count(static node => node.IsConnected) == 1, "the node to be ready with one link");
+        await client.RunAsync("create table t (id serial primary key); insert into t default values");
+        await cluster[(reached + 1) % 3].RunAsync("alter table t add n int default 7");
+        Assert.That(await client.RunAsync("update t set n = n + 1 returning *"), Is.EqualTo("1|8"));
+        Assert.That(await client.RunAsync("insert into t default values returning *"), Is.EqualTo("2|7"));
+
+        cluster.Partition([reached, 3]);
+        await UntilAsync(() => client.GetStatus().Health == ClusterHealth.Unhealthy, "the node to be cut off");
     }
 
     [Category("Slow")]

@@ -7,19 +7,21 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Hosting;
 
-[TestFixture(1), TestFixture(3, Category = "Slow")]
-public sealed class EnlistTests(int nodes)
+[TestFixture(1, false), TestFixture(3, false, Category = "Slow"), TestFixture(3, true, Category = "Slow")]
+public sealed class EnlistTests(int nodes, bool onClientNode)
 {
     private const string Insert = """insert into "Books" ("Title", "Year") values ('Emma', 1815)""";
 
     private ShardForgeTestCluster _cluster = null!;
 
-    private ShardForgeCluster Db => _cluster[nodes - 1];
+    private ShardForgeCluster Db => _cluster[_cluster.Count - 1];
 
     [OneTimeSetUp]
     public async Task StartAsync()
     {
         _cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, Enlist = true });
+        if (onClientNode)
+            await _cluster.AddClientNodeAsync();
         await using Shelf shelf = new(Db.ConnectionString);
         await shelf.Database.EnsureCreatedAsync();
     }

@@ -29,15 +29,17 @@ public sealed class TableFeedTests
         ("insert into t2 values (5, 'x'); insert into t values (1, 'end')", ">1,end"),
     ];
 
-    [TestCase(1), TestCase(3, Category = "Slow")]
-    public async Task Changes_arrive_in_whole_transactions_across_schema_changes_and_resume_anywhere(int nodes)
+    [TestCase(1, false), TestCase(3, false, Category = "Slow"), TestCase(3, true, Category = "Slow")]
+    public async Task Changes_arrive_in_whole_transactions_across_schema_changes_and_resume_anywhere(int nodes, bool onClientNode)
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes });
+        if (onClientNode)
+            await cluster.AddClientNodeAsync();
         List<FeedPosition> positions = [await cluster[0].GetFeedPositionAsync()];
         await cluster[0].RunAsync(s_steps[0].Statement);
         await using IAsyncEnumerator<TableChangeSet> live =
-            cluster[nodes - 1].Sql.WatchTableAsync("t", FeedPosition.Now).GetAsyncEnumerator(limit.Token);
+            cluster[cluster.Count - 1].Sql.WatchTableAsync("t", FeedPosition.Now).GetAsyncEnumerator(limit.Token);
         Assert.That(await live.MoveNextAsync() && live.Current.IsProgress);
         foreach ((string statement, string? delivered) in s_steps[1..])
         {
@@ -52,7 +54,8 @@ public sealed class TableFeedTests
         string[] all = [.. s_steps.Select(static step => step.Delivered).OfType<string>()];
         foreach (int from in Enumerable.Range(0, all.Length).Where(from => from == 0 || all[from - 1] != ">3,u"))
         {
-            Assert.That(await cluster[from % nodes].Sql.WatchTableAsync("public.t", positions[from]).Where(static set => !set.IsProgress)
+            Assert.That(await cluster[from % cluster.Count].Sql.WatchTableAsync("public.t", positions[from])
+                .Where(static set => !set.IsProgress)
                 .Take(all.Length - from).Select(Show).ToListAsync(limit.Token), Is.EqualTo(all[from..]));
         }
 

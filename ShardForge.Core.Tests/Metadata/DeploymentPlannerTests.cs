@@ -60,6 +60,17 @@ public sealed class DeploymentPlannerTests
         Assert.That(NodeListing.FindUnlisted(model.State, model.IsUp), Is.Empty);
     }
 
+    [TestCase(1, false), TestCase(11, true)]
+    public void R136_An_unlisted_node_outlasts_a_pause(int minutes, bool isForgotten)
+    {
+        Model model = new(4, 3);
+        model.List("n1,n2,n3", "n1", "n2", "n3", "n4");
+        model.Gone["n4"] = TimeSpan.FromMinutes(minutes);
+        for (int i = 0; i < 40; i++)
+            model.Step(static () => true);
+        Assert.That((model.State.HasReplicasOn("n4"), model.State.FindNode("n4")!.IsRemoved), Is.EqualTo((false, isForgotten)));
+    }
+
     [Test]
     public void R137_Replicas_in_memory_leave_only_for_durable_ones([Range(0, 4)] int durable)
     {

@@ -218,6 +218,7 @@ internal sealed class NodeRuntime
     private async Task<bool> StartAsync(CancellationToken cancellationToken)
     {
         await _core.StartAsync(_snapshots.Oldest, cancellationToken).ConfigureAwait(false);
+        _core.Founder.ThrowIfStopped();
         MetadataService metadata = _core.Metadata;
         metadata.StateChanged += state => _maps.Of(state);
         metadata.Rejected += rejection => _core.Raft.FailAll(rejection);

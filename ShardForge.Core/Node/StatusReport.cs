@@ -115,7 +115,7 @@ internal sealed class StatusReport(
 
         // A node without a replica of the metadata group does not know its leader, but can tell if there can be none.
         if (open.FindGroup(ShardId.Metadata) is null
-            ? !PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable)
+            ? !clusterProblems.Links.ReachesMajority(state)
             : metadata.LeaderNodeId is null && !clusterProblems.Links.IsRelayed(ShardId.Metadata, out _))
             leaderless.Insert(0, metadata.ShardId);
         problems.AddRange(clusterProblems.Find(state, leaderless));

@@ -31,6 +31,16 @@ public sealed class ScaleInTests
     }
 
     [Test]
+    public async Task R96_A_new_leader_lets_the_table_leases_expire_when_two_members_are_gone()
+    {
+        await using ServiceCopies copies = new();
+        await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
+        await copies.StopAsync(2, 3);
+        await copies.UntilAsync(static status => status.Nodes.Count(static node => !node.IsConnected) == 2, "the links to close");
+        Assert.That(await copies[1].Node.LeaseHolders.RevokeTableAsync("", rows: null), Is.False);
+    }
+
+    [Test]
     public async Task R138_A_node_that_runs_out_of_time_names_the_shards_and_brings_them_back()
     {
         await using ServiceCopies copies = new();
@@ -129,10 +139,16 @@ public sealed class ScaleInTests
         foreach (Func<Task> call in (Func<Task>[])
             [async () => await copies[1].PutAsync("k", "v"), async () => await copies[1].GetAsync("stray")])
             await Assert.ThatAsync(call, Throws.TypeOf<ConfigurationException>().With.Message.Contains("second cluster"));
-        await copies.DeployAsync(copies.Alone, 1);
+        await copies.StopAsync(1, 2, 3);
+        await Assert.ThatAsync(() => copies.StartAsync(copies.Listening, 1),
+            Throws.TypeOf<ConfigurationException>().With.Message.Contains("second cluster"));
+        await copies.StartAsync(copies.Alone, 1);
         Assert.That(await copies[1].GetStringAsync("stray"), Is.EqualTo("kept"));
+        File.Delete(Directory.GetFiles(copies.DirectoryOf(1), "second-cluster-*").Single());
+        await copies.DeployAsync(copies.Listening, 1);
 
         await copies.WipeAsync(1);
+        await copies.StartAsync(copies.Joining, 2, 3);
         await copies.StartAsync(copies.Listening, 1);
         await copies.WriteAndVerifyAsync();
         await copies.UntilPlacedOnAsync("n1", "n2", "n3");

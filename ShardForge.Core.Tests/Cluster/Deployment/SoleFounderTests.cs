@@ -20,6 +20,20 @@ public sealed class SoleFounderTests
     }
 
     [Test]
+    public async Task R139_A_removed_founder_that_forms_another_cluster_is_reported_by_the_nodes_that_would_join_it()
+    {
+        await using ServiceCopies copies = new();
+        await copies.StartAsync(copy => copy == 1 ? copies.Listening(1) : copies.Joining(2), 1, 2);
+        await copies[2].RemoveNodeAsync("n1").WaitAsync(HealthWaits.Patience);
+        await copies.WipeAsync(1);
+        await copies.StartAsync(copies.Listening, 1);
+        await copies[2].UntilProblemAsync(HealthProblemKinds.OtherCluster);
+
+        await copies.StopAsync(1);
+        await copies.UntilAsync(static status => status.Health == ClusterHealth.Healthy, "the problem to end");
+    }
+
+    [Test]
     public async Task R139_A_node_of_the_old_cluster_does_not_stop_a_recovered_one()
     {
         await using ServiceCopies copies = new();

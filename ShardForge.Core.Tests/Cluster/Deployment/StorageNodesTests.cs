@@ -1,4 +1,7 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Npgsql;
+using ShardForge.Hosting;
 
 namespace ShardForge.Tests.Cluster.Deployment;
 
@@ -64,6 +67,25 @@ public sealed class StorageNodesTests
 
         await copies.StartAsync(four, 4);
         await copies.UntilPlacedOnAsync("n1", "n2", "n3", "n4");
+        await copies.WriteAndVerifyAsync();
+    }
+
+    [Test]
+    public async Task R136_An_unlisted_node_that_is_removed_while_it_runs_asks_for_a_restart()
+    {
+        await using ServiceCopies copies = new();
+        await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
+        await copies.DeployAsync(copies.Listing(1, 2), 3);
+        await using ServiceProvider services =
+            new ServiceCollection().AddLogging().AddSingleton(copies[3]).AddHealthChecks().AddShardForgeLiveness().Services
+                .BuildServiceProvider();
+        HealthCheckService liveness = services.GetRequiredService<HealthCheckService>();
+        Assert.That((await liveness.CheckHealthAsync()).Status, Is.EqualTo(HealthStatus.Healthy));
+
+        await copies[1].RemoveNodeAsync("n3").WaitAsync(HealthWaits.Patience);
+        await copies[3].UntilProblemAsync(HealthProblemKinds.NotMember);
+        Assert.That((await liveness.CheckHealthAsync()).Status, Is.EqualTo(HealthStatus.Unhealthy));
+        await copies.DeployAsync(copies.Listing(1, 2), 3);
         await copies.WriteAndVerifyAsync();
     }
 

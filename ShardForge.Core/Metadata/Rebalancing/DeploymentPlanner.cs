@@ -13,7 +13,8 @@ internal static class DeploymentPlanner
     private static readonly TimeSpan s_stopGrace = TimeSpan.FromMinutes(1);
 
     /// <summary>How long a node without replicas stays a member after it has vanished without a graceful stop.</summary>
-    private static readonly TimeSpan s_unlistedPatience = TimeSpan.FromSeconds(15), s_inMemoryPatience = TimeSpan.FromMinutes(10);
+    /// <remarks>It may only be paused or cut off, and would be refused when it continues. Waiting costs no replica and no vote.</remarks>
+    private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(10);
 
     /// <summary>After how long the replicas of an unreachable node are rebuilt elsewhere, or null if they never are.</summary>
     public static TimeSpan? GraceOf(ClusterState state, NodeInfo node) => state.ReplaceAfter ?? (node.Stop is null ? null : s_stopGrace);
@@ -50,15 +51,17 @@ internal static class DeploymentPlanner
             if (state.FeatureLevel < FeatureLevels.Deployments)
                 return null;
             if (unlisted.Contains(node.NodeId))
-                return node.Stop is null ? s_unlistedPatience : TimeSpan.Zero;
+                return node.Stop is null && !IsSuperseded(node) ? s_patience : TimeSpan.Zero;
 
             // Nobody dials a removed node, so a sole founder would return to a second cluster, and never learn of the first.
             if (node.Stop is { MayRejoin: false })
                 return null;
             if (!state.MayHoldReplicas(node))
-                return node.Stop is null ? s_inMemoryPatience : TimeSpan.Zero;
+                return node.Stop is null ? s_patience : TimeSpan.Zero;
             return node.Stop is not null && !IsExpected(node) ? GraceOf(state, node) : null;
         }
+
+        bool IsSuperseded(NodeInfo node) => state.NodesExcept(node.NodeId).Any(other => other.Address == node.Address);
 
         bool IsExpected(NodeInfo node) => state.Nodes.Any(other => other is { IsActive: true, Stop: null } && other.Listing.Lists(node));
     }

@@ -36,6 +36,7 @@ internal sealed class ClientMembership : IPeerRequestHandler
     private readonly ClusterFeatures _features;
     private readonly NodeLockLease _lease;
     private readonly PeerBroadcast _peers;
+    private readonly long _startedAt = Stopwatch.GetTimestamp();
     private readonly HostingSignal _signal = new();
     private readonly ConcurrentDictionary<string, long> _leftAt = new(StringComparer.Ordinal);
     private Dictionary<LockLease, int> _missedPings = [];       // used by the loop only
@@ -60,7 +61,11 @@ internal sealed class ClientMembership : IPeerRequestHandler
 
     /// <summary>Whether a client node may be using a catalog lease, as far as this node can tell (R132).</summary>
     public bool MayHoldCatalogLease =>
-        _core.Metadata.ClientNodes.Nodes.Count > 0 || _core.Network.Clients.WasAnyHeardWithin(KeyLeaseGrants.Life);
+        _core.Metadata.ClientNodes.Nodes.Count > 0 || _core.Network.Clients.WasAnyHeardWithin(KeyLeaseGrants.Life) || MayHaveForgottenOne;
+
+    // A client node that is cut off does not see this node restart, and keeps the lease that the earlier run has granted.
+    private bool MayHaveForgottenOne => Stopwatch.GetElapsedTime(_startedAt) < KeyLeaseGrants.Life && _core.Location.IsFormed
+        && (_core.Config.ListenEndPoint is not null || _core.Config.ShareDirectory);
 
     /// <summary>Whether a client node has said that it has stopped.</summary>
     public bool HasLeft(string nodeId) => _leftAt.ContainsKey(nodeId);

@@ -1,6 +1,8 @@
 using System.Collections.Concurrent;
 using System.Net;
+using System.Text;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Network;
 
 namespace ShardForge.Node.Membership;
@@ -12,17 +14,23 @@ namespace ShardForge.Node.Membership;
 /// </remarks>
 internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHandshakePolicy
 {
+    private const ulong StopMagic = 0x444E4F4345534653;         // "SFSECOND"; the content is the reason, in UTF-8
+
     /// <summary>The time that a former peer gets to connect, on top of its pause between two attempts.</summary>
     private static readonly TimeSpan s_connectTime = TimeSpan.FromMilliseconds(250), s_look = TimeSpan.FromMilliseconds(20);
 
     private readonly ConcurrentDictionary<string, HandshakeHello> _callers = new(StringComparer.Ordinal);
     private readonly TaskCompletionSource<IReadOnlyList<EndPoint>> _found = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private int _isStopped;
 
     /// <summary>Whether the node has to listen for former peers before it forms a cluster.</summary>
     public required bool Waits { get; init; }
 
     /// <inheritdoc cref="MetadataOptions.FormerPeers"/>
     public Task<IReadOnlyList<EndPoint>>? FormerPeers => Waits ? _found.Task : null;
+
+    // With the cluster's id in its name, a file that is left over cannot stop a later cluster in the same directory.
+    private string StopFile => Path.Combine(core.Location.Path, $"second-cluster-{core.Metadata.State.ClusterId}");
 
     /// <summary>Whether the settings make an empty node form a cluster alone, at an address that other nodes may remember.</summary>
     public static bool Is(ShardForgeConfig config) =>
@@ -37,10 +45,19 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
             if (Waits && !_found.Task.IsCompleted)
                 _callers.TryAdd(remote.NodeId, remote);
             else if (core.Metadata is { Current: { } own, Record.Nodes: [{ Address: not "" }] } && own.ClusterId != remote.ClusterId)
-                core.Metadata.Reject(SecondCluster(own, remote));
+                Stop(own, remote);
         }
 
         return policy.Check(remote, direction);
+    }
+
+    /// <summary>Keeps a second cluster from taking writes again after each restart. Without a listener, its data can be read.</summary>
+    /// <exception cref="ConfigurationException">An earlier run was stopped as a second cluster.</exception>
+    public void ThrowIfStopped()
+    {
+        if (core.Location.IsFormed && core.Config.ListenEndPoint is not null
+            && MetadataFile.TryLoad(core.Location.Files, StopFile, StopMagic) is { } reason)
+            throw SecondCluster(Encoding.UTF8.GetString(reason));
     }
 
     /// <summary>Listens for one redial period. If nobody has called, the node has formed its cluster when the task completes.</summary>
@@ -69,8 +86,25 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
             _callers[id] = WildcardAddress.Replace(hello, refusal.Remote, isDialled: false);
     }
 
-    private ConfigurationException SecondCluster(ClusterState own, HandshakeHello remote) => new(nameof(ShardForgeConfig.DataDirectory),
-        $"Node {core.NodeId} has formed a second cluster, {own.ClusterId}: node {remote.NodeId} knows it as a member of cluster "
-        + $"{remote.ClusterId}. It has stopped serving, and nothing was erased. To return to that cluster, move this node's data directory "
-        + "away and restart it. To keep the new cluster, stop the nodes of the old one and restart this node.");
+    private void Stop(ClusterState own, HandshakeHello remote)
+    {
+        if (Interlocked.Exchange(ref _isStopped, 1) != 0)
+            return;
+        string reason = $"Node {core.NodeId} has formed a second cluster, {own.ClusterId}: node {remote.NodeId} knows it as a member of "
+            + $"cluster {remote.ClusterId}.";
+        try
+        {
+            MetadataFile.Save(core.Location.Files, StopFile, StopMagic, Encoding.UTF8.GetBytes(reason));
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            reason += $" That could not be stored: {error.Message}";
+        }
+
+        core.Metadata.Reject(SecondCluster(reason));
+    }
+
+    private ConfigurationException SecondCluster(string reason) => new(nameof(ShardForgeConfig.DataDirectory),
+        $"{reason} It has stopped serving, and nothing was erased. To return to that cluster, move this node's data directory away and "
+        + $"restart it. To keep the new cluster, stop the nodes of the old one, delete {StopFile}, and restart this node.");
 }

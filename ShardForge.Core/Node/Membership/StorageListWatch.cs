@@ -1,3 +1,4 @@
+using System.Net;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Members;
@@ -15,6 +16,10 @@ internal sealed class StorageListWatch(NodeCore core)
         && !core.Metadata.State.Nodes.Any(node => !node.IsRemoved && core.IsReachable(node.NodeId)
             && (node.Listing.Name == listed.Name || node.Address == EndPointText.Format(listed.Address))));
 
+    /// <summary>The addresses in <c>Join</c> that may be a removed node's. Nobody dials it, so it may found a cluster again.</summary>
+    private IEnumerable<EndPoint> Abandoned => core.Config.Join.Where(address => core.Metadata.State.Nodes is var nodes
+        && nodes.Any(static node => node.IsRemoved) && nodes.All(node => node.IsRemoved || node.Address != EndPointText.Format(address)));
+
     public async Task RunAsync()
     {
         try
@@ -29,13 +34,13 @@ internal sealed class StorageListWatch(NodeCore core)
 
     public IEnumerable<HealthProblem> FindProblems()
     {
+        foreach (HealthProblem problem in Abandoned.Select(address => FindOtherCluster("Join", address)).OfType<HealthProblem>())
+            yield return problem;
         foreach (ListedNode listed in Missing)
         {
-            if (core.Network.FailureAt(listed.Address) is PeerRefusedException { Code: RefusalCode.WrongCluster } refusal)
+            if (FindOtherCluster("StorageNodes", listed.Address) is { } problem)
             {
-                yield return HealthProblem.Degraded(HealthProblemKinds.OtherCluster, core.NodeId,
-                    $"StorageNodes of node {core.NodeId} names {listed}, which belongs to another cluster: {refusal.Text}. Neither cluster "
-                    + "was changed.", "Correct the list, or move away the data directories of the cluster that you do not want.");
+                yield return problem;
             }
             else if (core.Metadata.State.Nodes.All(node => node.IsRemoved || node.Address != EndPointText.Format(listed.Address)))
             {
@@ -45,6 +50,12 @@ internal sealed class StorageListWatch(NodeCore core)
             }
         }
     }
+
+    private HealthProblem? FindOtherCluster(string setting, EndPoint address) =>
+        core.Network.FailureAt(address) is not PeerRefusedException { Code: RefusalCode.WrongCluster } refusal ? null
+        : HealthProblem.Degraded(HealthProblemKinds.OtherCluster, core.NodeId,
+            $"{setting} of node {core.NodeId} names {EndPointText.Format(address)}, which belongs to another cluster: {refusal.Text}. "
+            + "Neither cluster was changed.", "Correct the list, or move away the data directories of the cluster that you do not want.");
 
     private async Task PublishAsync()
     {
@@ -65,12 +76,13 @@ internal sealed class StorageListWatch(NodeCore core)
 
     private async Task ProbeAsync()
     {
-        while (core.Config.Role.List.Count > 0)
+        while (core.Config.Role.List.Count > 0 || core.Config.Join.Count > 0)
         {
             await Task.Delay(s_pause, core.Stopping).ConfigureAwait(false);
 
             // The network remembers why an address has failed.
-            await Task.WhenAll(Missing.Select(Task (listed) => core.Network.ProbeAsync(listed.Address, s_pause, core.Stopping).AsTask()))
+            await Task.WhenAll(Missing.Select(static listed => listed.Address).Concat(Abandoned)
+                .Select(Task (address) => core.Network.ProbeAsync(address, s_pause, core.Stopping).AsTask()))
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }

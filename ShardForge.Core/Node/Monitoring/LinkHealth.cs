@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
@@ -27,6 +28,10 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
 
     private IEnumerable<string> Others => core.Metadata.Current?.NodesExcept(core.NodeId).Select(static node => node.NodeId) ?? [];
 
+    /// <summary>Whether this node reaches a majority of the metadata group, directly or through a third node.</summary>
+    public bool ReachesMajority(ClusterState state) =>
+        PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, node => core.IsReachable(node) || FindRelayTo(node) is not null);
+
     /// <summary>Whether a node has sound links to this one, and to all that this one has sound links to.</summary>
     public bool IsAsWellLinked(string nodeId) => core.IsThisNode(nodeId) || (core.Network.IsSound(nodeId)
         && peers.Of(nodeId)?.BadLinks?.Any(other => core.IsThisNode(other) || core.Network.IsSound(other)) != true);
@@ -47,7 +52,7 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
     public IEnumerable<HealthProblem> FindProblems() =>
         from node in Others
         where !core.Network.IsConnected(node) && Stopwatch.GetElapsedTime(core.Network.LastHeard(node)) > s_reportLag
-        let relay = Others.FirstOrDefault(other => peers.Of(other)?.BadLinks?.Contains(node, StringComparer.Ordinal) == false)
+        let relay = FindRelayTo(node)
         where relay is not null
         select HealthProblem.Degraded(HealthProblemKinds.LinkDown, core.NodeId,
             $"The link from node {core.NodeId} to node {node} is down. Node {relay} reaches both, and relays their requests.",
@@ -91,6 +96,9 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
 
         ValueTask<ShardResponse> PingAsync() => router.ReadAsync(new PingRequest(), (_, map) => map.Find(shard), deadline);
     }
+
+    private string? FindRelayTo(string node) =>
+        Others.FirstOrDefault(other => peers.Of(other)?.BadLinks?.Contains(node, StringComparer.Ordinal) == false);
 
     private bool LeavesMajority(IReadOnlyList<string> badLinks) => 2 * badLinks.Count <= Others.Count();
 }

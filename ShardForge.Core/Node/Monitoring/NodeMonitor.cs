@@ -47,8 +47,7 @@ internal sealed class NodeMonitor
         Problems = new ClusterProblems(core, Own, Peers, Upgrade, _links);
         Evacuation = new LeadershipEvacuation(core, replicas, _disk, Peers, _links);
         router.Majority = _majority = new MajorityWatch(
-            () => core.Metadata.Current is not { } state
-                || PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable),
+            () => core.Metadata.Current is not { } state || _links.ReachesMajority(state),
             () => core.Live.OperationTimeout, core.Stopping);
         core.Network.PeerStateChanged += (_, _) => _majority.Review();
     }
