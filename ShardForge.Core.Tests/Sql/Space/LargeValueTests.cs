@@ -31,6 +31,21 @@ public sealed class LargeValueTests(int nodes, int replicas)
         "select sum(length(body)), count(*) from t where body like 'w%00 %'", "select id from t order by length(body) desc, id limit 3",
         "select sum(length(b.body)) from t a join t b on b.id = a.n + 1 where a.id between 290 and 310",
         "select count(*) from t a join t b on a.body = b.body", "select length(body) from t where id = 1 for update",
+        "select count(body), sum(octet_length(body)), count(distinct body is null) from t where body is not null",
+        "select id, count(body), md5(body) from t group by id order by octet_length(body) desc, id limit 30",
+        "set work_mem = 64; select md5(body) from t order by n % 300, id", "select md5(body) from t order by id / 9, -n limit 9 offset 3",
+        "set work_mem = 64; select md5(a.body), md5(b.body) from t a full join t b on a.n / 2 = b.n - 1 order by a.id, b.id",
+        "select md5(a.body), (select sum(b.n + octet_length(a.body)) from t b where b.n > a.n) from t a where id < 3 order by n",
+        "select md5(body), (select count(*) from t b where b.body = a.body) from t a where id < 3 order by n",
+        "with c as materialized (select * from t) select md5(a.body), md5(b.body) from c a join c b on a.id = b.n + 299 order by a.id",
+        "select md5(body) from (select body, n from t union all select body, -n from t order by n offset 2400 limit 200) s",
+        "select md5(body) from (select body from t union select body from t) s order by 1",
+        "select count(*) from (select body b from (select body from t order by n limit 400) s offset 0) s where b like '% '",
+        "select md5(body), rank() over (order by n) from t order by id", "select md5(lag(body) over (order by n)) from t order by id",
+        "select distinct on (n / 300) md5(body) from t order by n / 300, id", "select md5(t::text) from t order by n limit 2",
+        "select md5(a.body), b.id from t a, lateral (select id from t where n > a.n order by n limit 2) b where a.id < 3 order by a.id, 2",
+        "begin; update t set body = big(-id) where id < 30; do $$ declare r t; begin for r in select * from t order by n limit 29 loop "
+            + "delete from t where id < 30; assert r.body = big(-r.id); end loop; end $$; rollback",
         "create index on t (n)", "create unique index on t (md5(body))", "analyze t",
         "select id from t where md5(body) = md5(big(600))", "select length(body) from t where n between 899 and 902 order by n",
         "create index words on t using gin (to_tsvector('simple', left(body, 20)))",
@@ -147,6 +162,43 @@ public sealed class LargeValueTests(int nodes, int replicas)
         Assert.That(await db.RunAsync("select body from t").StateAsync(), Is.EqualTo("XX001"));
         Assert.That((await db.Admin.CheckAsync()).Problems.Select(static each => each.Description),
             Is.EquivalentTo(["row's large value is missing or corrupt", "chunk of a large value has no row"]));
+    }
+
+    [Test]
+    public async Task A_query_reads_no_value_that_it_only_sorts_past_counts_or_measures()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        ShardForgeCluster db = cluster[0];
+        await db.RunAsync("alter table t add file bytea, add note varchar; insert into t values (1, 2, big(1), big(1)::bytea, big(1))");
+        ClientTransaction damage = await db.Node.Sql.Client.BeginTransactionAsync(options: null, CancellationToken.None);
+        (await ChunksAsync(db)).ForEach(chunk => damage.PutOwned(chunk, value: null));
+        await damage.CommitAsync(CancellationToken.None);
+        await db.RunAsync("insert into t values (2, 1, big(2))");
+
+        foreach ((string query, string answer) in ((string, string)[])[
+            ("select left(body, 2) from t order by n limit 1", "w2"), ("select left(body, 2) from t order by id offset 1", "w2"),
+            ("select left(s.body, 2) from (select * from t order by n limit 1) s left join t on t.id = s.n", "w2"),
+            ("select id from t where file is not null", "1"), ("select count(body), sum(length(file)) from t", "2|60000"),
+            ("select octet_length(body), octet_length(note) from t where id = 1", "60000|60000"),
+            ("delete from t where file is null returning id", "2")])
+        {
+            Assert.That(await db.RunAsync(query), Is.EqualTo(answer), query);
+        }
+    }
+
+    [Test]
+    public async Task The_feed_counts_an_unchanged_value_once_towards_its_limit()
+    {
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        int length = db.Node.Transactions.Limits.TransactionBytesMax / 5 * 3;
+        await db.RunAsync($"{Schema}; insert into t values (1, 0, repeat('x', {length}))");
+        FeedPosition start = await db.GetFeedPositionAsync();
+        await db.RunAsync("update t set n = 1");
+
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        TableRowChange change = await db.Sql.WatchTableAsync("t", start).SelectMany(static set => set.Changes).FirstAsync(limit.Token);
+
+        Assert.That(change.New!.Get<string>("body"), Has.Length.EqualTo(length));
     }
 
     [Test]

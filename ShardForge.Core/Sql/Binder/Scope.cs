@@ -24,6 +24,9 @@ internal sealed class RowLayout
     /// <summary>Rises whenever a column gets a slot or another one, so that maps from slots to columns can be kept until then.</summary>
     public int Version { get; set; }
 
+    /// <summary>Tells by its slot whether a scan need not read a large value; see <c>LargeValueUse</c>.</summary>
+    public Func<int, bool>? StaysUnread { get; set; }
+
     public int Allocate() => Count++;
 
     public bool IsUnread(int slot) => _unread?.Contains(slot) == true;

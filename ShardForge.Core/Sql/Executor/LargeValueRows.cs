@@ -1,4 +1,3 @@
-using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Rows.Encodings;
@@ -9,32 +8,34 @@ namespace ShardForge.Sql.Executor;
 /// <summary>Finishes the rows that a scan could neither filter nor return, because they have an <see cref="UnreadValue"/>.</summary>
 internal static class LargeValueRows
 {
-    /// <summary>Reads the large values of a row, each only when a condition needs it or the row has passed all of them.</summary>
+    /// <summary>Reads the large values of a row, each only when a condition needs it, or an operator once the row has passed.</summary>
     /// <returns>The row, or null if the filter rejects it. A row without unread values has been filtered already.</returns>
-    public static async ValueTask<SqlValue[]?> FinishAsync(SqlValue[]? row, BoundExpression[] filter, StatementRun run)
+    public static async ValueTask<SqlValue[]?> FinishAsync(SqlValue[]? row, RowDecoder decoder, BoundExpression[] filter, StatementRun run)
     {
-        if (row is null || !Array.Exists(row, UnreadValue.Is))
+        // The unread values of an outer row say nothing about this scan.
+        if (row is null || !Array.Exists(decoder.Stored, field => UnreadValue.Is(row[field.Slot])))
             return row;
         await run.YieldIfDue();
         foreach (BoundExpression condition in filter)
         {
-            await run.LargeValues.LoadAsync(row, place => SlotFinder.Any(condition, slot => slot == place)).ConfigureAwait(false);
+            await run.LargeValues.LoadAsync(row, LargeValueUse.NeededBy([condition]).Contains).ConfigureAwait(false);
             if (!FilterNode.Holds([condition], row, run))
                 return null;
         }
 
-        return await run.LargeValues.LoadAsync(row).ConfigureAwait(false);
+        return await run.LargeValues.LoadAsync(row, slot => decoder.Fills(slot) && decoder.StaysUnread?.Invoke(slot) != true)
+            .ConfigureAwait(false);
     }
 
     /// <summary>Finishes rows in their order, and no more of them at once than fill a batch.</summary>
     public static async IAsyncEnumerable<List<SqlValue[]>> FinishAllAsync(
-        IEnumerable<SqlValue[]> rows, BoundExpression[] filter, StatementRun run)
+        IEnumerable<SqlValue[]> rows, RowDecoder decoder, BoundExpression[] filter, StatementRun run)
     {
         (List<SqlValue[]> batch, long bytes) = ([], 0);
         foreach (SqlValue[] unread in rows)
         {
             // The values go into a copy, or the source would keep those of all its rows in memory.
-            if (await FinishAsync([.. unread], filter, run).ConfigureAwait(false) is not { } row)
+            if (await FinishAsync([.. unread], decoder, filter, run).ConfigureAwait(false) is not { } row)
                 continue;
             batch.Add(row);
             if ((bytes += StatementMemory.SizeOf(row)) < PlanNode.BatchBytesMax)

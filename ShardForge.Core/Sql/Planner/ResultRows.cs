@@ -43,6 +43,8 @@ internal static class ResultRows
             (int first, long bytes) = (0, 0);
             for (int r = 0; r < rows.Count; r++)
             {
+                if (plan.LargeValues is { LeavesUnread: true } large)
+                    rows[r] = await large.LoadShownAsync(rows[r], run).ConfigureAwait(false);
                 rows[r] = Project(plan, rows[r], run);
                 if (r + 1 == rows.Count || (bytes += StatementMemory.SizeOf(rows[r])) < PlanNode.BatchBytesMax)
                     continue;

@@ -89,6 +89,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>For a query that reads only tables: the ranges of their rows, which a node may lease (R96). Otherwise null.</summary>
     public KeyRange[]? LeasableRows { get; private set; }
 
+    /// <summary>Null unless this is a query that changes nothing, so that it can read a large value long after its row.</summary>
+    public LargeValueUse? LargeValues { get; private set; }
+
     public SlotRange? Slots { get; private init; }
 
     /// <summary>What the statement reads at its snapshot, or null if it reads no table there.</summary>
@@ -238,6 +241,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
                     && RoutineCall.Language.MayEndTransaction(each)),
             Estimates = plan.Estimates,
         };
+        if (planned is { Writes: false, ReadsWhileWriting: false })
+            plan.Layout.StaysUnread = (planned.LargeValues = new(query)).StaysUnread;
         planned.FastPaths = FastPathPlanner.Choose(planned, plan);
         if (!planned.Writes && plan is { SideEffects: 0, CalledRoutines: [], ReadsSystemRelation: false, TableLocks: [_, ..] })
         {

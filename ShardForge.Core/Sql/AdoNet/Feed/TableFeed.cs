@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Staging;
 
@@ -53,7 +54,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
             await foreach ((byte[] key, byte[] value) in table.Client
                 .ScanAsync(part.Rows, new ScanOptions { AtTimestamp = at }, cancellationToken).ConfigureAwait(false))
             {
-                yield return await part.DecodeAsync(key, value, snapshot, cancellationToken).ConfigureAwait(false);
+                yield return await part.DecodeAsync(key, value, snapshot, [], cancellationToken).ConfigureAwait(false);
             }
         }
     }
@@ -128,6 +129,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
         RowSnapshot before = new(Client.Context.Reads, set.Position.Timestamp.Previous, OwnWrites.None);
         RowSnapshot after = before with { At = set.Position.Timestamp };
         List<TableRowChange> deletes = [], others = [];
+        Dictionary<(LargeValue, SqlType), SqlValue> known = [];
         long room = Client.Context.Limits.TransactionBytesMax;
         foreach (WatchedPart part in parts)
         {
@@ -142,11 +144,13 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
                     // A row that one transaction has inserted and deleted leaves only a tombstone.
                     if (old is null && value is null)
                         continue;
-                    if ((room -= key.Length + RowEncoding.WholeBytesOf(old) + RowEncoding.WholeBytesOf(value)) < 0)
+                    room -= RowEncoding.LargeValuesOf(old).Union(RowEncoding.LargeValuesOf(value)).Sum(static each => (long)each.Length);
+                    if ((room -= key.Length + (old?.Length ?? 0) + (value?.Length ?? 0)) < 0)
                         return null;
+                    known.Clear();
                     (value is null ? deletes : others).Add(new TableRowChange(
-                        old is null ? null : await earlier.DecodeAsync(key, old, before, cancellationToken).ConfigureAwait(false),
-                        value is null ? null : await part.DecodeAsync(key, value, after, cancellationToken).ConfigureAwait(false)));
+                        old is null ? null : await earlier.DecodeAsync(key, old, before, known, cancellationToken).ConfigureAwait(false),
+                        value is null ? null : await part.DecodeAsync(key, value, after, known, cancellationToken).ConfigureAwait(false)));
                 }
             }
         }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
@@ -81,8 +82,21 @@ internal sealed class WatchedPart(Table table, EvaluationContext context)
     public bool HasStorageOf(WatchedPart other) => table.StorageId == other.Table.StorageId;
 
     /// <summary>Decodes a row, with the large values that it has in a snapshot.</summary>
-    public async ValueTask<TableRow> DecodeAsync(byte[] key, byte[] value, RowSnapshot snapshot, CancellationToken cancellationToken) =>
-        new(this, await new LargeValueReader(snapshot, cancellationToken).ReadAsync(table, key, value).ConfigureAwait(false));
+    /// <remarks>The versions of a row share the values in <paramref name="known"/>, so that an unchanged one is read once.</remarks>
+    public async ValueTask<TableRow> DecodeAsync(byte[] key, byte[] value, RowSnapshot snapshot,
+        Dictionary<(LargeValue, SqlType), SqlValue> known, CancellationToken cancellationToken)
+    {
+        SqlValue[] row = table.Storage.Read(key, value);
+        for (int i = 0; i < row.Length; i++)
+        {
+            if (row[i].Reference is not UnreadValue(var pointer, var type, _))
+                continue;
+            row[i] = known[(pointer, type)] = known.TryGetValue((pointer, type), out SqlValue read) ? read
+                : (await new LargeValueReader(snapshot, cancellationToken).LoadAsync([row[i]]).ConfigureAwait(false))[0];
+        }
+
+        return new(this, row);
+    }
 
     /// <summary>Finds a column as a data reader does: by its exact name, or else without regard to case.</summary>
     public int OrdinalOf(string column) => table.FindColumn(ColumnNames.Contains(column) ? column

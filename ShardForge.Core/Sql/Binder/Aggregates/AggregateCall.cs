@@ -44,6 +44,10 @@ internal sealed class AggregateCall
 
     public IEnumerable<BoundExpression?> Reads => [Filter, .. Arguments, .. OrderBy.Select(static key => key.Value)];
 
+    /// <summary>What an operator reports that it reads for the call. <c>count(a)</c> only tests its argument for NULL.</summary>
+    public IEnumerable<BoundExpression?> Needs => Function is { Name: "count", IsNative: true } && IsPlain && OnlyArgument is SlotValue
+        ? [Filter, new NullTestValue(OnlyArgument, isNegated: true)] : Reads;
+
     /// <summary>
     /// Whether the result is independent of the input order. Floating-point sums are not, because rounding depends on the order.
     /// </summary>

@@ -39,6 +39,8 @@ internal sealed class FunctionValue : BoundExpression
 
     public ResolvedFunction Resolved => _resolved;
 
+    public bool HasBody(FunctionBody body) => _body == body;
+
     /// <summary>Whether the call may use a text search object that is not built in. Folding and other nodes have no catalog.</summary>
     public bool ReadsTextSearchCatalog =>
         _arguments is [var first, ..] && (first.Type == SqlTypes.RegConfig || first.Type == SqlTypes.RegDictionary)

@@ -28,7 +28,7 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
 
     private GroupInput Source => field ??= new(input, _keys, calls);
 
-    public override IEnumerable<BoundExpression?> Reads => [.. _keys, .. calls.SelectMany(static call => call.Reads)];
+    public override IEnumerable<BoundExpression?> Reads => [.. _keys, .. calls.SelectMany(static call => call.Needs)];
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => calls.Select(static call => (call.Slot, SqlTypes.Unknown));
 

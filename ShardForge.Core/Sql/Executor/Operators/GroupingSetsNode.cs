@@ -18,7 +18,7 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
 
     private GroupInput Source => field ??= new(input, groups.Values, calls);
 
-    public override IEnumerable<BoundExpression?> Reads => [.. groups.Values, .. calls.SelectMany(static call => call.Reads)];
+    public override IEnumerable<BoundExpression?> Reads => [.. groups.Values, .. calls.SelectMany(static call => call.Needs)];
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs =>
         calls.Select(static call => call.Slot).Concat(groups.Slots).Append(groups.SetSlot).Select(static slot => (slot, SqlTypes.Unknown));

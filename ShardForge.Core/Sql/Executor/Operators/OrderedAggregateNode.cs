@@ -16,7 +16,7 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
 
     private AggregateCall[] Calls => field ??= [.. calls];
 
-    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. calls.SelectMany(static call => call.Reads)];
+    public override IEnumerable<BoundExpression?> Reads => [.. keys, .. calls.SelectMany(static call => call.Needs)];
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => calls.Select(static call => (call.Slot, SqlTypes.Unknown));
 

@@ -168,7 +168,8 @@ internal sealed class TableScanNode : PlanNode
 
     private RowDecoder PointerDecoder => field ??= Decoder with { KeepsPointers = true };
 
-    private RowDecoder DecoderOf(int[] places) => _table.Storage.CreateDecoder(places) with { XminSlot = _names.TransactionSlot };
+    private RowDecoder DecoderOf(int[] places) =>
+        _table.Storage.CreateDecoder(places) with { XminSlot = _names.TransactionSlot, StaysUnread = _names.Columns[0].Layout.StaysUnread };
 
     public IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
 
@@ -527,13 +528,14 @@ internal sealed class TableScanNode : PlanNode
 
     /// <summary>Returns a copy of the seed with a stored row decoded into it, or null if the filter rejects the row.</summary>
     public ValueTask<SqlValue[]?> RowOfAsync(byte[] key, byte[] value, StatementRun run, SqlValue[] seed) =>
-        Fill(Copy(seed), key, value, run) is var row && run.HasMetLargeValues ? LargeValueRows.FinishAsync(row, _filter, run) : new(row);
+        Fill(Copy(seed), key, value, run) is var row && run.HasMetLargeValues
+            ? LargeValueRows.FinishAsync(row, Decoder, _filter, run) : new(row);
 
     /// <summary>Whether the scan needs a value that is stored apart from this row. No fast path can read that.</summary>
     public bool NeedsLargeValues(ReadOnlySpan<byte> value) => !IsIndexOnly && Decoder.NeedsLargeValues(value);
 
     private ConfiguredCancelableAsyncEnumerable<List<SqlValue[]>> FinishAsync(List<SqlValue[]> rows, StatementRun run) =>
-        LargeValueRows.FinishAllAsync(rows, _filter, run).ConfigureAwait(false);
+        LargeValueRows.FinishAllAsync(rows, Decoder, _filter, run).ConfigureAwait(false);
 
     private SqlValue[]? Fill(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value, StatementRun run)
     {

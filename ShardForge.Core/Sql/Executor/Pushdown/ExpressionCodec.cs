@@ -63,6 +63,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     public void Write(SqlType type, SqlValue value)
     {
         Write(!value.IsNull);
+        IsSerializable &= !UnreadValue.Is(value);
         if (value.IsNull || !IsSerializable)
             return;
         _value.ResetWrittenCount();

@@ -158,8 +158,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         {
             (List<SqlValue[]>? deferred, _deferred) = (_deferred, null);
             IAsyncEnumerable<List<SqlValue[]>> ready = TakeRows().ToAsyncEnumerable();
-            return deferred is null ? ready
-                : ready.Concat(Program.Stage!.ApplyAsync(LargeValueRows.FinishAllAsync(deferred, Program.Filter, _run), _run));
+            return deferred is null ? ready : ready.Concat(
+                Program.Stage!.ApplyAsync(LargeValueRows.FinishAllAsync(deferred, Program.Decoder, Program.Filter, _run), _run));
         }
 
         public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => Add(key, entry: null, value);

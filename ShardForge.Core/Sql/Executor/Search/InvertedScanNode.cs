@@ -60,7 +60,7 @@ internal sealed class InvertedScanNode(
     // Computed lazily, because the used columns are known only after the whole statement is planned.
     private RowDecoder Decoder => field ??= table.Storage.CreateDecoder(
         [.. names.Columns.Take(table.Columns.Count).Select(static column => column.FilledSlot)]) with
-    { XminSlot = names.TransactionSlot };
+    { XminSlot = names.TransactionSlot, StaysUnread = names.Columns[0].Layout.StaysUnread };
 
     public override string Describe() =>
         $"Inverted Index Scan using {index.Name} on {(names.Name == table.Name ? table.Name : $"{table.Name} {names.Name}")}";
@@ -257,7 +257,7 @@ internal sealed class InvertedScanNode(
             (isLarge ? Decoder with { KeepsPointers = true } : Decoder).Read(key, value, row);
             if (fallback.KeySlot >= 0)
                 (row[fallback.KeySlot], row[fallback.ValueSlot]) = (SqlValue.From(key), SqlValue.From(value));
-            if (isLarge ? await LargeValueRows.FinishAsync(row, largeFilter ?? filter, run).ConfigureAwait(false) is null
+            if (isLarge ? await LargeValueRows.FinishAsync(row, Decoder, largeFilter ?? filter, run).ConfigureAwait(false) is null
                 : !FilterNode.Holds(filter, row, run))
                 continue;
             rows.Add(row);

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Numerics;
 using ShardForge.Common;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Ranges;
@@ -41,6 +42,7 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
         Array,
         Record,
         Range,
+        Unread,
     }
 
     public void WriteRow(ArrayBufferWriter<byte> output, ReadOnlySpan<SqlValue> row)
@@ -94,6 +96,12 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
                 WriteNumbers(output, (long)Tag.Range, bits);
                 WriteRow(output, [range.Lower.Value, SqlValue.From(range.Lower.IsInclusive), range.Upper.Value,
                     SqlValue.From(range.Upper.IsInclusive), SqlValue.From(range.IsEmpty)]);
+                break;
+            case UnreadValue unread:
+                WriteNumbers(output, (long)Tag.Unread, bits, unread.Pointer.ColumnId, LargeValue.PointerBytes);
+                unread.Pointer.Write(output);
+                WriteNumbers(output, NumberOf(unread.Type), unread.RowKey.Length);
+                output.Write(unread.RowKey);
                 break;
             case not null when value.Numeric.IsLarge:
                 WriteBytes(output, Tag.LargeNumeric, value.Numeric.DecimalPlaces, value.Numeric.Digits.ToByteArray());
@@ -162,6 +170,8 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
         Tag.Array => ReadArray(ref rest),
         Tag.Record => ReadRecord(ref rest),
         Tag.Range => ToRange(ReadRow(ref rest)),
+        Tag.Unread => new UnreadValue(
+            LargeValue.Read((int)ReadNumber(ref rest), ReadBytes(ref rest)), (SqlType)ReadShared(ref rest)!, ReadBytes(ref rest).ToArray()),
         _ => ReadShared(ref rest)!,
     };
 

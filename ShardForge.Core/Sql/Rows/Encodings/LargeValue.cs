@@ -73,9 +73,11 @@ internal readonly record struct LargeValue(int ColumnId, int Length, UInt128 Has
     }
 }
 
-/// <summary>Stands in a decoded row for a large value that has not been read. No expression may see it.</summary>
-internal sealed record UnreadValue(LargeValue Pointer, SqlType Type, byte[] RowKey)
+/// <summary>Stands in a decoded row for a large value that has not been read. Only null tests and lengths may see it.</summary>
+internal sealed record UnreadValue(LargeValue Pointer, SqlType Type, byte[] RowKey) : ILargeValue
 {
+    public int StoredBytes => Pointer.Length;
+
     public static bool Is(SqlValue value) => value.Reference is UnreadValue;
 }
 

@@ -47,6 +47,9 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
     /// </summary>
     public bool KeepsPointers { get; init; }
 
+    /// <summary>Tells by its slot whether the scan passes a large value on as a pointer. Null if it reads them all.</summary>
+    public Func<int, bool>? StaysUnread { get; init; }
+
     /// <summary>Whether one of the needed columns is stored apart from this row.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public bool NeedsLargeValues(ReadOnlySpan<byte> row) => RowEncoding.HasLargeValues(row) && HasPointer(row);

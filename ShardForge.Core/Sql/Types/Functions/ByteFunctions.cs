@@ -12,6 +12,14 @@ namespace ShardForge.Sql.Types.Functions;
 /// <summary>The binary string functions (section 9.5 of PostgreSQL's manual), including hashes and encoding conversions.</summary>
 internal static class ByteFunctions
 {
+    /// <summary>Counts the bytes of a text or a binary string. A large value need not be read for that.</summary>
+    public static FunctionBody OctetLength { get; } = static (arguments, _) => SqlValue.From((long)(arguments[0].Reference switch
+    {
+        byte[] bytes => bytes.Length,
+        string text => Encoding.UTF8.GetByteCount(text),
+        var unread => ((ILargeValue)unread!).StoredBytes,
+    }));
+
     public static void AddTo(FunctionCatalog catalog)
     {
         AddParts(catalog);
@@ -50,8 +58,8 @@ internal static class ByteFunctions
     {
         catalog.AddOperator("||(bytea, bytea) bytea",
             static (arguments, _) => SqlValue.From(Concat(arguments[0].Bytes, arguments[1].Bytes)));
-        catalog.Add("length(bytea) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Bytes.Length));
-        catalog.Add("octet_length(bytea) int4", static (arguments, _) => SqlValue.From((long)arguments[0].Bytes.Length));
+        catalog.Add("length(bytea) int4", OctetLength);
+        catalog.Add("octet_length(bytea) int4", OctetLength);
         catalog.Add("bit_length(bytea) int4", static (arguments, _) => SqlValue.From(arguments[0].Bytes.Length * 8L));
         catalog.Add("bit_count(bytea) int8",
             static (arguments, _) => SqlValue.From(arguments[0].Bytes.Sum(static each => (long)BitOperations.PopCount(each))));

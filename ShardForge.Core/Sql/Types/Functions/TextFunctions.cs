@@ -83,8 +83,8 @@ internal static class TextFunctions
             AddCount(catalog, $"{name}(bpchar) int4", static text => Texts.CountCharacters(text.AsSpan().TrimEnd(' ')));
         }
 
-        AddCount(catalog, "octet_length(text) int4", System.Text.Encoding.UTF8.GetByteCount);
-        AddCount(catalog, "octet_length(bpchar) int4", System.Text.Encoding.UTF8.GetByteCount);
+        catalog.Add("octet_length(text) int4", ByteFunctions.OctetLength);
+        catalog.Add("octet_length(bpchar) int4", ByteFunctions.OctetLength);
         AddCount(catalog, "bit_length(text) int4", static text => System.Text.Encoding.UTF8.GetByteCount(text) * 8);
         FunctionBody position = static (arguments, _) => SqlValue.From((long)Position(arguments[0].Text, arguments[1].Text));
         catalog.Add("strpos(text, text) int4", position);
