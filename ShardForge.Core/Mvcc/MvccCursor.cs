@@ -22,6 +22,9 @@ internal sealed class MvccCursor : IDisposable
     // A step costs about a tenth of a seek, so a seek is cheaper after this many steps. A backward step costs more than a forward one.
     private const int StepsBeforeSeek = 8, StepsBackBeforeSeek = 3;
 
+    // Rows that are updated all day tend to be neighbours. After two of them, the cursor tries steps only once in this many keys.
+    private const int SeeksWithoutSteps = 16;
+
     // The numbers of consecutive deleted keys after which the cursor looks for a vacant range to skip, and after which it reports the run
     // for a survey.
     private const int AbsentBeforeLook = 16, AbsentBeforeSurvey = 64;
@@ -39,6 +42,7 @@ internal sealed class MvccCursor : IDisposable
     private byte[] _userKey = new byte[64];
     private int _userKeyBytes;      // -1 until the user key is decoded from the engine key
     private int _headerBytes;
+    private int _seeksInARow;       // the keys that were left by a seek, since steps last sufficed
     private State _state;
     private ArrayBufferWriter<byte>? _copied;       // a copy of the current version, in reverse scans
     private VersionReadAhead _ahead;   // while this is on a version, it holds the current key, and _key is stale
@@ -256,16 +260,20 @@ internal sealed class MvccCursor : IDisposable
 
     private bool LeaveKeyForward()
     {
-        for (int steps = 0; ; steps++)
+        bool triesSteps = _seeksInARow < 2 || _seeksInARow % SeeksWithoutSteps == 0;
+        for (int steps = 0; triesSteps && steps <= StepsBeforeSeek; steps++)
         {
             if (!_versions.MoveNext())
                 return false;
-            if (!IsOnKey(out _))
-                return true;
-            // Timestamp zero is the last suffix a version can have, and no version has it.
-            if (steps == StepsBeforeSeek)
-                return _versions.Seek(SuffixedKey(default));
+            if (IsOnKey(out _))
+                continue;
+            _seeksInARow = 0;
+            return true;
         }
+
+        // Timestamp zero is the last suffix a version can have, and no version has it.
+        _seeksInARow++;
+        return _versions.Seek(SuffixedKey(default));
     }
 
     // Leaves the iterator before the key that it found, so _state describes where the next move starts.
