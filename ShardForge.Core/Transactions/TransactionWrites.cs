@@ -59,6 +59,9 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>The number of the last savepoint.</summary>
     public int SavepointCount => (int)_savepointCount;
 
+    /// <summary>The savepoint of the running statement, if an error of that statement ends the transaction (R155).</summary>
+    public int? StatementSavepoint { get; set; }
+
     /// <summary>The total size of the buffered keys and values.</summary>
     public long Bytes => _writes?.Bytes ?? 0;
 

@@ -8,6 +8,7 @@ using ShardForge.Testing;
 using ShardForge.Tests.Backup;
 using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.LargeTransactions;
 
@@ -127,6 +128,37 @@ public sealed class LargeTransactionTests
         await updates;
         Assert.That(await large.RunAsync(Sum), Is.EqualTo("4500|4600"));
         await cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task R155_A_statement_with_locks_finds_a_duplicate_in_its_round_in_flight([Values] bool hasSavepoint)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 3);
+        cluster.DelayLinks(TimeSpan.FromMilliseconds(5));
+        await using ShardForgeConnection large = await cluster[1].OpenAsync(
+            $"begin; insert into t select i, i, 1 from generate_series(41, 3500) i; {(hasSavepoint ? "savepoint s" : "select 1")}");
+
+        Assert.That(await large.RunAsync("insert into t select case i when 7000 then 5976 else i end from generate_series(3501, 7000) i")
+            .StateAsync(), Is.EqualTo("23505"));
+        await large.RunAsync(hasSavepoint ? "rollback to s; commit" : "rollback");
+        Assert.That(await cluster[0].RunAsync($"insert into t values (5976); {Sum}"), Is.EqualTo(hasSavepoint ? "3501|3460" : "41|0"));
+        await cluster[0].AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task R155_A_new_leader_is_told_of_the_locks_of_a_round_until_it_has_succeeded()
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; select from t for update");
+        TransactionRowLocks locks = large.Session.Transaction.Store!.Transaction.Rows;
+        TaskCompletionSource round = new();
+        locks.Forget([.. locks.Read.Select(static each => each.Key)], round.Task);
+
+        foreach (int shard in (int[])[1, 2])
+            await cluster[0].Admin.SplitShardAsync(shard);
+        Assert.That(await cluster[0].RunAsync("select id from t for update skip locked"), Is.Empty);
     }
 
     [Category("Slow")]

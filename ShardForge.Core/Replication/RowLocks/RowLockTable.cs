@@ -199,20 +199,20 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>Releases the locks of keys that a transaction has staged, except those that somebody is waiting for.</summary>
-    public void Yield(OperationId transaction, IEnumerable<(ReadOnlyMemory<byte> Key, ulong Sequence)> staged)
+    public void Yield(OperationId transaction, IEnumerable<KeyWrite> staged, Func<KeyWrite, ulong> sequenceOf)
     {
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
             if (!_owners.TryGetValue(transaction, out RowLockOwner? owner))
                 return;
-            foreach ((ReadOnlyMemory<byte> key, ulong sequence) in staged)
+            foreach (KeyWrite write in staged)
             {
-                if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key.Span, out LockedKey? locked)
+                if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(write.Key.Span, out LockedKey? locked)
                     || locked.FindGrant(transaction) is not { } grant)
                     continue;
                 if (locked.Waiters is [_, ..])
-                    (owner.Imposed ??= []).Add((grant, default, sequence));
+                    (owner.Imposed ??= []).Add((grant, default, sequenceOf(write)));
                 else
                     LowerLocked(grant, default, ref woken);
             }
@@ -258,7 +258,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         List<Task>? ends = null;
         lock (_gate)
         {
-            foreach ((byte[] key, RowLockLevel level, _) in request.Items)
+            foreach ((byte[] key, RowLockLevel level, _) in HasOthersLocked(request.Transaction) ? request.Items : [])
             {
                 if (_keys.GetValueOrDefault(key) is not { } locked || !locked.IsBlockedOnlyByCommits(request.Transaction, level))
                     continue;
@@ -304,7 +304,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         List<OperationId>? holders = null;
         lock (_gate)
         {
-            foreach ((byte[] key, RowLockLevel level, _) in request.Items)
+            foreach ((byte[] key, RowLockLevel level, _) in HasOthersLocked(request.Transaction) ? request.Items : [])
             {
                 if (level == RowLockLevel.Writer && _keys.TryGetValue(key, out LockedKey? locked)
                     && locked.FindConflict(request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false } grant)
@@ -443,6 +443,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return level.Mode == RowLockMode.Share && _keys.GetValueOrDefault(key)?.QueuesShare(owner) == true;
     }
 
+    // A bulk load is often alone in its shard, and then need not look up each key once more for every kind of holder.
+    private bool HasOthersLocked(OperationId own) => _owners.Count > 1 || !_owners.ContainsKey(own);
+
     private bool IsSilent(RowLockOwner owner, long now) =>
         timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
 
@@ -463,7 +466,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         long now = timeProvider.GetTimestamp();
         lock (_gate)
         {
-            for (int i = 0; i < request.Items.Count; i++)
+            for (int i = 0, count = HasOthersLocked(request.Transaction) ? request.Items.Count : 0; i < count; i++)
             {
                 (byte[] key, RowLockLevel level, _) = request.Items[i];
                 if (_keys.GetValueOrDefault(key)?.FindConflict(request.Transaction, level) is { } held && IsSilent(held.Owner, now))

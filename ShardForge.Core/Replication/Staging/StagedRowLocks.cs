@@ -67,8 +67,8 @@ internal sealed class StagedRowLocks(ReplicaCore core, StagedTransactions staged
     {
         if (request.Writes.Length > 1 && table?.HasLocks(request.Id) == true)
         {
-            table.Yield(request.Id, request.Writes.Skip(1).Where(static each => !StagingRequests.KeepsLock(each))
-                .Select(static each => (each.Key, StagingRequests.LastOf(each).Sequence)));
+            table.Yield(request.Id, request.Writes.Skip(1).Where(static each => !StagingRequests.KeepsLock(each)),
+                static each => StagingRequests.LastOf(each).Sequence);
         }
     }
 

@@ -310,9 +310,15 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             (RestartPoint before, long putCount) = (new(this), store.Transaction.Writes.PutCount);
             int holds = undo is null || statement is Do ? 0 : 1;
             Notices.HoldCount += holds;
+            TransactionWrites writes = store.Transaction.Writes;
+            bool overlaps = statement is Copy or Insert or Update or Delete or Merge && !Transaction.IsInSubtransaction;
+            writes.StatementSavepoint = overlaps ? writes.SavepointCount : null;
             try
             {
-                return await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+                StatementResult result = await RunAsync(script, index, store, cancellationToken).ConfigureAwait(false);
+                if (overlaps && writes.Staged is not null)
+                    await store.Transaction.Staging.SettleAsync(cancellationToken).ConfigureAwait(false);
+                return result;
             }
             catch (StatementOutdatedException)
                 when (attempt < RestartsMax && !store.ReadsPast && (undo is not null || store.Transaction.Writes.PutCount == putCount))
@@ -324,6 +330,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             finally
             {
                 Notices.HoldCount -= holds;
+                writes.StatementSavepoint = null;
             }
         }
     }

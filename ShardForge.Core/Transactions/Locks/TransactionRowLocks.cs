@@ -37,6 +37,9 @@ internal sealed class TransactionRowLocks
     private (RowLockItem Item, Timestamp Since)? _waiting;
     private long _lockedBytes;
 
+    // The locks of the last round of staged writes. A new leader must learn of them until that round has succeeded (R155).
+    private (Task Round, List<(byte[] Key, RowLockLevel Level)> Locks)? _handedOver;
+
     public TransactionRowLocks(TransactionContext context, ClientTransaction transaction, TransactionLocks pessimistic)
     {
         (_context, _transaction) = (context, transaction);
@@ -317,15 +320,18 @@ internal sealed class TransactionRowLocks
         .Where(static each => each.Before != default && each.Before.Savepoint < each.Savepoint)
         .ToLookup(static each => each.Key, static each => (each.Savepoint, each.Before.Level), KeyComparer.Instance);
 
-    /// <summary>Drops the claims of keys that are staged. Their leaders have already dropped the locks.</summary>
-    public void Forget(List<byte[]> keys)
+    /// <summary>Drops the claims of keys that a round stages. Their leaders drop the locks when they apply it.</summary>
+    public void Forget(List<byte[]> keys, Task round)
     {
         lock (_gate)
         {
+            _handedOver = round.IsCompletedSuccessfully ? null : (round, new(keys.Count));
             foreach (byte[] key in keys)
             {
-                if (_claims.Remove(key, out KeyClaim claim) && !claim.Level.IsNone)
-                    _lockedBytes -= key.Length + OverheadBytes;
+                if (!_claims.Remove(key, out KeyClaim claim) || claim.Level.IsNone)
+                    continue;
+                _lockedBytes -= key.Length + OverheadBytes;
+                _handedOver?.Locks.Add((key, claim.Level));
             }
             _undo?.RemoveAll(each => !_claims.ContainsKey(each.Key));
         }
@@ -353,12 +359,13 @@ internal sealed class TransactionRowLocks
             return;
         lock (_gate)
         {
-            foreach ((byte[] key, KeyClaim claim) in _claims)
+            foreach ((byte[] key, RowLockLevel level) in _claims.Select(static each => (each.Key, each.Value.Level))
+                .Concat(_handedOver is ({ IsCompletedSuccessfully: false }, var locks) ? locks : []))
             {
                 if (target.Count >= heldMax)
                     break;
-                if (!claim.Level.IsNone && slots.Contains(NamespaceKey.SlotOf(key)))
-                    target.Add(new ReportedRowLock(_transaction.Id, key, claim.Level, WaitingSince: default));
+                if (!level.IsNone && slots.Contains(NamespaceKey.SlotOf(key)))
+                    target.Add(new ReportedRowLock(_transaction.Id, key, level, WaitingSince: default));
             }
 
             if (_waiting is var (item, since) && slots.Contains(NamespaceKey.SlotOf(item.Key)))

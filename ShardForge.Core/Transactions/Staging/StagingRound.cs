@@ -33,7 +33,7 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
         int first = map.IndexOf(slots.First);
         List<int>[] shares = [.. Enumerable.Range(first, map.IndexOf(slots.Last) - first + 1).Select(static _ => new List<int>())];
         for (int i = 0; i < keys.Count; i++)
-            shares[map.IndexOf(keys[i].Write.Key.Span) - first].Add(i);
+            shares[shares.Length == 1 ? 0 : map.IndexOf(keys[i].Write.Key.Span) - first].Add(i);
         return Task.WhenAll(shares.Select((share, i) => SendShareAsync(map.Shards[first + i], keys, share)));
     }
 

@@ -30,6 +30,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     // With the batch that is added before the next round, a shard's share still fits into one request.
     private const int RoundKeysPerShard = 1_200;
 
+    // A single shard gets several requests in a round, or the statement would wait for it after every batch.
+    private const int RoundRequestsMin = 3;
+
     // Rounds take turns, so that the shards get the records in the order of their numbers.
     private readonly SemaphoreSlim _turn = new(1, 1);
 
@@ -59,18 +62,18 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     /// Larger rounds would save no round trip, and their buffer would outlive garbage collections and outgrow the CPU's caches. A round
     /// also visits all row locks in memory, so it waits longer if those are many.
     /// </remarks>
-    public bool IsRoundFull => HasSent && Writes.Journal!.Count >= RoundKeysPerShard * context.Router.Maps.Current!.Shards.Count
+    public bool IsRoundFull => HasSent && Writes.Journal!.Count >= RoundKeysPerShard * Math.Max(RoundRequestsMin, CountShards())
         && 4 * Writes.StageableBytes >= Rows.MemoryBytes;
+
+    // The writes of a failed round are lost, which is harmless only where an error ends the transaction anyway.
+    private bool CanOverlap => _isBegun && (transaction.SkipsRowLocks || Writes.StatementSavepoint == Writes.SavepointCount);
 
     private TransactionWrites Writes => transaction.Writes;
 
     private TransactionRowLocks Rows => transaction.Rows;
 
     /// <summary>Stages all buffered writes of tables, and frees their memory. After an error they are still in the buffer.</summary>
-    /// <param name="mayOverlap">
-    /// Whether the call may return before the shards have answered. It does so only for a statement that skips row locks (R52): there are
-    /// no locks to hand over, and any error ends the transaction.
-    /// </param>
+    /// <param name="mayOverlap">Whether the call may return before the shards have answered (R155).</param>
     /// <param name="cancellationToken">Cancels the round.</param>
     /// <exception cref="TransactionConflictException">
     /// One of the keys has changed since it was read, or another transaction holds it.
@@ -88,8 +91,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         Collect(journal, replaced);
         (int keyCount, SlotRange slots) = (_keys.Count, _collected ??= SlotRange.All);
         StagedTransaction staged = new() { Id = transaction.Id, Phase = StagedPhase.Open, Ranges = _sentRanges };
-        if (mayOverlap && transaction.SkipsRowLocks && _isBegun)
-            _running = Task.Run(() => SendAsync(StagedPhase.Open, _keys, slots, cancellationToken), CancellationToken.None);
+        bool overlaps = mayOverlap && CanOverlap;
+        if (overlaps)
+            _running = SendAsync(StagedPhase.Open, _keys, slots, cancellationToken);
         else
             await SendAsync(StagedPhase.Open, _keys, slots, cancellationToken).ConfigureAwait(false);
 
@@ -97,8 +101,8 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             .Select(static each => each.Key));
 
         // A new leader may have restored the locks from the claims (R60). They stay then, so that a rollback releases them.
-        if (context.RowLocks.Recoveries == recoveries)
-            Rows.Forget(replaced);
+        if (overlaps || context.RowLocks.Recoveries == recoveries)
+            Rows.Forget(replaced, _running);
         Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent, slots), keyCount);
         transaction.ReleaseUnusedMemory();
     }
@@ -170,6 +174,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         if (context.Staging.Open.TryRemove(transaction.Id, out _))
             Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id) : AbortAsync());
     }
+
+    private int CountShards() =>
+        context.Router.Maps.Current is { } map && _collected is { } slots ? map.IndexOf(slots.Last) - map.IndexOf(slots.First) + 1 : 0;
 
     // A round that is still running is refused wherever it comes after the abort (R90).
     private async Task AbortAsync()

@@ -56,6 +56,9 @@ internal sealed class RowLocker(TransactionStore store)
     /// <summary>Locks all the keys without waiting, or none of them. Later calls of <see cref="LockAsync"/> use the results.</summary>
     public async ValueTask<bool> TryLockAheadAsync(RowLockItem[] items, CancellationToken cancellationToken)
     {
+        // A round in flight may still release the lock of one of the keys (R155).
+        if (store.Transaction.Writes.Staged is not null)
+            await store.Transaction.Staging.SettleAsync(cancellationToken).ConfigureAwait(false);
         (byte[] Key, KeyClaim Claim)[] before = Array.ConvertAll(items, item => (item.Key, Locks.Find(item.Key)));
         RowLockResult[] results = await Locks.TryLockAsync(items, Timestamp.Max, knowsValues: false, cancellationToken)
             .ConfigureAwait(false);
