@@ -1,7 +1,9 @@
+using System.IO.Pipes;
 using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Npgsql;
+using ShardForge.Node.Clients;
 using ShardForge.Sql;
 using ShardForge.Tests.Network;
 using ShardForge.Tests.Processes;
@@ -19,6 +21,15 @@ public sealed class SharedDirectoryTests
         await using ShardForgeCluster owner = await OpenAsync(Sharing(folder));
         Assert.That(Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync(Sharing(folder) with { ShareDirectory = false }))!.Message,
             Does.Contain("ShareDirectory"));
+    }
+
+    [Test]
+    public async Task The_timer_of_an_unanswered_goodbye_may_abort_a_pipe_that_is_disposed()
+    {
+        PipeConnection connection = new(new AnonymousPipeServerStream());
+        connection.Abort();
+        await connection.DisposeAsync();
+        Assert.That(connection.Abort, Throws.Nothing);
     }
 
     [Category("Slow")]

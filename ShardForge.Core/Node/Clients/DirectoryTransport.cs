@@ -54,8 +54,16 @@ internal sealed class PipeConnection(PipeStream pipe) : ITransportConnection
 
     public void Abort()
     {
-        Input.CancelPendingRead();
-        Output.CancelPendingFlush();
+        try
+        {
+            Input.CancelPendingRead();
+            Output.CancelPendingFlush();
+        }
+        catch (ObjectDisposedException)
+        {
+            // The reader has disposed the connection, perhaps because it was just woken. The caller may be a timer.
+        }
+
         pipe.Dispose();
     }
 
