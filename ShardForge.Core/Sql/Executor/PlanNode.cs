@@ -38,6 +38,9 @@ internal abstract class PlanNode
         return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
 
+    /// <summary>Adds the row of a unique lookup in memory, if there is one. Returns false if the operator has to be read.</summary>
+    public virtual bool TryAddRow(StatementRun run, SqlValue[] seed, List<SqlValue[]> rows) => false;
+
     /// <summary>Returns whether this operator or one below it may compute something that is not immutable.</summary>
     public bool MayReadSettings() => AndAllBelow().Any(static node => node.Reads?.Concat(node.Assignments.Select(static each => each.Value))
         .All(static value => value is null || VolatilityCheck.IsImmutable(value)) != true);

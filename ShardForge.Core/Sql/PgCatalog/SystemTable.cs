@@ -20,7 +20,8 @@ internal sealed class SystemTable(SystemRelation relation)
     /// <summary>Finds the rows with a value.</summary>
     /// <remarks>
     /// Where the value identifies catalog objects, only their rows are built, so a lookup between two DDL statements does not cost in
-    /// proportion to the catalog. Other lookups build a hash index, and so do these once they have cost about as much as the index would.
+    /// proportion to the catalog. Other lookups build a hash index, and so do these once they have cost about as much as the index would,
+    /// or a scan has built all rows anyway.
     /// </remarks>
     public IEnumerable<object> Find(int column, SqlValue value, EvaluationContext context)
     {
@@ -35,7 +36,7 @@ internal sealed class SystemTable(SystemRelation relation)
         if (_lookups.TryGetValue(column, out ILookup<SqlValue, object>? lookup))
             return lookup[value];
         ValueComparer comparer = new(TypeOf(column));
-        if (SystemKeys.FindObjects(relation, column, value, server.Catalog) is { } objects
+        if (_rows is null && SystemKeys.FindObjects(relation, column, value, server.Catalog) is { } objects
             && Interlocked.Increment(ref _singleLookupCount)
                 < SingleLookupsMin + (server.Catalog.Contents.Rows.Count / CatalogRowsPerLookup))
         {
@@ -43,7 +44,7 @@ internal sealed class SystemTable(SystemRelation relation)
                 .Where(row => comparer.Equals(Get(row, column, context), value));
         }
 
-        IEnumerable<object> rows = builtIn is null ? GetRows(server) : _source.ReadDefined(server);
+        IEnumerable<object> rows = builtIn is null ? GetRows(server) : _rows ?? _source.ReadDefined(server);
         return _lookups.GetOrAdd(column, rows.ToLookup(row => Get(row, column, context), comparer))[value];
     }
 

@@ -73,6 +73,8 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         return true;
     }
 
+    public override bool TryAddRow(StatementRun run, SqlValue[] seed, List<SqlValue[]> rows) => direct.TryAddRow(run, seed, rows);
+
     /// <summary>Returns how many more lookups may run the inner plan.</summary>
     public long DirectRunsLeft(StatementRun run, bool isInAnyOrder) =>
         StateOf(run, isInAnyOrder || IgnoresOrder) is var state && state.Work < buildCost ? directRunsMax - state.Runs : 0;

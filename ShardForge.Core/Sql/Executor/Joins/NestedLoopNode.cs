@@ -114,7 +114,8 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
                     await Prefetcher.PrefetchAsync(rows, at, window, run).ConfigureAwait(false);
                 int? before = joined.Count;     // null once a batch with matches has been returned
                 AdaptiveLookupNode? lookup = right as AdaptiveLookupNode;
-                if (lookup?.TryAddMatches(run, row, isInAnyOrder, stopsAtFirst: Matched != MatchedRows.All, joined) != true)
+                if (!right.TryAddRow(run, row, joined)
+                    && lookup?.TryAddMatches(run, row, isInAnyOrder, stopsAtFirst: Matched != MatchedRows.All, joined) != true)
                 {
                     IAsyncEnumerable<List<SqlValue[]>> inner =
                         isInAnyOrder && lookup is not null && Matched == MatchedRows.All

@@ -18,12 +18,17 @@ namespace ShardForge.Sql.PgCatalog.Planning;
 internal sealed class SystemScanNode(
     SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
 {
-    private bool? _usesSizes, _usesStatistics;
+    private bool? _usesSizes, _usesStatistics, _isLookupByOid;
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
 
     private (int Column, int Slot)[] Used =>
         field ??= [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(static each => each.UsedSlot >= 0)];
+
+    private bool UsesStatistics => _usesStatistics ??= Uses("reltuples", "relpages", "last_analyze");
+
+    private bool IsLookupByOid => _isLookupByOid ??= key is { Type.IsArray: false } && relation.Columns[keyColumn].Name == "oid"
+        && relation is { IsView: false, Rows: { IsCached: true, Load: null } } && !UsesStatistics;
 
     private string Method => key is null ? "Seq Scan" : "Index Scan";
 
@@ -45,7 +50,7 @@ internal sealed class SystemScanNode(
         IReadOnlyList<object> entries = key?.Evaluate(seed, run) is not { } value ? table.GetRows(server)
             : key.Type.IsArray && !value.IsNull ? [.. table.FindAny(keyColumn, value.Array.Elements, source.Context)]
             : [.. table.Find(keyColumn, value, source.Context)];
-        if (_usesStatistics ??= Uses("reltuples", "relpages", "last_analyze"))
+        if (UsesStatistics)
         {
             IEnumerable<Table> tables = entries.Select(static each => (each as RelationEntry)?.Table).OfType<Table>();
             await StatisticsRelations.LoadAsync(server, source, tables).ConfigureAwait(false);
@@ -58,9 +63,7 @@ internal sealed class SystemScanNode(
             if (relation.Schema == SystemRelation.InformationSchema
                 && !PrivilegeRelations.IsShown((entry as SystemRows.PartRow)?.Row ?? entry, run.Context))
                 continue;
-            row ??= Copy(seed);
-            foreach ((int column, int slot) in Used)
-                row[slot] = column < relation.Columns.Count ? table.Get(entry, column, source.Context) : Cell.Number(relation.Oid);
+            Fill(row ??= Copy(seed), entry, source.Context);
             if (!FilterNode.Holds(filter, row, run))
                 continue;
             rows.Add(row);
@@ -74,6 +77,29 @@ internal sealed class SystemScanNode(
 
         if (rows.Count > 0)
             yield return rows;
+    }
+
+    // A driver makes some 2,000 such lookups to load the types of a database.
+    public override bool TryAddRow(StatementRun run, SqlValue[] seed, List<SqlValue[]> rows)
+    {
+        if (!IsLookupByOid || run.Profile is not null)
+            return false;
+        EvaluationContext context = AtSnapshot(run).Context;
+        if (context.Server!.GetTable(relation).Find(keyColumn, key!.Evaluate(seed, run), context).FirstOrDefault() is { } entry)
+        {
+            SqlValue[] row = Copy(seed);
+            Fill(row, entry, context);
+            if (FilterNode.Holds(filter, row, run))
+                rows.Add(row);
+        }
+
+        return true;
+    }
+
+    private void Fill(SqlValue[] row, object entry, EvaluationContext context)
+    {
+        foreach ((int column, int slot) in Used)
+            row[slot] = column < relation.Columns.Count ? relation.Rows.Get(entry, column, context) : Cell.Number(relation.Oid);
     }
 
     private bool Uses(params string[] columns) =>
