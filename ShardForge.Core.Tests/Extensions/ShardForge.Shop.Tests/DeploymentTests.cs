@@ -30,7 +30,7 @@ public sealed class DeploymentTests
     }
 
     [Test]
-    public async Task A_rollout_of_the_Kubernetes_manifest_fails_no_request_and_logs_no_warning()
+    public async Task A_rollout_of_the_Kubernetes_manifest_with_a_migration_fails_no_request_and_logs_no_warning()
     {
         await StartAsync([.. Manifest.OfKubernetes()]);
         await ChangePriceAsync("3");
@@ -51,6 +51,9 @@ public sealed class DeploymentTests
             {
                 await replacing;
             }
+
+            // The migration multiplies the prices by ten, once.
+            await UntilPriceAsync("30");
         }
 
         await ChangePriceAsync("4");
@@ -66,7 +69,7 @@ public sealed class DeploymentTests
         static async Task ReplaceAsync(Pod pod)
         {
             await pod.StopAsync();
-            await pod.StartAsync();
+            await pod.StartAsync(isSecondRelease: true);
         }
     }
 
@@ -79,10 +82,15 @@ public sealed class DeploymentTests
         Assert.That(_pods, Has.Length.EqualTo(5).And.All.Property(nameof(Pod.HasDataOnlyOnItsVolume)).True);
     }
 
-    // An entry would expire only after five minutes, which is longer than the wait.
     private async Task ChangePriceAsync(string price)
     {
         (await _pods[^1].Http.PutAsync($"/products/tea/{price}", null)).EnsureSuccessStatusCode();
+        await UntilPriceAsync(price);
+    }
+
+    // An entry would expire only after five minutes, which is longer than the wait.
+    private async Task UntilPriceAsync(string price)
+    {
         foreach (Pod pod in _pods)
             await Pod.UntilAsync(async () => await pod.Http.GetStringAsync("/products/tea") == price);
     }

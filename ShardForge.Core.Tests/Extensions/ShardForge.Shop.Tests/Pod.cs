@@ -13,6 +13,10 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
 
     private Process? _process;
 
+    /// <summary>The arguments of <c>dotnet</c> for a program that may load the assemblies of these tests.</summary>
+    public static string[] Exec { get; } =
+        ["exec", "--depsfile", "ShardForge.Shop.Tests.deps.json", "--runtimeconfig", "Shop.runtimeconfig.json"];
+
     public HttpClient Http { get; } = new(new SocketsHttpHandler { UseProxy = false })
     {
         BaseAddress = new Uri($"http://127.0.0.1:{FreePorts.Find(1)[0]}"),
@@ -31,9 +35,10 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
             await Task.Delay(250, limit.Token);
     }
 
-    public async Task StartAsync()
+    public async Task StartAsync(bool isSecondRelease = false)
     {
-        ProcessStartInfo start = new("dotnet", ["Shop.dll", $"--Urls={Http.BaseAddress}", "--Logging:Console:FormatterName=systemd"])
+        ProcessStartInfo start = new("dotnet",
+            [.. Exec, "Shop.dll", $"--Urls={Http.BaseAddress}", "--Logging:Console:FormatterName=systemd"])
         {
             WorkingDirectory = AppContext.BaseDirectory,
             UseShellExecute = false,
@@ -41,6 +46,8 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
             RedirectStandardError = true,
             Environment = { ["ShardForge__NodeId"] = container.HostName, ["DOTNET_TieredPGO"] = "0" },
         };
+        if (isSecondRelease)
+            start.Environment["ASPNETCORE_HOSTINGSTARTUPASSEMBLIES"] = typeof(SecondRelease).Assembly.GetName().Name;
         foreach ((string name, string value) in container.Environment)
         {
             start.Environment[name] = value is [] or ['$', ..] ? s_secret : value[0] == '/' ? Root + value
