@@ -9,11 +9,14 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 internal sealed class Client : IDisposable
 {
     private readonly NpgsqlConnection _connection;
+    private readonly string _pooled;
     private readonly Dictionary<string, NpgsqlCommand> _commands = new(StringComparer.Ordinal);
 
-    public Client(SqlServers servers, int number, string? database = null)
+    public Client(SqlServers servers, int number, string? database = null, int? node = null)
     {
-        _connection = new NpgsqlConnection($"{servers.ConnectionString(number, database)};Max Auto Prepare=16;Auto Prepare Min Usages=1");
+        string address = servers.ConnectionString(node ?? number, database);
+        _pooled = $"{address};Pooling=true";
+        _connection = new NpgsqlConnection($"{address};Max Auto Prepare=16;Auto Prepare Min Usages=1");
         _connection.Open();
         Number = number;
     }
@@ -69,6 +72,26 @@ internal sealed class Client : IDisposable
         }
 
         batch.ExecuteNonQuery();
+    }
+
+    /// <summary>Runs a command as EF Core does: unprepared, on a pooled connection, and several statements in a transaction.</summary>
+    public void Send(string text, params ReadOnlySpan<object> values)
+    {
+        using NpgsqlConnection connection = new(_pooled);
+        connection.Open();
+        using NpgsqlTransaction? transaction = text.Contains(';', StringComparison.Ordinal) ? connection.BeginTransaction() : null;
+        using NpgsqlCommand command = new(text, connection);
+        for (int i = 0; i < values.Length; i++)
+            command.Parameters.AddWithValue($"p{i}", values[i]);
+        using (NpgsqlDataReader reader = command.ExecuteReader())
+        {
+            if (!reader.HasRows && reader.RecordsAffected < 1)
+                throw new InvalidOperationException($"{text} has found no row.");
+            while (reader.Read())
+                reader.GetValues(new object[reader.FieldCount]);
+        }
+
+        transaction?.Commit();
     }
 
     public List<object[]> Query(string text, params ReadOnlySpan<object> values)

@@ -4,7 +4,7 @@ using ShardForge.Benchmarks.Sql.Servers;
 
 namespace ShardForge.Benchmarks.Sql.Oltp;
 
-/// <summary>A workload whose clients are threads of this process.</summary>
+/// <summary>A workload whose clients are threads of this process. Each sends its transactions to all nodes in turn.</summary>
 internal sealed record ClientWorkload(
     string Name, string Schema, Action<Client> Load, Action<Client> Transaction, Action<Client>? Verify = null) : IWorkload
 {
@@ -21,17 +21,17 @@ internal sealed record ClientWorkload(
 
     public async Task<Throughput> RunAsync(SqlServers servers, int clients, int seconds)
     {
-        Client[] connected = [.. Enumerable.Range(0, clients).Select(number => new Client(servers, number, DatabaseOf?.Invoke(number)))];
+        Client[][] connected = [.. Enumerable.Range(0, clients).Select(number => Enumerable.Range(number, servers.Ports.Count)
+            .Select(node => new Client(servers, number, DatabaseOf?.Invoke(number), node)).ToArray())];
         long count = 0, retries = 0;
         Stopwatch watch = Stopwatch.StartNew();
-        await Task.WhenAll(connected.Select(client => Task.Factory.StartNew(() =>
+        await Task.WhenAll(connected.Select(ofNode => Task.Factory.StartNew(() =>
         {
-            using Client closing = client;
-            while (watch.Elapsed.TotalSeconds < seconds)
+            for (int turn = 0; watch.Elapsed.TotalSeconds < seconds; turn++)
             {
                 try
                 {
-                    Transaction(client);
+                    Transaction(ofNode[turn % ofNode.Length]);
                     Interlocked.Increment(ref count);
                 }
                 catch (PostgresException error) when (error.SqlState is "40001" or "40P01")
@@ -39,6 +39,8 @@ internal sealed record ClientWorkload(
                     Interlocked.Increment(ref retries);
                 }
             }
+
+            Array.ForEach(ofNode, static client => client.Dispose());
         }, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default)));
         return new Throughput(count, count / watch.Elapsed.TotalSeconds, retries);
     }

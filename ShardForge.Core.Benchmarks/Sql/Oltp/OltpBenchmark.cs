@@ -6,38 +6,41 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 /// <summary>Runs OLTP workloads over the wire, alternately on ShardForge and on as many PostgreSQL servers as it has nodes.</summary>
 /// <remarks><code>
 /// oltp [--nodes=1,3] [--only=WORD,…] [--clients=8] [--warm=20] [--seconds=5] [--runs=3] [--warehouses=4] [--scale=0.1]
-///      [--command=PATH] [--alone] [--start] [--busiest] [--spread]
+///      [--command=PATH] [--alone] [--start] [--busiest] [--spread] [--delay=MICROSECONDS] [--shards=N]
 /// </code></remarks>
 internal sealed class OltpBenchmark(string[] args)
 {
     private const int StartSeconds = 10;
 
-    private sealed record Result(Throughput Throughput, TimeSpan CpuTime, long WrittenBytes)
+    private sealed record Result(Throughput Throughput, TimeSpan CpuTime, long WrittenBytes, long Memory)
     {
         public double PerSecond => Throughput.PerSecond;
 
         public override string ToString() =>
-            $"{PerSecond,11:N0} {CpuTime.TotalMilliseconds / Throughput.Count,7:F3} {Throughput.Retries,7}";
+            $"{PerSecond,11:N0} {CpuTime.TotalMilliseconds / Throughput.Count,7:F3} {Throughput.Retries,7} {Memory >> 20,5}";
     }
 
     public async Task<int> RunAsync()
     {
         double scale = double.Parse(Option("scale") ?? "0.1", CultureInfo.InvariantCulture);
         int warehouses = Numbers("warehouses", "4")[0];
+        bool isAlone = (Option("alone") ?? Option("start") ?? Option("busiest")) is not null;
+        DelayedLinks? links = Option("delay") is null ? null : new(TimeSpan.FromMicroseconds(Numbers("delay", "")[0]));
         IWorkload[] all =
         [
             new Tpcc(new TpccData(warehouses, scale)).Workload,
             .. Sysbench.Scripts.Select(script => new Sysbench(script, (int)(100_000 * scale))),
             .. Requests.All,
-            new Tenants(), new Pgbench("select-only", warehouses), new Pgbench("tpcb-like", warehouses),
+            WebMix.Workload, new Tenants(), new Pgbench("select-only", warehouses), new Pgbench("tpcb-like", warehouses),
+            .. isAlone && Option("command") is null ? [new Keys()] : Array.Empty<IWorkload>(),
         ];
         IWorkload[] chosen = [.. all.Where(workload => Option("only")?.Split(',').Any(workload.Name.Contains) != false)];
-        Console.WriteLine("workload              nodes clients  ShardForge  CPU ms retries  PostgreSQL  CPU ms retries  ratio");
+        Console.WriteLine("workload              nodes clients  ShardForge  CPU ms retries   MiB  PostgreSQL  CPU ms retries   MiB  ratio");
         foreach (int nodes in Numbers("nodes", "1,3"))
         {
-            using NodeProcesses ours = await NodeProcesses.StartAsync(nodes, Option("command"));
-            using PostgresProcesses? theirs = (Option("alone") ?? Option("start") ?? Option("busiest")) is null
-                ? PostgresProcesses.TryStart(nodes) : null;
+            using NodeProcesses ours = await NodeProcesses.StartAsync(
+                nodes, Option("command"), links, Option("shards") is { } shards ? [("ShardCount", shards)] : []);
+            using PostgresProcesses? theirs = isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
             if (Option("spread") is not null)
             {
                 using Client owner = new(ours, number: 0);
@@ -64,8 +67,10 @@ internal sealed class OltpBenchmark(string[] args)
     private static async Task<Result> MeasureAsync(IWorkload workload, SqlServers servers, int clients, int seconds)
     {
         (TimeSpan cpuTime, long writtenBytes) = (servers.CpuTime, servers.WrittenBytes);
-        Throughput throughput = await workload.RunAsync(servers, clients, seconds);
-        return new Result(throughput, servers.CpuTime - cpuTime, servers.WrittenBytes - writtenBytes);
+        Task<Throughput> running = workload.RunAsync(servers, clients, seconds);
+        await Task.Delay(TimeSpan.FromSeconds(seconds) * 0.8);
+        long memory = servers.ProportionalBytes;
+        return new Result(await running, servers.CpuTime - cpuTime, servers.WrittenBytes - writtenBytes, memory);
     }
 
     private async Task CompareAsync(IWorkload workload, SqlServers[] products, int nodes, int warm)

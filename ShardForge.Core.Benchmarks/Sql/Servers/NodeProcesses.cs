@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using Microsoft.Extensions.Configuration;
+using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Hosting;
 
 namespace ShardForge.Benchmarks.Sql.Servers;
@@ -15,12 +16,12 @@ internal sealed class NodeProcesses : SqlServers
     private readonly string _folder;
     private readonly bool _keepsData;
     private readonly List<Process> _nodes = [];
-    private readonly int[] _ports;
+    private readonly int[] _ports, _memberPorts;
     private readonly int _count;
     private readonly string? _command;
     private (string Name, string Value)[] _settings = [];
 
-    private NodeProcesses(int count, string? command, string? folder = null)
+    private NodeProcesses(int count, string? command, string? folder = null, DelayedLinks? links = null)
     {
         (_ports, _count, _command, _keepsData) = (FreePorts.Find(2 * count), count, command, folder is not null);
         _folder = (folder is null ? Directory.CreateTempSubdirectory("shardforge-nodes-") : Directory.CreateDirectory(folder)).FullName;
@@ -31,6 +32,7 @@ internal sealed class NodeProcesses : SqlServers
             _ports = Array.ConvertAll(File.ReadAllLines(ports), static port => int.Parse(port, CultureInfo.InvariantCulture));
         else
             File.WriteAllLines(ports, _ports.Select(static port => $"{port}"));
+        _memberPorts = Array.ConvertAll(_ports[count..], port => links?.To(port) ?? port);
     }
 
     public override string Name => "ShardForge";
@@ -57,7 +59,11 @@ internal sealed class NodeProcesses : SqlServers
 
     /// <param name="count">The number of nodes.</param>
     /// <param name="command">The path of the command <c>shardforge</c>, or null to run the nodes in copies of this program.</param>
-    public static Task<NodeProcesses> StartAsync(int count, string? command = null) => StartAsync(new NodeProcesses(count, command));
+    /// <param name="links">The links between the nodes, or null for direct ones. Clients always connect directly.</param>
+    /// <param name="settings">Further settings, named as variables are.</param>
+    public static Task<NodeProcesses> StartAsync(
+        int count, string? command = null, DelayedLinks? links = null, params (string Name, string Value)[] settings) =>
+        StartAsync(new NodeProcesses(count, command, links: links) { _settings = settings });
 
     /// <summary>Starts nodes whose data stays in a folder, or is deleted if that is null. Settings are named as variables are.</summary>
     public static Task<NodeProcesses> StartInAsync(string? folder, int count, params (string Name, string Value)[] settings) =>
@@ -84,9 +90,17 @@ internal sealed class NodeProcesses : SqlServers
             new ConfigurationBuilder().AddEnvironmentVariables().Build().GetShardForgeConfig());
         await node.WaitUntilReadyAsync();
         Console.WriteLine(Ready);
-        await Task.Factory.StartNew(Console.In.ReadToEnd, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        while (await Task.Factory.StartNew(Console.ReadLine, default, TaskCreationOptions.LongRunning, TaskScheduler.Default) is { } line)
+            Console.WriteLine(await Keys.CallAsync(node, line));
         return 0;
     }
+
+    /// <summary>Has all nodes run <see cref="Keys.CallAsync"/>, and returns their results.</summary>
+    public Task<long[]> AskAllAsync(string line) => Task.WhenAll(_nodes.Select(async node =>
+    {
+        await node.StandardInput.WriteLineAsync(line);
+        return long.Parse(await node.StandardOutput.ReadLineAsync() ?? "", CultureInfo.InvariantCulture);
+    }));
 
     /// <summary>Stops the nodes that run, and starts new processes on the same data. Those of a command are killed.</summary>
     /// <returns>The time from the start of the new processes until all are ready.</returns>
@@ -133,7 +147,7 @@ internal sealed class NodeProcesses : SqlServers
         start.Environment["ShardForge__NodeId"] = $"n{node}";
         start.Environment["ShardForge__ListenEndPoint"] = $"127.0.0.1:{_ports[_count + node]}";
         for (int member = 0; member < _count; member++)
-            start.Environment[$"ShardForge__Members__n{member}"] = $"127.0.0.1:{_ports[_count + member]}";
+            start.Environment[$"ShardForge__Members__n{member}"] = $"127.0.0.1:{_memberPorts[member]}";
         return start;
     }
 

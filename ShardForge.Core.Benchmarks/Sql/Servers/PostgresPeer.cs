@@ -11,7 +11,7 @@ internal sealed class PostgresPeer : IDisposable
     private readonly string[] _client;
     private readonly bool _keepsData;
 
-    private PostgresPeer(string binaries, string[] settings, PostgresPeer? primary = null, string? folder = null)
+    private PostgresPeer(string binaries, string[] settings, int? primaryPort = null, string? folder = null)
     {
         (_binaries, _keepsData) = (binaries, folder is not null);
         _folder = (folder is null ? Directory.CreateTempSubdirectory("shardforge-postgres-") : Directory.CreateDirectory(folder)).FullName;
@@ -19,10 +19,10 @@ internal sealed class PostgresPeer : IDisposable
             Start("chown", "postgres", _folder);
         Port = FreePorts.Find(1)[0];
         _client = ["-h", _folder, "-p", $"{Port}", "-U", "bench"];
-        if (primary is null && !Directory.Exists(Data))
+        if (primaryPort is null && !Directory.Exists(Data))
             Run("initdb", "-D", Data, "-U", "bench", "--auth=trust", "--encoding=UTF8", "--locale=C");
-        else if (primary is not null)
-            Run("pg_basebackup", "-D", Data, "-h", "127.0.0.1", "-p", $"{primary.Port}", "-U", "bench", "-R", "--checkpoint=fast");
+        else if (primaryPort is not null)
+            Run("pg_basebackup", "-D", Data, "-h", "127.0.0.1", "-p", $"{primaryPort}", "-U", "bench", "-R", "--checkpoint=fast");
         string options = $"-p {Port} -c listen_addresses= -c unix_socket_directories={_folder}"
             + string.Concat(settings.Select(static set => $" -c {set}"));
         Run("pg_ctl", "-D", Data, "-l", Path.Combine(_folder, "log"), "-o", options, "-w", "start");
@@ -54,8 +54,8 @@ internal sealed class PostgresPeer : IDisposable
     /// <summary>Starts a server of the installation whose programs are in a folder.</summary>
     public static PostgresPeer StartFrom(string binaries, string[] settings) => new(binaries, settings);
 
-    /// <summary>Starts a streaming standby of this server, which must listen on loopback.</summary>
-    public PostgresPeer StartStandby(string[] settings) => new(_binaries, settings, this);
+    /// <summary>Starts a streaming standby of this server, which it reaches at a port on loopback.</summary>
+    public PostgresPeer StartStandby(string[] settings, int port) => new(_binaries, settings, port);
 
     public void Query(string database, string statement) =>
         Run("psql", [.. _client, "-q", "-X", "-v", "ON_ERROR_STOP=1", "-d", database, "-c", statement]);

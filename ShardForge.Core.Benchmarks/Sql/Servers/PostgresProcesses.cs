@@ -9,29 +9,33 @@ internal sealed class PostgresProcesses : SqlServers
 
     private readonly List<PostgresPeer> _servers;
 
-    private PostgresProcesses(PostgresPeer primary) => _servers = [primary];
+    private PostgresProcesses(PostgresPeer primary, DelayedLinks? links = null) =>
+        (_servers, Ports) = ([primary], [links?.To(primary.Port) ?? primary.Port]);
 
     public override string Name => "PostgreSQL";
 
     public override string User => "bench";
 
-    public override IReadOnlyList<int> Ports => [_servers[0].Port];
+    public override IReadOnlyList<int> Ports { get; }
 
     protected override IEnumerable<int> ProcessIds => _servers.Select(static server => server.ProcessId);
 
     /// <param name="count">The number of servers, including the primary.</param>
     /// <param name="settings">Further settings, such as <c>work_mem=64MB</c>.</param>
     /// <returns>The running servers, or null if PostgreSQL is not installed.</returns>
-    public static PostgresProcesses? TryStart(int count, params string[] settings)
+    public static PostgresProcesses? TryStart(int count, params string[] settings) => TryStartBehind(links: null, count, settings);
+
+    /// <summary>The same with links over which both the clients and the standbys reach the primary.</summary>
+    public static PostgresProcesses? TryStartBehind(DelayedLinks? links, int count, params string[] settings)
     {
         settings = [.. s_settings, .. settings];
         if (PostgresPeer.TryStart(settings) is not { } primary)
             return null;
-        PostgresProcesses servers = new(primary);
+        PostgresProcesses servers = new(primary, links);
         try
         {
             while (servers._servers.Count < count)
-                servers._servers.Add(primary.StartStandby(settings));
+                servers._servers.Add(primary.StartStandby(settings, servers.Ports[0]));
             if (count > 1)
             {
                 primary.Query("postgres", $"alter system set synchronous_standby_names = 'any {count / 2} (*)'");

@@ -30,8 +30,10 @@ internal abstract class SqlServers : IDisposable
     public double[] CpuSecondsOfEach => [.. ProcessIds.Select(static id => CpuTicksOf(Read($"/proc/{id}/stat")!) / TicksPerSecond)];
 
     /// <summary>The bytes that all server processes have written to disk, as the kernel counts them.</summary>
-    public long WrittenBytes => Sum("io", static text =>
-        Number(text.Split('\n').First(static line => line.StartsWith("write_bytes", StringComparison.Ordinal)).Split(' ')[1]));
+    public long WrittenBytes => Sum("io", static text => Field(text, "write_bytes:"));
+
+    /// <summary>The resident memory of all server processes, in which a shared page counts once.</summary>
+    public long ProportionalBytes => 1024 * Sum("smaps_rollup", static text => Field(text, "Pss:"));
 
     protected abstract IEnumerable<int> ProcessIds { get; }
 
@@ -52,6 +54,9 @@ internal abstract class SqlServers : IDisposable
     protected abstract void Stop();
 
     private static long Number(string text) => long.Parse(text, CultureInfo.InvariantCulture);
+
+    private static long Field(string text, string name) =>
+        text.Split([' ', '\n'], StringSplitOptions.RemoveEmptyEntries).SkipWhile(word => word != name).Skip(1).Take(1).Sum(Number);
 
     private static long CpuTicksOf(string stat) => stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11..15].Sum(Number);
 
