@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Diagnostics;
 using Npgsql;
 using ShardForge.Testing;
 using ShardForge.Tests.Processes;
@@ -6,7 +7,10 @@ using ShardForge.Tests.Processes;
 namespace ShardForge.Tests.Sql.Concurrency;
 
 /// <summary>Runs <see cref="LockWorkload"/> under pauses, kills, partitions and splits.</summary>
-/// <remarks><c>SHARDFORGE_LONG=1</c> runs many faults, also on five nodes. <c>SHARDFORGE_ROUNDS</c> sets their number.</remarks>
+/// <remarks>
+/// <c>SHARDFORGE_LONG=1</c> runs many faults, also on five nodes. <c>SHARDFORGE_ROUNDS</c> sets their number, and
+/// <c>SHARDFORGE_SECONDS</c> the least time for which processes get them.
+/// </remarks>
 [Category("Slow")]
 [Spread]
 public sealed class LockChaosTests
@@ -68,13 +72,14 @@ public sealed class LockChaosTests
         IEnumerable<WriteRecord> listeners = records.Select(static each => new WriteRecord($"sql-{each.NodeId}"));
         Dictionary<string, int> ports = KilledProcessTests.FindPorts([.. records, .. listeners], skipped: 16);
         NodeProcess[] processes = [.. Enumerable.Range(0, nodes).Select(Start)];
-        int splits = 0;
+        int splits = 0, seconds = TestSettings.Number("SHARDFORGE_SECONDS", 0);
+        Stopwatch clock = Stopwatch.StartNew();
         try
         {
             await Task.WhenAll(processes.Select(static process => process.WaitUntilReadyAsync()));
             await using LockWorkload workload = new(nodes, OpenAsync, seed);
             await workload.StartAsync();
-            for (int round = 0; round < s_rounds; round++)
+            for (int round = 0; round < s_rounds || clock.Elapsed.TotalSeconds < seconds; round++)
             {
                 await workload.GoOnAsync();
                 await StrikeProcessAsync(random.Next(nodes), round < 4 ? round : random.Next(6), ChooseLength(round == 0, random));
@@ -96,7 +101,8 @@ public sealed class LockChaosTests
 
         async Task StrikeProcessAsync(int node, int kind, TimeSpan length)
         {
-            TestContext.Out.WriteLine($"fault {kind} of node {node} for {length.TotalSeconds} s");
+            await TestContext.Progress.WriteLineAsync(
+                $"{clock.Elapsed.TotalSeconds:0} s: fault {kind} of node {node} for {length.TotalSeconds} s");
             switch (kind)
             {
                 case 1 when splits++ < 8:

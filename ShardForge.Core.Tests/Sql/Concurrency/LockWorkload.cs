@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Data.Common;
+using System.Diagnostics;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
@@ -34,6 +35,7 @@ internal sealed class LockWorkload(int nodes, Func<int, Task<DbConnection>> open
     private readonly ConcurrentQueue<string> _faults = [];
     private readonly List<Task> _clients = [];
     private readonly int[] _commits = new int[s_kinds.Length + 1];
+    private readonly ConcurrentDictionary<(int Kind, int Node), string> _lastErrors = [];
 
     /// <summary>Lets <c>SHARDFORGE_FEATURE_LEVEL=4</c> run a test without lock leases, to show that it fails then.</summary>
     public static ShardForgeConfig AtChosenLevel(int node, ShardForgeConfig config) =>
@@ -52,11 +54,17 @@ internal sealed class LockWorkload(int nodes, Func<int, Task<DbConnection>> open
     }
 
     /// <summary>Waits until every kind of lock has had a further commit.</summary>
-    public Task GoOnAsync()
+    public async Task GoOnAsync()
     {
         int[] before = [.. _commits];
-        return SqlCalls.UntilAsync(
-            () => Task.FromResult(!_faults.IsEmpty || _commits.Zip(before).All(static each => each.First > each.Second)), "commits");
+        _lastErrors.Clear();
+        for (Stopwatch waited = Stopwatch.StartNew(); _faults.IsEmpty && Stalled() is [_, ..] stalled; await Task.Delay(50))
+        {
+            if (waited.Elapsed > SqlCalls.Limit)
+                Assert.Fail($"No commit of the kinds {string.Join(", ", stalled)}.\n{string.Join('\n', _lastErrors)}");
+        }
+
+        int[] Stalled() => [.. Enumerable.Range(0, before.Length).Where(kind => _commits[kind] == before[kind])];
     }
 
     public async Task CheckAsync()
@@ -107,6 +115,7 @@ internal sealed class LockWorkload(int nodes, Func<int, Task<DbConnection>> open
             {
                 if (error is DbException { SqlState: ['X', 'X', ..] })
                     _faults.Enqueue(error.Message);
+                _lastErrors[(kind, node)] = error.Message;
                 await Task.Delay(50);
             }
         }
