@@ -137,6 +137,18 @@ public sealed class EventLoopTests
         }
     }
 
+    [TestCase('R', 0, false, 20, TestName = "A_thread_that_waits_for_a_CPU_is_replaced_late")]
+    [TestCase('S', 0, true, 20, TestName = "A_thread_that_waits_for_the_collector_is_replaced_late")]
+    [TestCase('R', 1, true, 1, TestName = "A_thread_that_computes_is_replaced_soon")]
+    [TestCase('D', 0, false, 0, TestName = "A_thread_that_waits_for_a_disk_is_replaced_at_once")]
+    public void Looks_before_a_thread_is_replaced(char state, int ticksOfLook, bool collects, int looks)
+    {
+        ThreadStall stall = new();
+        Assert.That(Enumerable.Range(0, 100)
+            .First(look => stall.IsStuck(step: 7, collects, $"9 (a) b) {state} 1 1 1 0 -1 0 5 0 0 0 {look * ticksOfLook} 3 0")),
+            Is.EqualTo(looks));
+    }
+
     [TestCase(19, 0, 400, 100, 8, true)]
     [TestCase(19, 0, 400, 100, 2, false)]
     [TestCase(19, 0, 40, 10, 2, true)]

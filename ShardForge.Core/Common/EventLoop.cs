@@ -14,7 +14,8 @@ namespace ShardForge.Common;
 /// context switches, and more CPU than a short statement.
 /// <para>The loop is only a cheaper place for work that could run on the thread pool, and work moves there in three cases. A round that
 /// takes too long gives its queue away. A watchdog replaces a thread that is stuck in one work item, so blocking is safe. And while one
-/// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets.</para>
+/// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets. Time spent waiting for a CPU counts in none
+/// of these, because the pool would make a busy machine busier.</para>
 /// <para>A waiter resumes on the loop only if it began to wait there, so the application's code stays on its own threads. A wait for a
 /// shared task needs <see cref="ThreadPoolYield.After"/> for that. All nodes of a process share the loop, which ends with their last
 /// socket. Thread-safe.</para>
@@ -26,7 +27,7 @@ internal sealed class EventLoop
     private const int LoneRoundsMin = 8;
 
     private static readonly TimeSpan s_roundMax = TimeSpan.FromMilliseconds(5), s_pause = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan s_takeoverGapMin = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan s_takeoverGapMin = TimeSpan.FromMilliseconds(50), s_starvedRoundMax = TimeSpan.FromMilliseconds(50);
     private static readonly Lock s_gate = new();
     private static EventLoop? s_running;
 
@@ -216,15 +217,17 @@ internal sealed class EventLoop
     // The watchdog sleeps while the loop does. It never replaces a waiting thread, so only one thread uses the epoll.
     private void Watch()
     {
+        int collections = 0;
         for (long seen = -1; ; Thread.Sleep(s_roundMax))
         {
-            bool sleeps;
+            bool hasCollected = collections != (collections = GC.CollectionCount(0)), sleeps;
+            bool isStuck = Volatile.Read(ref _steps) == seen && !Volatile.Read(ref _isWaiting) && IsStuck(seen, hasCollected);
             lock (_gate)
             {
                 if (_hasEnded)
                     break;
                 sleeps = _isWatchdogAsleep = _steps == seen && _isWaiting;
-                if (_steps == seen && !_isWaiting)
+                if (isStuck && _steps == seen && !_isWaiting)
                     TakeOverLocked();
                 seen = _steps;
             }
@@ -234,6 +237,18 @@ internal sealed class EventLoop
         }
 
         _wakesWatchdog.Dispose();
+    }
+
+    private bool IsStuck(long step, bool hasCollected)
+    {
+        try
+        {
+            return SpareDescriptors.AreShort || _runner?.Stall.IsStuck(step, hasCollected) != false;
+        }
+        catch (OutOfMemoryException)
+        {
+            return true;
+        }
     }
 
     private void TakeOverLocked()
@@ -265,25 +280,39 @@ internal sealed class EventLoop
     {
         private readonly Func<bool> _hasSpareCpu = new SpareCpu().Exists;
         private (TimeSpan Cpu, long Blocks) _usage;
+        private (TimeSpan Cpu, long Blocks)? _halfway;
         private long _windowAt, _loneId;
         private int _messages, _rounds, _loneRounds, _eventCount;
 
         public EventLoop Loop => loop;
+
+        public ThreadStall Stall { get; } = new();
 
         private BusyPoll Poll => field ??= new BusyPoll(() => (_eventCount = loop._epoll.Wait(0)) > 0);
 
         public void Run()
         {
             s_runner = this;
+            Stall.WatchCurrentThread();
             while (TryWait())
             {
                 long begun = Stopwatch.GetTimestamp();
-                while (TakeNext(isLate: Stopwatch.GetElapsedTime(begun) > s_roundMax) is { } next)
+                _halfway = null;
+                while (TakeNext(IsLate(Stopwatch.GetElapsedTime(begun))) is { } next)
                 {
                     next.Work?.Execute();
                     next.Sleeper?.WakeForWork();
                 }
             }
+        }
+
+        // The usage costs a system call, so it is read only once a round has lasted half its time.
+        private bool IsLate(TimeSpan passed)
+        {
+            if (passed < s_roundMax / 2)
+                return false;
+            (TimeSpan Cpu, long Blocks) now = Epoll.ReadThreadUsage(), before = _halfway ??= now;
+            return now.Cpu - before.Cpu > s_roundMax / 2 || now.Blocks > before.Blocks || passed > s_starvedRoundMax;
         }
 
         private (IThreadPoolWorkItem? Work, DeferredWakes.IWakeable? Sleeper)? TakeNext(bool isLate)
