@@ -92,7 +92,13 @@ internal static class SessionStatements
                     session.Sequences.Forget();
                 if (discard.Target is DiscardTarget.All or DiscardTarget.Temporary)
                     await session.Temporary.DiscardAsync(cancellationToken).ConfigureAwait(false);
-                return Done($"DISCARD {discard.Target.ToString().ToUpperInvariant()}".Replace("TEMPORARY", "TEMP"));
+                return Done(discard.Target switch
+                {
+                    DiscardTarget.All => "DISCARD ALL",
+                    DiscardTarget.Sequences => "DISCARD SEQUENCES",
+                    DiscardTarget.Temporary => "DISCARD TEMP",
+                    _ => "DISCARD PLANS",
+                });
             case Deallocate deallocate:
                 session.Prepared.Remove(deallocate.Name);
                 return Done(deallocate.Name is null ? "DEALLOCATE ALL" : "DEALLOCATE");

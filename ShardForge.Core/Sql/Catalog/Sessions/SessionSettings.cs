@@ -281,7 +281,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
 
     public void Discard()
     {
-        Identity = _lastingIdentity = DefaultIdentity with { SessionUser = Login };
+        // Pools send this before nearly every command, and a new identity would have all settings parsed again.
+        Identity = _lastingIdentity =
+            ReferenceEquals(DefaultIdentity.SessionUser, Login) ? DefaultIdentity : DefaultIdentity with { SessionUser = Login };
         ResetAll();
     }
 

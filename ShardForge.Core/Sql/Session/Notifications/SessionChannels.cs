@@ -116,6 +116,8 @@ internal sealed class SessionChannels(SqlSession session)
 
     private void DropSubscriptions()
     {
+        if (_subscribed.Count == 0)
+            return;
         foreach (string channel in _subscribed.Except(Listening).ToArray())
         {
             _subscribed.Remove(channel);
