@@ -1,4 +1,6 @@
 using System.Globalization;
+using System.Text;
+using Microsoft.Win32.SafeHandles;
 
 namespace ShardForge.Common;
 
@@ -19,8 +21,7 @@ internal sealed class ThreadStall
     /// <summary>Looks at a thread that has made no progress since the caller's last look.</summary>
     /// <param name="step">The number of the work item that the thread is in.</param>
     /// <param name="hasCollected">Whether there was a garbage collection meanwhile.</param>
-    public bool IsStuck(long step, bool hasCollected) =>
-        IsStuck(step, hasCollected, _folder is null ? null : OrNull(() => File.ReadAllText($"/proc/{_folder}/stat")));
+    public bool IsStuck(long step, bool hasCollected) => IsStuck(step, hasCollected, _folder is null ? null : OrNull(ReadStatus));
 
     /// <summary>The same for the thread's line of proc_pid_stat(5), which is null if it is unknown.</summary>
     public bool IsStuck(long step, bool hasCollected, string? status)
@@ -39,6 +40,13 @@ internal sealed class ThreadStall
         }
 
         return user + system > (_ticks ??= user + system);
+    }
+
+    private string ReadStatus()
+    {
+        using SafeFileHandle file = File.OpenHandle($"/proc/{_folder}/stat");
+        Span<byte> start = stackalloc byte[192];
+        return Encoding.ASCII.GetString(start[..RandomAccess.Read(file, start, fileOffset: 0)]);
     }
 
     private static string? OrNull(Func<string?> read)

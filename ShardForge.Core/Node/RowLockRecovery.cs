@@ -104,7 +104,7 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
         {
             try
             {
-                return await _context.RollCall!.AskAllAsync(topic, question).ConfigureAwait(false);
+                return await _context.RollCall!.AskAllAsync(topic, new(question)).ConfigureAwait(false);
             }
             catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
             {

@@ -72,14 +72,15 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
     private async ValueTask<ShardResponse> ComputeAsync(
         IShardReplica replica, ShardCall call, ScanRequest scan, CancellationToken cancellationToken)
     {
-        // A pushdown page takes milliseconds, so leave the link's thread free for other requests.
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         if (LookupProgram.TryDecode(scan.EncodedProgram!) is { } lookups)
         {
+            await ThreadPoolYield.Briefly();
             return await lookups.RunAsync(scan, lookups.RowLookup is { } rows ? DecodeRowLookup(rows, cancellationToken) : null,
                 read => replica.ExecuteAsync(call with { Request = read }, cancellationToken)).ConfigureAwait(false);
         }
 
+        // A pushdown page takes milliseconds, so leave the link's thread free for other requests.
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         ShardCall computing = call with { Request = scan with { Program = DecodeProgram(scan.EncodedProgram!, cancellationToken) } };
         ShardResponse response = await replica.ExecuteAsync(computing, cancellationToken).ConfigureAwait(false);
         return response.Computed is null ? response

@@ -40,12 +40,12 @@ internal sealed class RollCall(NodeLockLease lease, IPeerNetwork network, Func<C
     public void Register(RollCallTopic topic, Func<byte[], Task<byte[]>> answer) => _handlers[(int)topic] = answer;
 
     /// <summary>Asks each node once, and returns the answers that have arrived. It ends no lease.</summary>
-    public async Task<List<byte[]>> AskOnceAsync(RollCallTopic topic, byte[] question) =>
+    public async Task<List<byte[]>> AskOnceAsync(RollCallTopic topic, Lazy<byte[]> question) =>
         [.. (await AskEachAsync(FindTargets(), topic, question, isRepeated: false).ConfigureAwait(false)).OfType<byte[]>()];
 
     /// <summary>Returns when every other lease that began before the call has either answered or ended.</summary>
     /// <exception cref="ShardUnavailableException">The metadata group did not answer in time.</exception>
-    public async Task<List<byte[]>> AskAllAsync(RollCallTopic topic, byte[] question)
+    public async Task<List<byte[]>> AskAllAsync(RollCallTopic topic, Lazy<byte[]> question)
     {
         long begun = Stopwatch.GetTimestamp();
         List<byte[]> answers = [];
@@ -110,10 +110,10 @@ internal sealed class RollCall(NodeLockLease lease, IPeerNetwork network, Func<C
     private IEnumerable<string> FindConnected() => state().NodesExcept(lease.NodeId).Select(static node => node.NodeId)
         .Where(network.IsConnected);
 
-    private Task<byte[]?[]> AskEachAsync(LockLease[] targets, RollCallTopic topic, byte[] question, bool isRepeated) =>
+    private Task<byte[]?[]> AskEachAsync(LockLease[] targets, RollCallTopic topic, Lazy<byte[]> question, bool isRepeated) =>
         Task.WhenAll(targets.Select(target => AskAsync(target, topic, question, isRepeated)));
 
-    private async Task<byte[]?> AskAsync(LockLease target, RollCallTopic topic, byte[] question, bool isRepeated)
+    private async Task<byte[]?> AskAsync(LockLease target, RollCallTopic topic, Lazy<byte[]> question, bool isRepeated)
     {
         if (target.NodeId == lease.NodeId)
             return null;
@@ -122,7 +122,7 @@ internal sealed class RollCall(NodeLockLease lease, IPeerNetwork network, Func<C
         writer.OptionalText(target.NodeId);
         writer.UInt64(target.Run);
         writer.Byte((byte)topic);
-        byte[] message = [.. bytes.WrittenSpan, .. question];
+        byte[] message = [.. bytes.WrittenSpan, .. question.Value];
         if (!isRepeated && network.IsConnected(target.NodeId))
             return await SendAsync(target.NodeId, message).ConfigureAwait(false);
         IEnumerable<string> ways = FindConnected().Union([target.NodeId], StringComparer.Ordinal);

@@ -55,9 +55,9 @@ internal sealed class RowLockCalls(
         do
         {
             ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
-            if (results.Length == 1)
+            if (FindShardOfAll(map, request, results) is { } route)
             {
-                await SendAsync(request, map.Find(request.Items[0].Key), places: null, results, deadline).ConfigureAwait(false);
+                await SendAsync(request, route, places: null, results, deadline).ConfigureAwait(false);
                 continue;
             }
 
@@ -72,6 +72,20 @@ internal sealed class RowLockCalls(
             await Task.WhenAll(sent).ConfigureAwait(false);
         }
         while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed));
+    }
+
+    /// <returns>Null unless all keys are still to be sent, and are in one shard.</returns>
+    private static ShardRoute? FindShardOfAll(ShardMap map, RowLockRequest request, RowLockResult[] results)
+    {
+        ShardRoute? route = null;
+        for (int i = 0; i < results.Length; i++)
+        {
+            ShardRoute found = map.Find(request.Items[i].Key);
+            if (results[i].Outcome != RowLockOutcome.Postponed || (route ??= found).Shard != found.Shard)
+                return null;
+        }
+
+        return route;
     }
 
     private async ValueTask SendAsync(RowLockRequest request, ShardRoute route, int[]? places, RowLockResult[] results, Deadline deadline)

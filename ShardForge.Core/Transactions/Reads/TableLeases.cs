@@ -26,7 +26,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     public static readonly TimeSpan HistoryWindowMin = TimeSpan.FromSeconds(10);
 
     // The margin covers clocks that run at different speeds.
-    private static readonly TimeSpan s_life = TableLeaseGrants.Life * 0.8, s_renewAfter = TableLeaseGrants.Life * 0.25;
+    private static readonly TimeSpan s_life = TableLeaseGrants.Life * 0.8, s_renewAfter = TableLeaseGrants.Life * 0.5;
     private static readonly TimeSpan s_pauseMin = TimeSpan.FromMilliseconds(250), s_pauseMax = TimeSpan.FromSeconds(8);
 
     private readonly Lock _gate = new();
@@ -132,7 +132,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     private async Task RenewAsync()
     {
         RoundTripCounter.Leave();
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        await ThreadPoolYield.Briefly();
         try
         {
             using Deadline deadline = context.StartBackground();

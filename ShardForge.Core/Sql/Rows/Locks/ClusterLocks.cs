@@ -97,8 +97,10 @@ internal sealed class ClusterLocks : IPeerRequestHandler
             return await AskOthersAsync(request).ConfigureAwait(false);
         try
         {
-            return [.. await (isClaim ? _context.RollCall!.AskAllAsync(RollCallTopic.TableLocks, Encode(request))
-                : _context.RollCall!.AskOnceAsync(RollCallTopic.TableLocks, Encode(request))).ConfigureAwait(false)];
+            // A single node asks nobody, and so never has to load the serializer.
+            Lazy<byte[]> question = new(() => Encode(request));
+            return [.. await (isClaim ? _context.RollCall!.AskAllAsync(RollCallTopic.TableLocks, question)
+                : _context.RollCall!.AskOnceAsync(RollCallTopic.TableLocks, question)).ConfigureAwait(false)];
         }
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
         {
@@ -109,7 +111,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     private async Task CollectStrongLocksAsync(bool isNewLease)
     {
         StrongLockMessage[] before = Local.ListForeign();
-        byte[] question = Encode(new LockRequest(Message: null) { AsksForStrongLocks = true });
+        Lazy<byte[]> question = new(static () => Encode(new LockRequest(Message: null) { AsksForStrongLocks = true }));
         List<byte[]> answers = await _context.RollCall!.AskAllAsync(RollCallTopic.TableLocks, question).ConfigureAwait(false);
         IEnumerable<StrongLockMessage> reported =
             answers.SelectMany(static answer => JsonSerializer.Deserialize(answer, LockJson.Default.StrongLocks)!);

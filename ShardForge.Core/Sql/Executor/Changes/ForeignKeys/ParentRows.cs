@@ -8,6 +8,7 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 
@@ -104,14 +105,7 @@ internal static class ParentRows
         }
 
         store.Tables!.AddParentFence(link.Target);
-        IEnumerable<Parent> parents =
-            from row in rows
-            let target = link.ToTarget(row, run.Context)
-            where target is not null
-            let guard = link.GuardKeyOf(target)
-            where !store.Transaction.Rows.Find(guard).IsValidatedUnwritten || store.Transaction.Writes.MayContain(guard)
-            select new Parent(link.EntryKeyOf(target), guard, row);
-        foreach (Parent[] some in parents.DistinctBy(static parent => parent.Key, ByteOrder.Instance).Chunk(PlanNode.BatchRowsMax))
+        foreach (Parent[] some in ListUnchecked(link, rows, run))
         {
             List<Parent> missing = store.Tables.IsOwn(link.Target)
                 || (store.Snapshot.IsZero && store.Tables.KeepsWritersOutOf(link.Target.Id))
@@ -128,6 +122,29 @@ internal static class ParentRows
 
             if (missing.Count > 0)
                 throw link.Missing(missing[0].Child, run.Context);
+        }
+    }
+
+    /// <summary>Lists, in batches, the distinct parents that the transaction does not keep in place yet.</summary>
+    private static IEnumerable<Parent[]> ListUnchecked(ForeignKeyLink link, IReadOnlyList<SqlValue[]> rows, StatementRun run)
+    {
+        ClientTransaction transaction = run.Transaction.Transaction;
+        HashSet<byte[]>? listed = rows.Count > 1 ? new(ByteOrder.Instance) : null;
+        List<Parent> batch = [];
+        for (int i = 0; i < rows.Count; i++)
+        {
+            if (link.ToTarget(rows[i], run.Context) is { } target && link.GuardKeyOf(target) is var guard
+                && (!transaction.Rows.Find(guard).IsValidatedUnwritten || transaction.Writes.MayContain(guard))
+                && link.EntryKeyOf(target) is var key && listed?.Add(key) != false)
+            {
+                batch.Add(new Parent(key, guard, rows[i]));
+            }
+
+            if (batch.Count == PlanNode.BatchRowsMax || (batch.Count > 0 && i == rows.Count - 1))
+            {
+                yield return [.. batch];
+                batch.Clear();
+            }
         }
     }
 
