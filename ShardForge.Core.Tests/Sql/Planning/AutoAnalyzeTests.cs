@@ -83,6 +83,19 @@ public sealed class AutoAnalyzeTests
         Assert.That(node.Node.Sql.Client.Context.Features.IsAgreed(FeatureLevels.ExpressionStatistics), Is.False);
     }
 
+    [Test]
+    [Category("Slow")]
+    public async Task Changes_count_when_their_transaction_commits()
+    {
+        await using ShardForgeCluster node = Hurry(await MonitoringCalls.OpenNodeAsync());
+        await node.RunAsync("create table late (n int); create table early (n int)");
+        await using ShardForgeConnection open = await node.OpenAsync("begin; insert into late select generate_series(1, 900)");
+        await node.RunAsync("insert into early select generate_series(1, 600)");
+        await node.UntilAnswerAsync("select tablename from pg_stats", "early");
+        await open.RunAsync("commit");
+        await node.UntilAnswerAsync("select count(*) from pg_stats", "2");
+    }
+
     private static ShardForgeCluster Hurry(ShardForgeCluster node)
     {
         node.Node.Sql.AutoAnalyze.Round = TimeSpan.FromMilliseconds(50);

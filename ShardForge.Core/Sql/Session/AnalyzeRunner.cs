@@ -134,7 +134,11 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         foreach ((byte[] key, byte[] value) in StoredStatistics.Encode(table, found, columns, engine.Client.Context.Features))
             store.Put(key, value);
         if (columns.Length > 0)
+        {
+            store.Session.Tally.NoteAnalyzed(table);
             engine.Monitor.Changes.NoteAnalyzed(table);
+        }
+
         _server.SessionAs<IPlannerSession>().Statistics.Get(table).Set(found, now);
     }
 

@@ -303,6 +303,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         IsUsed = IsReadOnly = IsDeferrable = ReadsPast = false;
         Store?.Transaction.Rollback();
         Store = null;
+        session.Tally.EndTransaction();
         _savepoints.Clear();
         Status = TransactionStatus.Idle;
         IsImplicit = false;

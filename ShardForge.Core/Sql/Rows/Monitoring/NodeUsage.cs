@@ -20,17 +20,24 @@ internal sealed class NodeUsage(TimeProvider time)
             usage.LastScanAt = Timestamps.ToMicroseconds(time.GetUtcNow());
         if (!_totals.TryGetValue(usage.Key, out RelationUsage? total))
             total = Create(usage.Key);
-        long changes = usage.Inserted + usage.Updated + usage.Deleted;
+        lock (total)
+            total.Add(usage);
+    }
+
+    /// <summary>Counts the rows of a table that an ended transaction has written.</summary>
+    public void AddChanges(UsageKey table, long changes)
+    {
+        if (!_totals.TryGetValue(table, out RelationUsage? total))
+            total = Create(table);
         bool isFirstChange;
         lock (total)
         {
-            total.Add(usage);
-            isFirstChange = changes > 0 && total.NewChanges == 0;
+            isFirstChange = total.NewChanges == 0;
             total.NewChanges += changes;
         }
 
         if (isFirstChange)
-            _changed[usage.Key] = total;
+            _changed[table] = total;
     }
 
     /// <summary>Returns how many rows of each table have been written since the last call.</summary>

@@ -57,6 +57,10 @@ internal sealed class UsageTally(NodeUsage node)
     private const int RelationsMax = 32;
 
     private readonly List<RelationUsage> _used = [];
+
+    // The rows that the open transaction has written. They have a lock, because another thread may end the transaction.
+    private readonly Dictionary<UsageKey, long> _changes = [];
+    private readonly Lock _gate = new();
     private RelationUsage? _last;
     private long _rowsRead;
 
@@ -73,6 +77,26 @@ internal sealed class UsageTally(NodeUsage node)
         (long, int) counts = (_rowsRead, Retries);
         (_rowsRead, Retries) = (0, 0);
         return counts;
+    }
+
+    /// <summary>Counts the written rows towards an analysis. One that ran before their transaction ended would not see them.</summary>
+    public void EndTransaction()
+    {
+        if (_changes.Count == 0)
+            return;
+        lock (_gate)
+        {
+            foreach ((UsageKey table, long changes) in _changes)
+                node.AddChanges(table, changes);
+            _changes.Clear();
+        }
+    }
+
+    /// <summary>Forgets the written rows that the transaction's own ANALYZE has seen.</summary>
+    public void NoteAnalyzed(Table table)
+    {
+        lock (_gate)
+            _changes.Remove(UsageKey.Of(table));
     }
 
     private RelationUsage Find(UsageKey key)
@@ -95,6 +119,10 @@ internal sealed class UsageTally(NodeUsage node)
         {
             _rowsRead += usage.RowsRead;
             node.Add(usage);
+            if (usage.Inserted + usage.Updated + usage.Deleted is not (> 0 and long changes))
+                continue;
+            lock (_gate)
+                _changes[usage.Key] = _changes.GetValueOrDefault(usage.Key) + changes;
         }
 
         _used.Clear();

@@ -148,6 +148,8 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         double milliseconds = duration.TotalMilliseconds;
         SqlMonitor monitor = _session.Engine.Monitor;
         (long rowsRead, int retries) = _session.Tally.Flush();
+        if (_session.Transaction.Store is null)
+            _session.Tally.EndTransaction();
         string? state = error is null ? null : ErrorTranslation.Translate(error)?.SqlState ?? SqlState.InternalError;
         if (state is null)
             _shape.GetEntry(monitor.Statements, _user, _session.Engine.Database)
