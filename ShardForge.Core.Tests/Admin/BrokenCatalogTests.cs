@@ -36,6 +36,10 @@ public sealed class BrokenCatalogTests
         Race(Table, "create view v as select n from t", "alter table t alter n type text", "public.v n: column no longer", "drop view v"),
         Race(Table, "create materialized view v as select n from t", "drop table t", "public.v v: view reads", "drop materialized view v"),
         Race(Function, "create view v as select f(1)", "drop function f", "public.v v: view refers", "drop view v"),
+        Race(Function, "create view v as select f(1)", "drop function f;" + Function, "public.v v: view refers", "drop view v",
+            "create or replace view v as select f(1)"),
+        Race(Table, "create view v as select public.t.n from t", "alter table t rename to u", "public.v v: view refers", "drop view v",
+            "create or replace view v as select n from u"),
         Race(Function, "create table t (n int check (f(n) > 0))", "drop function f", "public.t t_n_check: constraint refers",
             "alter table t drop constraint t_n_check", "drop table t"),
         Race(Function, "create table t (id int, n int default f(1))", "drop function f", "public.t n: default refers",
@@ -77,6 +81,7 @@ public sealed class BrokenCatalogTests
         {
             await using ShardForgeCluster db = await OpenBrokenAsync(setUp, first, second);
             Assert.That(await CheckAsync(db), Has.Some.StartWith(problem));
+            await db.RunAsync("select definition from pg_views where schemaname = 'public'");
             await db.RunAsync("create table other (id int); create function h() returns int return 1; drop function h; drop table other");
             await db.RunAsync(remedy);
             Assert.That(await CheckAsync(db), Is.Empty, remedy);

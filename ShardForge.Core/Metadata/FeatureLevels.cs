@@ -59,6 +59,9 @@ internal static class FeatureLevels
     /// <summary>Stored definitions that call <c>uuidv7</c>.</summary>
     public const int UuidVersion7 = Release04;
 
+    /// <summary>The references of stored definitions, by id.</summary>
+    public const int Definitions = Release04;
+
     /// <summary>Large values of tables are stored apart from their rows (R147).</summary>
     public const int LargeValues = Release04;
 

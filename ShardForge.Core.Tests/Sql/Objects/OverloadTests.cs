@@ -23,7 +23,7 @@ public sealed class OverloadTests
     [TestCase("create index on t (size(a))", "create function size(bigint, int default 0) returns int return 1", "ERROR 0A000")]
     [TestCase("create function size() returns text return 'none'; create view v as select size()",
         "create or replace function size(bigint default 0) returns text immutable return 'big'", "ERROR 0A000")]
-    [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size", "ERROR 0A000")]
+    [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size", "done")]
     [TestCase("create index on t (size(a::bigint))", Better, "done")]
     [TestCase("create index on t (size(a))", "create function size(text) returns int language sql return 1", "done")]
     public async Task An_overload_is_refused_only_if_casts_cannot_keep_a_stored_call(string definition, string change, string answer)
@@ -38,7 +38,7 @@ public sealed class OverloadTests
     }
 
     [TestCase(Better, "done")]
-    [TestCase("alter function other rename to size", "0A000")]
+    [TestCase("alter function other rename to size", "done")]
     public async Task An_overload_sees_the_index_that_it_has_waited_for_on_the_same_node(string change, string answer)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });

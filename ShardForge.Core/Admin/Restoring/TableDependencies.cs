@@ -1,4 +1,7 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Definitions;
+using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Indexing;
 using ShardForge.Sql.Types.TextSearch;
@@ -7,8 +10,8 @@ namespace ShardForge.Admin.Restoring;
 
 /// <summary>The dependencies of a set of tables: the types, routines, extensions and sequences that they need.</summary>
 /// <remarks>
-/// An expression or routine body depends on every object whose name appears in it as a word. This also finds names in strings, as in
-/// <c>nextval('s')</c>, and errs on the side of too many.
+/// A definition has the ids of what it needs. A text without ids, such as a function body or the string in <c>nextval('s'::text)</c>,
+/// depends on every object whose name appears in it as a word, which errs on the side of too many.
 /// </remarks>
 internal sealed class TableDependencies
 {
@@ -23,14 +26,13 @@ internal sealed class TableDependencies
     {
         _catalog = catalog;
         _tables = [.. tables.Select(static table => table.Id)];
+        DefinitionSite[] sites = [.. tables.SelectMany(table => DefinitionSite.AllOf(catalog, table.Id))];
         Column[] columns = [.. tables.SelectMany(static table => table.Columns)];
         Add(columns.SelectMany(static column => (uint[])[column.DeclaredType.Oid, column.Type.Collation?.Oid ?? 0]),
-            tables.SelectMany(static table => table.Indexes).SelectMany(static index => index.Expressions)
-                .Concat(tables.SelectMany(ExtensionsOf)));
+            tables.SelectMany(ExtensionsOf), sites.Where(static site => site.Key.Kind == DefinitionKind.Index));
         Follow();
         _shaping = [.. _objects.Keys];
-        Add([], columns.SelectMany(static column => new[] { column.Default, column.Generated }));
-        Add([], tables.SelectMany(static table => table.Checks).Select(static check => check.Condition));
+        Add([], [], sites.Where(static site => site.Key.Kind < DefinitionKind.Index));
         Follow();
 
         // No expression names a cast, so the casts of the imported types come along.
@@ -58,28 +60,31 @@ internal sealed class TableDependencies
         {
             if (item is UserType type)
                 Add(type.Parts.SelectMany(static part => (uint[])[part.Type, part.Collation?.Oid ?? 0]),
-                    [type.Extension, type.Default, .. type.Checks.Select(static check => check.Condition)]);
+                    [type.Extension], DefinitionSite.AllOf(_catalog, type.Id));
             else if (item is TextSearchObject)
                 Add((item as TextSearchConfiguration)?.Dictionaries ?? [], [(item as TextSearchDictionary)?.Template]);
             else if (item is Routine routine)
                 Add(TypesOf(routine).Concat(PartsOf(routine)),
-                    [routine.Body, routine.Extension, .. routine.Parameters.Select(static each => each.Default)]);
+                    [routine.BodyKind == RoutineBodyKind.Text ? routine.Body : null, routine.Extension],
+                    DefinitionSite.AllOf(_catalog, routine.Id));
             else
                 Add([], _catalog.Defined.Routines.Values.Where(each => each.Extension == item.Name).Select(static each => each.Name));
         }
     }
 
-    private void Add(IEnumerable<uint> types, IEnumerable<string?> texts)
+    private void Add(IEnumerable<uint> types, IEnumerable<string?> texts, params IEnumerable<DefinitionSite> sites)
     {
-        HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf)];
-        string text = string.Join(' ', texts);
+        (string Text, Definition? Stored)[] definitions = [.. sites.Select(site => (site.Text, DefinitionTable.Find(_catalog, site)))];
+        HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf), .. definitions.SelectMany(static each => each.Stored?.Needs ?? [])];
+        string text = string.Join(' ', texts.Concat(definitions.SelectMany(static each => each.Stored is null ? [each.Text]
+            : Lexer.Read(each.Text, null, out _).Where(static one => one.Kind == TokenKind.String).Select(static one => one.Text))));
         foreach (SchemaObject item in _catalog.Defined.All.Where(static each => each is not EventTrigger))
         {
             if ((oids.Contains(item.Oid) || Names(text, item.Name)) && !HasRowType(item) && _objects.TryAdd(item.Id, item))
                 _unread.Enqueue(item);
         }
 
-        foreach (Sequence sequence in _catalog.Sequences.Where(sequence => Names(text, sequence.Name)))
+        foreach (Sequence sequence in _catalog.Sequences.Where(each => oids.Contains(Oids.Of(each.Id)) || Names(text, each.Name)))
             _sequences[sequence.Id] = sequence;
     }
 

@@ -95,9 +95,6 @@ internal abstract class BindContext
     /// <summary>The tables and views whose row type a function in FROM returns, with the columns bound for them.</summary>
     public List<UsedRowType> RowTypes => field ??= [];
 
-    /// <summary>The tables whose primary key a grouped query relies on in order to select columns that are not in GROUP BY.</summary>
-    public HashSet<long> GroupedByKey => field ??= [];
-
     /// <summary>The user-defined types and routines that the statement references.</summary>
     public List<UsedObject> Objects { get; } = [];
 

@@ -3,7 +3,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Binder;
 
-/// <summary>What the column and field names of a stored text were bound to, so that a rename can rewrite them.</summary>
+/// <summary>What the column and field names of a stored text were bound to, from which its references by id are made.</summary>
 /// <remarks>Positions are those of the first token of a dotted name.</remarks>
 internal sealed class UsedNames
 {
@@ -31,11 +31,14 @@ internal sealed class UsedNames
     /// <summary>The select items without an alias, by the range of their tokens.</summary>
     public Dictionary<Range, SelectItem> UnnamedItems { get; } = [];
 
-    /// <summary>The functions in FROM that return a relation's rows, by the range of their tokens.</summary>
+    /// <summary>The functions in FROM, by the range of their tokens.</summary>
     public Dictionary<Range, UsedFunctions> Functions { get; } = [];
 
     /// <summary>Maps the position of each NATURAL to the index of the token after its join, and to the common columns.</summary>
     public Dictionary<int, (int End, string[] Columns)> NaturalJoins { get; } = [];
+
+    /// <summary>The columns that a join matches by their names, or shows under its own alias.</summary>
+    public HashSet<ScopeColumn> Joined { get; } = [];
 
     /// <summary>The columns of joins whose alias names them by their places.</summary>
     public HashSet<ScopeColumn> NumberedColumns { get; } = [];
@@ -49,15 +52,15 @@ internal sealed class UsedNames
     /// <summary>The positions at which <c>t.*</c> lists the fields of a row constructor.</summary>
     public HashSet<int> RowStars { get; } = [];
 
-    /// <summary>Column references that are a whole item of a select list, and so give the item its name.</summary>
+    /// <summary>Column references that give their name to an XML element or attribute.</summary>
     public HashSet<int> OutputNames { get; } = [];
 
     /// <summary>Columns that the text inserts into or updates.</summary>
     public HashSet<ScopeColumn> Assigned { get; } = [];
 }
 
-/// <summary>A constraint that the ON CONFLICT at <paramref name="Position"/> names, or without one, that a GROUP BY relies on.</summary>
-internal sealed record UsedKey(long Table, string Name, int? Position);
+/// <summary>A constraint that the ON CONFLICT at <paramref name="Position"/> names, or at position 0, that a GROUP BY relies on.</summary>
+internal sealed record UsedKey(long Table, int Index, int Position);
 
 /// <summary>A reference to a column. If <paramref name="Column"/> is null, the reference is to all columns or to the whole row.</summary>
 /// <remarks>
@@ -65,7 +68,7 @@ internal sealed record UsedKey(long Table, string Name, int? Position);
 /// </remarks>
 internal sealed record UsedColumn(int Position, int Qualifiers, ScopeTable Table, ScopeColumn? Column)
 {
-    /// <summary>Whether the column is the target of an assignment, which cannot be qualified.</summary>
+    /// <summary>Whether the column is the target of an assignment or of ON CONFLICT, which cannot be qualified.</summary>
     public bool IsTarget { get; init; }
 }
 

@@ -1,9 +1,8 @@
-using System.Text;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Catalog;
 
-/// <summary>Finds and renames column references in a stored expression that <see cref="ExpressionText"/> wrote.</summary>
+/// <summary>Finds column references in a stored expression that <see cref="ExpressionText"/> wrote.</summary>
 /// <remarks>
 /// In that form a function name is followed by a parenthesis and a type name is preceded by two colons, so every other name is a column.
 /// </remarks>
@@ -16,12 +15,6 @@ internal static class ExpressionColumns
     public static IEnumerable<string> NamesIn(string expression) =>
         Find(expression).Select(static token => token.Text).Distinct(StringComparer.Ordinal);
 
-    public static string Rename(string expression, string column, string newName) =>
-        Replace(expression, Find(expression).Where(token => token.Text == column), newName);
-
-    /// <summary>Renames the table in whole-row references such as <c>t.*</c>.</summary>
-    public static string RenameTable(string expression, string newName) => Replace(expression, FindStars(expression), newName);
-
     public static bool HasStar(string expression) => FindStars(expression).Any();
 
     public static bool HasWholeRow(string expression, Table table) =>
@@ -33,20 +26,7 @@ internal static class ExpressionColumns
         return tokens.SkipLast(2).Where((_, i) => tokens[i + 1].Is(".") && tokens[i + 2].Is("*"));
     }
 
-    private static string Replace(string expression, IEnumerable<Token> names, string newName)
-    {
-        StringBuilder text = new();
-        int copied = 0;
-        foreach (Token token in names)
-        {
-            text.Append(expression, copied, token.Start - copied).Append(Identifiers.Quote(newName));
-            copied = token.End;
-        }
-
-        return text.Append(expression, copied, expression.Length - copied).ToString();
-    }
-
-    private static IEnumerable<Token> Find(string expression)
+    public static IEnumerable<Token> Find(string expression)
     {
         List<Token> tokens = Lexer.Read(expression, null, out _);
         for (int i = 0; i < tokens.Count; i++)

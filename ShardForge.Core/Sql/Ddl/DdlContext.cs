@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor;
@@ -14,6 +15,8 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Ddl;
 
@@ -35,13 +38,15 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     {
         Owner = Evaluation.Server?.User,
         DrawId = lowest => Schema.DrawId(lowest),
-        Qualify = text => BoundText.Qualify(text, new PlanContext(Catalog, Evaluation, new ParameterTable([], names: null))),
+        Qualify = QualifyNames,
         FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
             || text.Contains(" COLLATE ", StringComparison.Ordinal)
             || (Catalog.Defined.Types.Definitions.Any() && text.AsSpan().ContainsAny(':', '['))
             || (Catalog.Defined.Routines.Count > 0 && text.Contains('(', StringComparison.Ordinal))
-            ? Use(new StoredTexts(this).Bind(text, columns, type)).FixLiterals() : text,
+            ? Use(text, Definitions.Bind(DefinitionSite.BinderOf(text, columns, type), out _)) : text,
     };
+
+    public StoredDefinitions Definitions => field ??= new(Catalog, Evaluation);
 
     public Homes Homes => Schema.Session.Engine.Homes;
 
@@ -56,13 +61,14 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
 
     public ObjectFinder Finder => new(CreatePlan());
 
-    /// <summary>Notes the objects in a text that is about to be stored, so that they are locked until the commit.</summary>
+    /// <summary>Returns a bound text in a form that means the same in every session, and has its objects locked.</summary>
     /// <remarks>A transaction that renames a sequence or overloads a function cannot see an uncommitted text, so it would neither rewrite
     /// nor check it. Afterwards, <c>nextval('s')</c> or <c>f(1)</c> would mean another object.</remarks>
-    public BoundText Use(BoundText text)
+    public string Use(string text, PlanContext plan, Func<Routine, bool>? pins = null)
     {
-        Change.NestsArrays |= text.Names.NestsArrays;
-        foreach (uint oid in text.Needs)
+        Definition definition = new DefinitionResolver(text, plan).Resolve();
+        Change.NestsArrays |= plan.Names!.NestsArrays;
+        foreach (uint oid in definition.Needs)
         {
             Change.UsedObjects.Add(oid);
             if (Catalog.Defined.Routines.TryGetValue(oid, out Routine? routine))
@@ -72,7 +78,29 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
                 Change.UsedRelations.Add(id);
         }
 
-        return text;
+        return new DefinitionPrinter(definition, Catalog, Catalog) { SpellsOut = [ReferenceKind.Object], Pins = pins }.Print();
+    }
+
+    /// <summary>Qualifies the types and functions in a text from <see cref="ExpressionText"/>, before it is bound.</summary>
+    private string QualifyNames(string expression)
+    {
+        (PlanContext plan, TokenEdits edits) = (CreatePlan(), new TokenEdits(expression));
+        foreach ((int at, Token token) in edits.Tokens.Index().Where(static each => TokenReader.IsName(each.Item)))
+        {
+            if (SchemaAt(edits.Tokens.ElementAtOrDefault(at - 1), new ObjectName(0, null, token.Text), edits.Tokens[at + 1]) is { } schema)
+                edits.Replace(at, 1, DefinitionPrinter.Join(schema, token.Text));
+        }
+
+        return edits.ToString();
+
+        string? SchemaAt(Token previous, ObjectName name, Token next) => previous.Is(".") || next.Is(".") ? null
+            : previous.Is("collate")
+                ? Catalog.Collations.Find(name, plan.SchemasOf(name)) is { Rules.IsUserDefined: true } own ? own.Schema : null
+            : previous.Is("::") ? Catalog.Types.Find(name, plan.SchemasOf(name)) is { } type
+                && (type.IsUserDefined || CatalogTypes.YieldsToUserType(name.Name)) ? type.Schema : null
+            : !next.Is("(") || (name.Name != UuidFunctions.Version7 && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count > 0) ? null
+            : plan.FindRoutines(name) is [var first, ..] ? first.Schema
+            : name.Name == UuidFunctions.Version7 ? SystemRelation.PgCatalog : null;
     }
 
     /// <summary>Returns the text under which the catalog stores an expression, with qualified names and fixed literals.</summary>

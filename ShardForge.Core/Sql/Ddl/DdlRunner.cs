@@ -110,7 +110,7 @@ internal sealed class DdlRunner(DdlContext context)
                 await new ReindexRunner(context).RunAsync(reindex).ConfigureAwait(false);
                 return "REINDEX";
             case CreateView create:
-                await new ViewBuilder(context).RunAsync(create).ConfigureAwait(false);
+                new ViewBuilder(context).Create(create);
                 return "CREATE VIEW";
             case AlterSequence alter:
                 await new SequenceRunner(context).AlterAsync(alter).ConfigureAwait(false);

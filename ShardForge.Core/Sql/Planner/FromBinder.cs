@@ -200,6 +200,7 @@ internal sealed class FromBinder(PlanContext plan)
         List<JoinItem> items = BindJoin(join, inner, conditions);
         ScopeColumn[] originals = [.. inner.ShownColumns];
         CheckAliases(alias, originals.Length, alias.Name);
+        plan.Names?.Joined.UnionWith(inner.Tables.SelectMany(static table => table.Columns));
         if (alias.Columns.Count > 0)
             plan.Names?.NumberedColumns.UnionWith(inner.Tables.SelectMany(static table => table.Columns));
         ScopeTable names = new(alias.Name, [.. originals.Select((column, i) => new ScopeColumn(

@@ -203,8 +203,6 @@ internal sealed class SelectPlanner(PlanContext plan)
         List<OutputColumn> columns = [];
         foreach (SelectItem item in items)
         {
-            if (item is { Value: ColumnReference, Alias: null })
-                plan.Names?.OutputNames.Add(item.Value.Position);
             if (item is { Value: not (AllColumns or AllFields), Alias: null })
                 plan.Names?.UnnamedItems[item.Tokens] = item;
             if (item.Value is AllColumns all && (all.Qualifier.Count == 0 || scope.FindTable(all.Qualifier) is { Substitute: null }))

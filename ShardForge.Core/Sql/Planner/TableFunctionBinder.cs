@@ -80,8 +80,7 @@ internal sealed class TableFunctionBinder(PlanContext plan)
                 plan.RowTypes.Add(new UsedRowType(id, [.. ids.Zip(table.Columns.Skip(first))]));
         }
 
-        if (plan.RowTypes.Count > firstType)
-            plan.Names?.Functions[source.Tokens] = new UsedFunctions(table, source.Alias, plan.RowTypes[firstType..]);
+        plan.Names?.Functions[source.Tokens] = new UsedFunctions(table, source.Alias, plan.RowTypes[firstType..]);
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
 
         // Subqueries and routine calls in the arguments run before the functions.

@@ -27,6 +27,7 @@ internal sealed class UsingColumns(PlanContext plan, Join join)
     {
         ScopeColumn[] lefts = [.. Scope.ShownColumnsOf(scope.Tables[firstLeft..firstRight])];
         ScopeColumn[] rights = [.. Scope.ShownColumnsOf(scope.Tables[firstRight..])];
+        plan.Names?.Joined.UnionWith(lefts.Concat(rights));
         List<BoundExpression> on = [];
         List<ScopeColumn> shown = [];
         foreach (string name in join.IsNatural ? NamesOf(lefts).Intersect(NamesOf(rights)) : join.Using)

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -18,12 +19,11 @@ internal sealed record CatalogFault(uint Oid, string? Schema, string Name, strin
 /// <summary>Finds the objects of one database's catalog that refer to missing or changed ones, or that exist twice.</summary>
 /// <remarks>
 /// Locks keep DDL from leaving such objects, but releases up to 0.3 could lose a lock and still commit. References by id are looked up,
-/// and stored texts are bound. The body of a function that is given as a string is not bound, because PostgreSQL lets that go stale too.
+/// and each stored text must still resolve to its ids. A function body in a string is left out, as PostgreSQL lets that go stale too.
 /// </remarks>
 internal sealed class CatalogCheck(DdlContext context)
 {
     private readonly CatalogImage _catalog = context.Catalog;
-    private readonly StoredTexts _texts = new(context);
     private readonly List<CatalogFault> _faults = [];
     private readonly HashSet<(string Schema, string Name, string Kind)> _names = [];
     private CatalogFault _current = null!;
@@ -58,6 +58,7 @@ internal sealed class CatalogCheck(DdlContext context)
         Require(_catalog.Security.ColumnGrantsOn(oid).Values.SelectMany(static grants => grants)
             .All(grant => IsRole(grant.Grantee) && IsRole(grant.Grantor)), name, $"{kind} has a privilege of a role that does not exist");
         Try(name, kind, checkParts);
+        Try(name, kind, () => DefinitionSite.AllOf(_catalog, Oids.IdOf(oid)).ForEach(site => CheckDefinition(site, kind)));
     }
 
     private void CheckTable(Table table)
@@ -79,20 +80,10 @@ internal sealed class CatalogCheck(DdlContext context)
             Require(column.SequenceId is not { } sequence || _catalog.FindSequence(sequence) is not null,
                 column.Name, "column draws from a sequence that does not exist");
             Require(HasRelationOf(column.DeclaredType.Oid), column.Name, "column has a type that does not exist");
-            Bind(column.Name, "default", column.Default, text => _texts.Bind(text, [], column.Type));
-            Bind(column.Name, "generation expression", column.Generated, text => _texts.Bind(text, table.Columns, column.Type, table));
         }
 
-        foreach (TableCheckConstraint check in table.Checks)
-            Bind(check.Name, "constraint", check.Condition, text => _texts.Bind(text, table.Columns, table: table));
-        foreach (TableIndex index in table.Indexes)
-        {
-            if (!index.IsHidden)
-                RequireUnique(index.Name, "relation");
-            foreach (string expression in index.Expressions)
-                Bind(index.Name, "index", expression, text => _texts.Bind(text, table.Columns, table: table));
-        }
-
+        foreach (TableIndex index in table.Indexes.Where(static index => !index.IsHidden))
+            RequireUnique(index.Name, "relation");
         foreach (ForeignKey key in table.ForeignKeys)
         {
             Require(_catalog.FindTable(key.ReferencedTable) is { } target && key.TryFindTarget(target) is not null,
@@ -111,10 +102,7 @@ internal sealed class CatalogCheck(DdlContext context)
         }
 
         foreach (ViewColumn column in view.Columns)
-        {
             Require(IsType(column.TypeOid), column.Name, "column has a type that does not exist");
-            Bind(column.Name, "default", column.Default, text => _texts.Bind(text, [], _catalog.Types.Find(column.TypeOid)));
-        }
 
         // A new relation may have taken the name that the text uses.
         if (!Require(view.Sources.All(IsRelation), view.Name, "view reads a relation that does not exist"))
@@ -138,12 +126,6 @@ internal sealed class CatalogCheck(DdlContext context)
         {
             Require(rule is not Trigger trigger || IsRoutine(trigger.Function), rule.Name, "trigger calls a function that does not exist");
             Require(rule is not Policy policy || policy.Roles.All(IsRole), rule.Name, "policy names a role that does not exist");
-            foreach (RuleCondition condition in rule.Conditions)
-            {
-                Bind(rule.Name, NamedObject.WordOf(rule.Kind), condition.Text,
-                    _ => _texts.Bind(condition, _catalog.Objects.GetRelation(relation)));
-            }
-
             foreach (int column in (rule as Trigger)?.Columns ?? [])
             {
                 Require(_catalog.Objects.GetRelation(relation).FindColumn(column) is not null,
@@ -173,16 +155,10 @@ internal sealed class CatalogCheck(DdlContext context)
         {
             case UserType type:
                 Require(type.Parts.All(part => HasRelationOf(part.Type)), name, $"{kind} uses a type that does not exist");
-                Bind(name, "default", type.Default, text => _texts.Bind(text, type, isDefault: true));
-                foreach (DomainCheck check in type.Checks)
-                    Bind(check.Name, "constraint", check.Condition, text => _texts.Bind(text, type, isDefault: false));
                 break;
             case Routine routine when routine.Parameters.Select(static each => each.Type).Append(routine.Result).All(IsType):
                 Require(routine.Parts.All(part => IsRoutine(part.Oid) || IsType(part.Oid)),
                     name, $"{kind} uses an object that does not exist");
-                Bind(name, kind, routine.Body, _ => _texts.Bind(routine));
-                foreach (RoutineParameter each in routine.Parameters)
-                    Bind(name, "default", each.Default, text => _texts.Bind(text, [], _catalog.Types.Find(each.Type)));
                 break;
             case Routine:
                 Report(name, $"{kind} uses a type that does not exist");
@@ -207,10 +183,17 @@ internal sealed class CatalogCheck(DdlContext context)
     private void RequireUnique(string name, string kind) =>
         Require(_names.Add((_current.Schema ?? "", name, kind)), name, "another object has the same name");
 
-    private void Bind(string part, string kind, string? text, Func<string, BoundText> bind) => Try(part, kind, () =>
+    private void CheckDefinition(DefinitionSite site, string owner) => Try(site.Name, site.Key.Kind switch
     {
-        if (text is not null && _texts.FindFault(() => bind(text)) is { } error)
-            throw error;
+        DefinitionKind.Query => "view",
+        DefinitionKind.Body => owner,
+        DefinitionKind.Generated => "generation expression",
+        DefinitionKind.Rule => NamedObject.WordOf(_catalog.FindRules(site.Key.Owner)!.All.First(rule => rule.Id == site.Key.Part).Kind),
+        var kind => kind.ToString().ToLowerInvariant(),
+    }, () =>
+    {
+        if (context.Definitions.Resolve(site) is var now && !(DefinitionTable.Find(_catalog, site) ?? now).IsKeptBy(now))
+            throw now.Fault ?? new SqlException(SqlState.UndefinedObject, "another object has taken a name that it uses");
     });
 
     // The binder trusts the catalog, so a broken one can fail with any exception.

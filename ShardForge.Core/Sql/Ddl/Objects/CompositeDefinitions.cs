@@ -1,5 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -34,23 +35,20 @@ internal sealed class CompositeDefinitions(DdlContext context)
         int[] gaps = dropped.Numbers;
         type = type with { DroppedNumbers = gaps.Length + type.Parts.Count > SizeLimits.TableColumnsMax ? [] : gaps };
         dropped.MoveComments(context);
-        StoredTexts texts = new(context) { FollowRead = read => read.Relation == old.Id ? dropped.Follow(read) : read };
-        texts.RewriteValues(type, actions[0] as RenameColumn, !actions.Any(static action => action is SetColumnType)
-            ? dropped.Convert
-            : dropped.IsEmpty ? null : throw SqlException.NotSupported("DROP ATTRIBUTE and ALTER ATTRIBUTE in one statement"));
+        if (!actions.Any(static action => action is SetColumnType or RenameColumn))
+            new DefinitionUpdate(context).RewriteValues(type, (value, _, next) => dropped.Convert(value, next), dropped.Follow);
+        else if (!dropped.IsEmpty)
+            throw SqlException.NotSupported("DROP ATTRIBUTE and ALTER ATTRIBUTE in one statement");
         context.Change.Put(type);
         foreach ((Table table, _) in dropped.IsEmpty ? [] : FindColumns(old).DistinctBy(static each => each.Table.Id))
             await dropped.RewriteAsync(context, table, context.Catalog.Types.With(type.Oid, type)).ConfigureAwait(false);
+        context.Change.Finish();
+        await context.CompleteAsync().ConfigureAwait(false);
     }
 
     private IEnumerable<(Table Table, Column Column)> FindColumns(UserType type) => context.Catalog.Tables
         .SelectMany(table => table.Columns.Where(column => column.DeclaredType.Contains(type.Oid)), static (table, column) =>
             (table, column));
-
-    private View? FindReader(UserType type, string name) => context.Catalog.Views.FirstOrDefault(
-        view => view.Reads.Any(read => read.Relation == type.Id && read.IsUsed
-                && context.Catalog.Objects.GetRelation(type.Id).FindColumn(read.Column)?.Name == name)
-            || new StoredTexts(context).Bind(view).Names.Fields.Exists(each => each.Row.Oid == type.Oid && each.Name == name));
 
     private static SqlException Missing(UserType type, string name) =>
         new(SqlState.UndefinedColumn, $"column \"{name}\" of relation \"{type.Name}\" does not exist");
@@ -59,11 +57,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
     {
         if (!type.Parts.Any(part => part.Name == drop.Column))
             context.Skip(Missing(type, drop.Column), drop.IfExists);
-        string what = $"column {drop.Column} of composite type {type.Name}";
-        return FindReader(type, drop.Column) is not { } view
-            ? type with { Parts = [.. type.Parts.Where(part => part.Name != drop.Column)] }
-            : throw (drop.IsCascade ? SqlException.NotSupported("DROP ATTRIBUTE … CASCADE of a field that a view reads")
-                : Dependents.StillNeeded(what, Dependents.Describe([view], what, context)));
+        return type with { Parts = [.. type.Parts.Where(part => part.Name != drop.Column)] };
     }
 
     private UserType SetType(UserType type, SetColumnType set)
@@ -75,13 +69,7 @@ internal sealed class CompositeDefinitions(DdlContext context)
                 SqlState.FeatureNotSupported, $"cannot alter type \"{type.Name}\" because column \"{table.Name}.{column.Name}\" uses it");
         }
 
-        if (FindReader(type, set.Column) is { } view)
-        {
-            throw new SqlException(SqlState.FeatureNotSupported, "cannot alter type of a column used by a view or rule")
-            {
-                Detail = $"rule _RETURN on view {view.Name} depends on column \"{set.Column}\"",
-            };
-        }
+        new DependencyGraph(context).RequireNoReaders(NamedObject.Of(type), set.Column);
 
         TypePart changed =
             Add(type with { Parts = [] }, new(set.Position, set.Column, set.Type, []) { Collation = set.Collation }).Parts[0];

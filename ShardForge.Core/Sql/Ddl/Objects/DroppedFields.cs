@@ -35,8 +35,12 @@ internal sealed class DroppedFields(UserType composite, string[] names)
         CommentKey KeyOf(int place) => new("pg_class", composite.Oid, place + 1);
     }
 
-    /// <summary>Renumbers a field that a view has recorded. A field's id is its place, and a dropped one gets 0.</summary>
-    public ViewSource Follow(ViewSource read) => read with { Column = Array.IndexOf(_kept, read.Column - 1) + 1 };
+    /// <summary>Renumbers the fields that a view has recorded. A field's id is its place, and a dropped one gets 0.</summary>
+    public View Follow(View view) => view with
+    {
+        Reads = [.. view.Reads.Select(
+            read => read.Relation == composite.Id ? read with { Column = Array.IndexOf(_kept, read.Column - 1) + 1 } : read)],
+    };
 
     /// <summary>Converts a value to <paramref name="type"/>, which is the new version of its type. Added fields are NULL.</summary>
     public SqlValue Convert(SqlValue value, SqlType type)

@@ -1,3 +1,6 @@
+using System.Buffers;
+using ShardForge.Sql.Ddl.Definitions;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -56,7 +59,12 @@ internal sealed class EnumDefinitions(DdlContext context)
             throw Duplicate(rename.NewLabel);
         labels[place] = labels[place] with { Name = Check(rename.NewLabel) };
         type = type with { Labels = labels };
-        new StoredTexts(context).RewriteValues(type);
+        new DefinitionUpdate(context).RewriteValues(type, static (value, old, next) =>
+        {
+            ArrayBufferWriter<byte> stored = new();
+            StoredValue.Write(stored, old, value);
+            return StoredValue.Read(stored.WrittenSpan, next);
+        });
         context.Change.Put(type);
     }
 

@@ -156,9 +156,8 @@ internal sealed class ExtensionDefinitions(DdlContext context)
             [.. context.Catalog.Defined.All.Where(each => NamedObject.Of(each).Extension == extension.Name), extension];
         foreach (SchemaObject member in members)
             await context.ObjectLocks.TakeExclusiveAsync(NamedObject.Of(member)).ConfigureAwait(false);
-        new StoredTexts(context).ApplyRenames([.. members.Select(each => new NewName(each.Oid, schema, each.Name))]);
         foreach (SchemaObject member in members)
             Put(member with { Schema = schema });
-        await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
+        context.Change.Finish();
     }
 }

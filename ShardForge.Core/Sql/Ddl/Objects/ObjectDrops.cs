@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -65,16 +66,38 @@ internal sealed class ObjectDrops(DdlContext context)
         await DropAsync(targets, drop.IsCascade).ConfigureAwait(false);
     }
 
-    public async ValueTask DropAsync(IReadOnlyList<NamedObject> targets, bool isCascade)
+    /// <summary>Drops what uses the columns, fields or keys that some actions drop, and returns the context for those actions.</summary>
+    public async ValueTask<DdlContext> DropUsersAsync(NamedObject owner, IEnumerable<AlterAction> actions)
     {
-        if (targets.Count == 0)
+        (DdlContext current, Table? table) = (context, owner.Relation?.Table);
+        foreach (AlterAction action in actions.Where(static each => each is DropColumn or DropConstraint))
+        {
+            (string? column, string? key) = ((action as DropColumn)?.Column, (action as DropConstraint)?.Constraint);
+            string what = key is null ? $"column {column} of {(table is null ? "composite " : "")}{owner}" : $"constraint {key} on {owner}";
+            IEnumerable<TableIndex> keys = (table?.Indexes ?? []).Where(index => index.IsConstraint
+                && (index.Name == key || table!.Columns.Any(each => each.Name == column && index.DependsOn(each))));
+            (Dependent, string)[] users = [.. new DependencyGraph(current)
+                .FindPartUsers(owner, column, [.. keys.Select(static index => index.Id)]).Select(user => (user, what))];
+            if (users.Length == 0)
+                continue;
+            bool isCascade = action is DropColumn { IsCascade: true } or DropConstraint { IsCascade: true };
+            await new ObjectDrops(current).DropAsync([], isCascade, users).ConfigureAwait(false);
+            current = await current.ReloadAsync(context.Evaluation.SkipsPrivilegeChecks).ConfigureAwait(false);
+        }
+
+        return current;
+    }
+
+    public async ValueTask DropAsync(IReadOnlyList<NamedObject> targets, bool isCascade, params (Dependent User, string Part)[] ofParts)
+    {
+        if (targets.Count + ofParts.Length == 0)
             return;
         targets = [.. targets.SelectMany(each => each is { Kind: ObjectKind.Table, Relation.Table: { IsPartitioned: true } table }
             ? context.Catalog.TreeOf(table).Select(part => NamedObject.Of(context.Catalog.Objects.GetRelation(part.Id))) : [each])];
         foreach (NamedObject target in targets)
             await context.ObjectLocks.TakeExclusiveAsync(target).ConfigureAwait(false);
         DependencyGraph graph = new(context);
-        List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets);
+        List<(Dependent Item, string Source)> dependents = graph.FindDependents(targets, ofParts);
 
         // PostgreSQL would keep these objects, because it has stored their call of the cast's function.
         if (targets is [{ Kind: ObjectKind.Cast }] && dependents is [var user, ..])
@@ -86,7 +109,8 @@ internal sealed class ObjectDrops(DdlContext context)
             && !(each.Item.Whole.Relation?.Table is { Parent: not 0 } partition && dropped.Contains(Oids.Of(partition.Parent))))];
         if (listed.Length > 0 && !isCascade)
         {
-            throw Dependents.StillNeeded(targets is [var only] ? graph.Describe(only) : "desired object(s)",
+            throw Dependents.StillNeeded(
+                targets is [] ? ofParts[0].Part : targets is [var only] ? graph.Describe(only) : "desired object(s)",
                 listed.Select(each => $"{each.Item.Description} depends on {each.Source}"));
         }
 
@@ -109,6 +133,7 @@ internal sealed class ObjectDrops(DdlContext context)
         OperatorDefinitions.Unlink(
             current, [.. wholes.Where(static each => each.Kind == ObjectKind.Operator).Select(static each => (Routine)each.Definition!)]);
         current.Change.Finish();
+        await new DefinitionUpdate(current).RunAsync().ConfigureAwait(false);
         await RunAsync([.. DropsOf(ObjectKind.Sequence), .. DropsOf(ObjectKind.Schema)]).ConfigureAwait(false);
 
         Drop[] DropsOf(ObjectKind kind) =>

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Security;
@@ -16,7 +17,7 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// </summary>
 /// <remarks><code>
 /// ObjectFinder ─► EnumDefinitions, DomainDefinitions, CompositeDefinitions, RoutineDefinitions, CommentRunner ─► CatalogChange
-///             └─► ObjectDrops, a rename ─► StoredTexts (the stored SQL that names the object)
+///             └─► ObjectDrops ─► DependencyGraph
 /// </code></remarks>
 internal sealed class ObjectRunner(DdlContext context)
 {
@@ -41,7 +42,7 @@ internal sealed class ObjectRunner(DdlContext context)
         string tag = await ApplyAsync(statement).ConfigureAwait(false);
         if (MayBreakIndexes(statement) && context.Catalog.Defined.Routines.Count > 0
             && context.Catalog.Links.With(CatalogMark.ComputedIndex).Any())
-            StoredTexts.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog, context.Catalog);
+            StoredDefinitions.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog, context.Catalog);
         if (statement is CreateDomain or CreateRoutine { IsReplaced: true }
             or Alter { Kind: ObjectKind.Domain or ObjectKind.Function or ObjectKind.Routine })
         {
@@ -196,16 +197,15 @@ internal sealed class ObjectRunner(DdlContext context)
                 new Ownership(context).Give(target, set.Owner);
                 break;
             case ({ } old, RenameTo rename):
-                await MoveAsync(old with { Schema = context.SchemaOf(alter.Name with { Schema = old.Schema }), Name = rename.NewName })
-                    .ConfigureAwait(false);
-                return;
+                Move(old with { Schema = context.SchemaOf(alter.Name with { Schema = old.Schema }), Name = rename.NewName });
+                break;
             case ({ } old, SetSchema set):
                 if (set.Schema != old.Schema)
-                    await MoveAsync(old with { Schema = context.SchemaOf(alter.Name with { Schema = set.Schema }) }).ConfigureAwait(false);
-                return;
+                    Move(old with { Schema = context.SchemaOf(alter.Name with { Schema = set.Schema }) });
+                break;
             case (null, RenameTo rename):
-                await new SchemaDefinitions(context).RenameAsync(target.Name, rename.NewName).ConfigureAwait(false);
-                return;
+                new SchemaDefinitions(context).Rename(target.Name, rename.NewName);
+                break;
             case (null, SetColumnDefault):
                 await new ViewBuilder(context).SetDefaultsAsync(target.Relation!, alter.Actions.Cast<SetColumnDefault>())
                     .ConfigureAwait(false);
@@ -223,8 +223,8 @@ internal sealed class ObjectRunner(DdlContext context)
                 await new DomainDefinitions(context).AlterAsync(domain, action).ConfigureAwait(false);
                 return;
             case (UserType { Kind: UserTypeKind.Composite } composite, _):
-                await new CompositeDefinitions(context).AlterAsync(composite, alter.Actions).ConfigureAwait(false);
-                await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
+                DdlContext next = await new ObjectDrops(context).DropUsersAsync(target, alter.Actions).ConfigureAwait(false);
+                await new CompositeDefinitions(next).AlterAsync(composite, alter.Actions).ConfigureAwait(false);
                 return;
             default:
                 throw new SqlException(SqlState.WrongObjectType, $"{alter.Name} is not a composite type");
@@ -233,7 +233,7 @@ internal sealed class ObjectRunner(DdlContext context)
         context.Change.Finish();
     }
 
-    private async ValueTask MoveAsync(SchemaObject moved)
+    private void Move(SchemaObject moved)
     {
         if (moved is Routine { Extension: not null } member && context.Catalog.Defined.Routines[member.Oid].Name != member.Name)
             throw SqlException.NotSupported("A new name for a function of an extension");
@@ -242,14 +242,6 @@ internal sealed class ObjectRunner(DdlContext context)
         RequireFree(moved);
         if (moved is Routine)
             context.Change.OverloadedNames.Add((moved.Schema, moved.Name));
-        new StoredTexts(context).ApplyRenames(new NewName(moved.Oid, moved.Schema, moved.Name));
-        if (moved is Routine { BodyKind: not RoutineBodyKind.Text } routine)
-        {
-            BoundText body = new StoredTexts(context).Bind(context.Catalog.Defined.Routines[routine.Oid]);
-            moved = routine with { Body = body.WithOwnName(routine.Name) };
-        }
-
         context.Change.Put(moved);
-        await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
     }
 }

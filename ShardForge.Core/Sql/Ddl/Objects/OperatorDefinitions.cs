@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -117,12 +118,10 @@ internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine crea
     /// <summary>Refuses an operator or cast that a stored text would use from now on, which could invalidate an index.</summary>
     public static void RequireUnused(Routine routine, DdlContext after)
     {
-        if (new DependencyGraph(after).FindDependents([NamedObject.Of(routine)]) is [var first, ..])
+        if (TextUsers.Of(after.Catalog, routine.Id, routine.Name).SelectMany(id => after.Definitions.SitesOf(id).Values)
+            .FirstOrDefault(site => after.Definitions.Resolve(site).Needs.Contains(routine.Oid)) is { } first)
         {
-            throw new SqlException(SqlState.FeatureNotSupported, "a definition cannot follow this change")
-            {
-                Detail = $"The meaning of {first.Item.Description} would change.",
-            };
+            throw DefinitionUpdate.CannotFollow($"The meaning of {first.Name} would change.");
         }
     }
 }

@@ -4,6 +4,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Routines;
@@ -47,8 +48,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
             CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
 
         // A parameter that gains a default or a name lets a routine take more calls, as a new one does.
-        bool mayCapture = old?.Parameters.SequenceEqual(routine.Parameters) != true;
-        if (mayCapture)
+        if (old?.Parameters.SequenceEqual(routine.Parameters) != true)
             context.Change.OverloadedNames.Add((routine.Schema, routine.Name));
         routine = routine with { Id = old?.Id ?? context.Change.TakeId() };
         SqlType[] inputs = [.. routine.InputTypes.Select(context.Catalog.Types.Get)];
@@ -68,8 +68,6 @@ internal sealed class RoutineDefinitions(DdlContext context)
             CheckBody(routine, isPolymorphic ? null : inputs, after);
         if (!routine.IsCallable)
             OperatorDefinitions.RequireUnused(routine, after);
-        else if (mayCapture && context.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Any(each => each.Id != routine.Id))
-            await StoredTexts.KeepCallsAsync(context, after, routine).ConfigureAwait(false);
     }
 
     // An older node would take the routine for a function in SQL, or ignore its settings.
@@ -87,11 +85,13 @@ internal sealed class RoutineDefinitions(DdlContext context)
     // Whoever calls the routine needs no privilege on the schemas of its types and functions, so its author does.
     private string BindBody(Routine routine)
     {
-        BoundText body = context.Use(StoredTexts.BindBody(routine, context.Catalog, context.Evaluation));
-        foreach (UsedObject used in body.Objects.Where(static used => used.LiteralType is null))
+        PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
+        plan.Names = new UsedNames();
+        DefinitionSite.BinderOf(routine)(plan);
+        foreach (UsedObject used in plan.Objects.Where(static used => used.LiteralType is null))
             Authorization.CheckQualifier(_plan, used.Schema);
-        return !body.Objects.Any(used => used.Name == routine.Name) ? body.Qualify() : CallPins.Add(
-            StoredTexts.BindBody(routine with { Body = body.Qualify() }, context.Catalog, context.Evaluation), routine, context.Catalog);
+        return context.Use(
+            routine.Body, plan, other => other.Id != routine.Id && (other.Schema, other.Name) == (routine.Schema, routine.Name));
     }
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DdlContext after)

@@ -11,18 +11,29 @@ namespace ShardForge.Sql.Ddl.Objects;
 /// <summary>Runs ALTER SCHEMA … RENAME, and CREATE SCHEMA with embedded statements.</summary>
 internal sealed class SchemaDefinitions(DdlContext context)
 {
-    public async ValueTask RenameAsync(string old, string name)
+    public void Rename(string old, string name)
     {
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
         if (context.Catalog.Objects.FindSchema(name) is not null)
             throw new SqlException(SqlState.DuplicateSchema, $"schema \"{name}\" already exists");
         if (name.StartsWith("pg_", StringComparison.Ordinal) || SchemaNames.IsTemporary(old) || !context.Catalog.HasSchema(old))
             throw new SqlException(SqlState.ReservedName, "the names of system schemas are reserved");
-        new StoredTexts(context).RenameSchema(old, name);
+        foreach (Table table in context.Catalog.Tables.Where(each => each.Schema == old || each.Statistics.Any(one => one.Schema == old)))
+        {
+            context.Change.Replace(table, table with
+            {
+                Schema = table.Schema == old ? name : table.Schema,
+                Statistics = [.. table.Statistics.Select(each => each.Schema == old ? each with { Schema = name } : each)],
+            });
+        }
+
+        foreach (View view in context.Catalog.ViewsIn(old))
+            context.Change.Put(view with { Schema = name });
+        foreach (SchemaObject defined in context.Catalog.Defined.All.Where(each => each.Schema == old))
+            context.Change.Put(defined with { Schema = name });
         foreach (Sequence sequence in context.Catalog.SequencesIn(old))
             context.Change.Put(sequence with { Schema = name });
         context.Change.RenameSchema(old, name);
-        await StoredTexts.FinishAndVerifyAsync(context).ConfigureAwait(false);
     }
 
     public async ValueTask CreateAsync(CreateSchema create)

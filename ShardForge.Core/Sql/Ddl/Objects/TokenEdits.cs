@@ -80,10 +80,6 @@ internal sealed class TokenEdits
         return count;
     }
 
-    /// <summary>Replaces the name in the <c>on conflict on constraint</c> that starts at a position.</summary>
-    public void ReplaceArbiter(int position, string name) =>
-        Replace(Tokens.FindIndex(Find(position)!.Value, static token => token.Is("constraint")) + 1, 1, Identifiers.Quote(name));
-
     public override string ToString()
     {
         StringBuilder result = new();

@@ -78,9 +78,9 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
         if (Lexer.Read(written.Text, null, out _).Exists(static token => token.Is("natural")))
             throw SqlException.NotSupported("NATURAL JOIN in a rule");
         written = written.IsAction ? written : written with { Text = ArrayTexts.Mark(written.Text, context.Catalog) };
-        written = written with { Text = SpellOut(Bind(written)) };
-        BoundText text = context.Use(Bind(written));
-        UsedColumn[] uses = [.. text.Names.Columns.Where(static used => used.Table.IsOfCondition)];
+        written = RuleConditions.SpellOut(written, Bind(written), ReferenceKind.Column, ReferenceKind.Star);
+        PlanContext plan = Bind(written);
+        UsedColumn[] uses = [.. plan.Names!.Columns.Where(static used => used.Table.IsOfCondition)];
         if (uses.Any(used => used.Table.Name == Missing))
             throw Invalid($"ON {Trigger.WordOf(create.Event)} rule cannot use {Missing.ToUpperInvariant()}");
         if (uses.Any(static used => used.Column?.IsSystem == true))
@@ -91,13 +91,13 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
             throw SqlException.NotSupported("A generated column of NEW in a rule");
         }
 
-        return written with { Text = text.Qualify(), ReadsRow = uses.Length > 0 };
+        return written with { Text = context.Use(written.Text, plan), ReadsRow = uses.Length > 0 };
     }
 
     /// <summary>The row that the rule's event does not have, or an empty name.</summary>
     private string Missing => create.Event == TriggerType.Insert ? "old" : create.Event == TriggerType.Delete ? "new" : "";
 
-    private BoundText Bind(RuleCondition written) => _conditions.Bind(written.Text, plan =>
+    private PlanContext Bind(RuleCondition written) => _conditions.Bind(plan =>
     {
         if (written.IsAction)
         {
@@ -155,39 +155,5 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
         }
 
         return edits.ToString();
-    }
-
-    /// <summary>Lists the columns of each star, and qualifies all columns, so that a column that a table gains changes nothing.</summary>
-    private static string SpellOut(BoundText text)
-    {
-        TokenEdits edits = new(text.Text);
-        List<Token> tokens = edits.Tokens;
-
-        // The target of ON CONFLICT takes no qualified names.
-        int conflict = Enumerable.Range(1, tokens.Count - 1).FirstOrDefault(at => tokens[at - 1].Is("on") && tokens[at].Is("conflict"));
-        int afterTarget = conflict == 0 ? 0 : tokens.FindIndex(conflict, static token => token.Is("do"));
-        foreach (UsedColumn used in text.Names.Columns)
-        {
-            if (used is { Qualifiers: 0, IsTarget: false, Column: { IsMerged: false } column, Table.RelationOid: not 0 }
-                && !used.Table.Leading.Contains(column) && edits.Find(used.Position) is { } at && (at < conflict || at >= afterTarget))
-            {
-                edits.Replace(at, 1, NameOf(used.Table, column));
-            }
-        }
-
-        foreach ((int position, (ScopeTable Table, ScopeColumn Column)[] columns) in text.Names.Stars)
-        {
-            if (edits.Find(position) is { } at && !tokens[at].Is("table")
-                && columns.Any(static each => each.Table.RelationOid != 0))
-            {
-                edits.ReplaceName(at, string.Join(", ", columns.Select(static each => NameOf(each.Table, each.Column))));
-            }
-        }
-
-        return edits.ToString();
-
-        static string NameOf(ScopeTable table, ScopeColumn column) =>
-            (table.Name.Length == 0 || table.Leading.Contains(column) ? "" : $"{Identifiers.Quote(table.Name)}.")
-            + Identifiers.Quote(column.Name);
     }
 }

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax;
@@ -103,7 +104,7 @@ internal sealed class TriggerBuilder(DdlContext context, RelationEntry relation)
     {
         Refuse(RuleBinder.HasSubquery(text), "cannot use subquery in trigger WHEN condition");
         RuleCondition condition = new RuleConditions(context).Store(new RuleCondition(text, Alias: ""), relation);
-        foreach (UsedColumn used in new StoredTexts(context).Bind(condition, relation).Names.Columns)
+        foreach (UsedColumn used in context.Definitions.Bind(DefinitionSite.BinderOf(condition, relation), out _).Names!.Columns)
         {
             bool isNew = used.Table.Name == "new";
             string? problem = !trigger.IsForEachRow ? "statement trigger's WHEN condition cannot reference column values"

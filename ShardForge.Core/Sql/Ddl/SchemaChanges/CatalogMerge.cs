@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
@@ -55,7 +56,7 @@ internal sealed class CatalogMerge(TransactionStore store, CatalogReader catalog
 
             // No lock covers what the body of a function calls, and a table is unusable if one of its index expressions does not bind.
             if (!old.Defined.IsKeptBy(merged.Defined))
-                StoredTexts.VerifyIndexes(merged);
+                StoredDefinitions.VerifyIndexes(merged);
         }
         catch (Exception error) when (error is ArgumentException or KeyNotFoundException or CorruptionException
             or SqlException { SqlState: ['4', '2', ..] })

@@ -1,5 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
@@ -22,6 +23,7 @@ internal static class DdlCompletion
     public static async ValueTask CompleteAsync(DdlContext context)
     {
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
+        await new DefinitionUpdate(context).RunAsync().ConfigureAwait(false);
         if (Array.Find(NewerExpressions.Types,
             type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid == 0 ? type.Oid : type.ArrayOid])) is { } added)
         {

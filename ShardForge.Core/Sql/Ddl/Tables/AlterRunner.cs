@@ -43,49 +43,18 @@ internal sealed class AlterRunner(DdlContext context)
 
         AlterAction[] actions = [.. alter.Actions.SelectMany(action => WithGenerated(table, action))];
 
-        // CASCADE first drops the dependent views and routines, and then runs the statement again on the new catalog.
-        RoutineColumns routines = new(context, table.Id);
-        NamedObject[] views = [.. actions.OfType<DropColumn>().Where(drop => drop.IsCascade && table.FindColumn(drop.Column) >= 0)
-            .SelectMany(drop => new ViewBuilder(context).FindUsers(table.Id, drop.Column))
-            .Concat(alter.Actions.OfType<DropConstraint>().Where(drop => drop.IsCascade && drop.Constraint == table.PrimaryKey.Name)
-                .SelectMany(_ => new ViewBuilder(context).FindKeyUsers(table.Id)))
-            .Select(view => NamedObject.Of(context.Catalog.Objects.GetRelation(view.Id)))
-            .Concat(actions.OfType<DropColumn>().Where(static drop => drop.IsCascade).SelectMany(drop => routines.FindUsers(drop.Column))
-                .Concat(actions.OfType<DropConstraint>().Where(static drop => drop.IsCascade)
-                    .SelectMany(drop => routines.FindKeyUsers(drop.Constraint)))
-                .Select(NamedObject.Of))];
-        if (views.Length > 0)
-        {
-            await new ObjectDrops(context).DropAsync(views, isCascade: true).ConfigureAwait(false);
-            await new DdlRunner(await context.ReloadAsync(context.Evaluation.SkipsPrivilegeChecks).ConfigureAwait(false)).RunAsync(alter)
-                .ConfigureAwait(false);
-            return;
-        }
-
-        AlterSteps steps = new(actions);
-        RowTypeUsers expressions = new(context, table.Id);
-        Array.ForEach(actions, expressions.Follow);
-        Array.ForEach(actions, action => new RuleConditions(context).Follow(table.Id, action));
-        Array.ForEach(actions, new RuleArbiters(context, table).Follow);
-        if (actions is [RenameColumn])
-            table = context.Change.GetCurrent(table.Id);
-        if (actions is [RenameColumn renamed])
-            routines.Follow(renamed.Column, renamed.NewName);
-        else if (actions is [RenameConstraint key])
-            routines.FollowKey(key.Constraint, key.NewName);
-        else if (actions.OfType<AddColumn>().Select(static add => add.Column.Name).ToArray() is [_, ..] added)
-            routines.Follow(old: null, added);
+        // CASCADE first drops the definitions that use a column or key, and the actions then run on the new catalog.
+        Array.ForEach(actions, new RowTypeUsers(context, table.Id).Check);
+        DdlContext next = await new ObjectDrops(context)
+            .DropUsersAsync(NamedObject.Of(context.Catalog.Objects.GetRelation(table.Id)), actions).ConfigureAwait(false);
+        (AlterRunner runner, AlterSteps steps, table) = (new AlterRunner(next), new AlterSteps(actions), next.Catalog.GetTable(table.Id));
         while (steps.Take() is var (action, column))
-            table = await RunAsync(table, action, column, steps).ConfigureAwait(false);
-        context.Change.Finish();
-        if (Array.Exists(actions, static action => action is AddColumn or RenameColumn))
-            await expressions.VerifyAsync().ConfigureAwait(false);
-
-        // Reject the rename if a routine or rule could not follow it, for example because the column is in a USING clause.
-        if (actions is [RenameColumn]
-            && (routines.HasUsers || context.Catalog.Contents.Rules.Values.Any(static rules => rules.Rewrites.Count > 0)))
-            StoredTexts.Verify(
-                context, await context.ReloadAsync().ConfigureAwait(false), TextUsers.Reaching(context.Catalog, table.Id, table.Name));
+            table = await runner.RunAsync(table, action, column, steps).ConfigureAwait(false);
+        next.Change.Finish();
+        if (next == context)
+            return;
+        new SequenceRunner(next).ReleaseDropped(actions.Any(static action => action is DropColumn { IsCascade: true }));
+        await next.CompleteAsync().ConfigureAwait(false);
     }
 
     /// <summary>Adds the generated columns that depend on a column to its DROP COLUMN CASCADE.</summary>
@@ -108,13 +77,7 @@ internal sealed class AlterRunner(DdlContext context)
             case RenameTo rename:
                 if (context.Catalog.IsTaken(table.Schema, rename.NewName))
                     throw new SqlException(SqlState.DuplicateTable, $"relation \"{rename.NewName}\" already exists");
-                new StoredTexts(context).ApplyRenames(new NewName(Oids.Of(table.Id), table.Schema, rename.NewName));
-                table = context.Change.GetCurrent(table.Id);
-
-                // In expressions, the table's name is a whole-row reference, unless a column has the same name.
-                Table renamed = table.FindColumn(table.Name) < 0 ? RenameInExpressions(table, table.Name, rename.NewName) : table;
-                renamed = WithExpressions(renamed, text => ExpressionColumns.RenameTable(text, rename.NewName));
-                return Replace(table, renamed with { Name = rename.NewName });
+                return Replace(table, table with { Name = rename.NewName });
             case SetSchema set:
                 return Move(table, set);
             case SetColumnType:
@@ -164,15 +127,8 @@ internal sealed class AlterRunner(DdlContext context)
             return table;
         if (context.Catalog.IsTaken(set.Schema, table.Name))
             throw new SqlException(SqlState.DuplicateTable, $"relation \"{table.Name}\" already exists in schema \"{set.Schema}\"");
-        List<NewName> moved = [new(Oids.Of(table.Id), set.Schema, table.Name)];
         foreach (Sequence sequence in context.Catalog.SequencesOf(table.Id))
-        {
             context.Change.Put(sequence with { Schema = set.Schema });
-            moved.Add(new NewName(Oids.Of(sequence.Id), set.Schema, sequence.Name));
-        }
-
-        new StoredTexts(context).ApplyRenames(moved);
-        table = context.Change.GetCurrent(table.Id);
         return Replace(table, table with { Schema = set.Schema });
     }
 
@@ -317,16 +273,9 @@ internal sealed class AlterRunner(DdlContext context)
         int ordinal = Find(table, drop.Column, drop.Position);
         int id = table.Columns[ordinal].Id;
 
-        View[] views = [.. new ViewBuilder(context).FindUsers(table.Id, drop.Column)];
         string what = $"column {drop.Column} of table {table.Name}";
-        if (views.Length > 0)
-            throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
         string[] users =
-        [
-            .. GeneratedFrom(table, drop.Column).Select(each => $"column {each.Name} of table {table.Name} depends on {what}"),
-            .. new RoutineColumns(context, table.Id).FindUsers(drop.Column)
-                .Select(each => $"function {each.Describe(context.Catalog, context.Evaluation)} depends on {what}"),
-        ];
+            [.. GeneratedFrom(table, drop.Column).Select(each => $"column {each.Name} of table {table.Name} depends on {what}")];
         if (users.Length > 0)
             throw Dependents.StillNeeded(what, users);
 
@@ -360,8 +309,7 @@ internal sealed class AlterRunner(DdlContext context)
                 rename.Position);
         }
 
-        Table renamed = RenameInExpressions(
-            With(table, ordinal, table.Columns[ordinal] with { Name = rename.NewName }), rename.Column, rename.NewName);
+        Table renamed = With(table, ordinal, table.Columns[ordinal] with { Name = rename.NewName });
         return Replace(table, renamed with
         {
             Options = StorageOptions.RenameColumn(table.Options, rename.Column, rename.NewName),
@@ -369,17 +317,6 @@ internal sealed class AlterRunner(DdlContext context)
                 index => index with { Options = StorageOptions.RenameColumn(index.Options, rename.Column, rename.NewName) })],
         });
     }
-
-    private static Table RenameInExpressions(Table table, string old, string name) =>
-        WithExpressions(table, text => ExpressionColumns.Rename(text, old, name));
-
-    private static Table WithExpressions(Table table, Func<string, string> change) => table with
-    {
-        Indexes = [.. table.Indexes.Select(index => index.WithExpressions(change))],
-        Columns = [.. table.Columns.Select(column => column.Generated is { } text ? column with { Generated = change(text) } : column)],
-        Checks = [.. table.Checks.Select(check => check with { Condition = change(check.Condition) })],
-        Statistics = [.. table.Statistics.Select(each => each.WithExpressions(change))],
-    };
 
     private Table SetDefault(Table table, SetColumnDefault set)
     {

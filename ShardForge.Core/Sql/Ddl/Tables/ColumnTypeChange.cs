@@ -121,17 +121,9 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 
     private void RequireNoUsers(Table table, Column column)
     {
-        if (new ViewBuilder(context).FindUsers(table.Id, column.Name).FirstOrDefault() is { } view)
-            throw InUse("a view or rule", $"rule _RETURN on view {SearchPaths.Qualify(view.Schema, view.Name, context.Evaluation)}");
-        if (new RoutineColumns(context, table.Id).FindUsers(column.Name).FirstOrDefault() is { } routine)
-            throw InUse("a function or procedure", $"function {routine.Describe(context.Catalog, context.Evaluation)}");
+        new DependencyGraph(context).RequireNoReaders(NamedObject.Of(context.Catalog.Objects.GetRelation(table.Id)), column.Name);
         if (AlterRunner.GeneratedFrom(table, column.Name).FirstOrDefault() is { } generated)
-            throw InUse("a generated column", $"generated column \"{generated.Name}\"");
-
-        SqlException InUse(string kind, string user) => new(SqlState.FeatureNotSupported, $"cannot alter type of a column used by {kind}")
-        {
-            Detail = $"{user} depends on column \"{column.Name}\"",
-        };
+            throw Dependents.TypeInUse("by a generated column", $"generated column \"{generated.Name}\"", column.Name);
     }
 
     /// <summary>

@@ -177,14 +177,6 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
         }
 
         string what = $"constraint {index.Name} on table {table.Name}";
-        if (index.IsPrimary && new ViewBuilder(context).FindKeyUsers(table.Id).ToArray() is [_, ..] views)
-            throw Dependents.StillNeeded(what, Dependents.Describe(views, what, context));
-        if (new RoutineColumns(context, table.Id).FindKeyUsers(index.Name).ToArray() is [_, ..] routines)
-        {
-            throw Dependents.StillNeeded(
-                what, routines.Select(each => $"function {each.Describe(context.Catalog, context.Evaluation)} depends on {what}"));
-        }
-
         table = DropReferencingForeignKeys(table, [index], drop.IsCascade, what, $"index {index.Name}");
         if (index.IsPrimary)
             return await DropPrimaryAsync(table).ConfigureAwait(false);

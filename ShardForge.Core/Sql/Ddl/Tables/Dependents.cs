@@ -15,6 +15,10 @@ internal static class Dependents
             Hint = "Use DROP ... CASCADE to drop the dependent objects too.",
         };
 
+    public static SqlException TypeInUse(string where, string user, string column) =>
+        new(SqlState.FeatureNotSupported, $"cannot alter type of a column used {where}")
+        { Detail = $"{user} depends on column \"{column}\"" };
+
     /// <summary>Returns the dependent objects in the lines of that error's detail.</summary>
     public static string[] NamesIn(IEnumerable<string> lines) =>
         [.. lines.Select(static line => line[..line.LastIndexOf(" depends on ", StringComparison.Ordinal)])];

@@ -46,13 +46,6 @@ internal sealed class RenameRunner(DdlContext context)
             return false;
         if (FindIndexOwner(alter.Name) is not { } table)
             throw PlanError(alter);
-        if (action is RenameTo to && context.Catalog.Objects.TryGetRelation(table.Schema, alter.Name.Name, out RelationEntry? renamed))
-        {
-            new StoredTexts(context).ApplyRenames(new NewName(renamed.Oid, table.Schema, to.NewName));
-            new RuleArbiters(context, table).Rename(renamed.Name, to.NewName);
-            new RoutineColumns(context, table.Id).FollowKey(renamed.Name, to.NewName);
-        }
-
         table = context.Change.GetCurrent(table.Id);
         context.Change.Replace(table, table with
         {
@@ -92,10 +85,7 @@ internal sealed class RenameRunner(DdlContext context)
         if (!context.Catalog.HasSchema(changed.Schema))
             throw new SqlException(SqlState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
         RequireFree(changed.Schema, changed.Name);
-        NewName name = new(Oids.Of(view.Id), changed.Schema, changed.Name);
-        StoredTexts texts = new(context);
-        texts.ApplyRenames(name);
-        context.Change.Put(changed with { Text = texts.Bind(view).Rename([name]) });
+        context.Change.Put(changed);
         return true;
     }
 
@@ -129,7 +119,6 @@ internal sealed class RenameRunner(DdlContext context)
         if (changed.Schema != sequence.Schema && sequence.OwnerTable != 0)
             throw new SqlException(SqlState.FeatureNotSupported, "cannot move an owned sequence into another schema");
         RequireFree(changed.Schema, changed.Name);
-        new StoredTexts(context).ApplyRenames(new NewName(Oids.Of(sequence.Id), changed.Schema, changed.Name));
         context.Change.Put(changed);
         return true;
     }

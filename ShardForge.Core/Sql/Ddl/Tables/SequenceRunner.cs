@@ -1,6 +1,7 @@
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -152,9 +153,9 @@ internal sealed class SequenceRunner(DdlContext context)
         bool IsOrphan(Column column) => DroppedOf(column) is not null;
 
         Sequence? DroppedOf(Column column) => dropped.GetValueOrDefault(column.SequenceId ?? 0)
-            ?? (dropped.Count > 0 && BoundText.MayNameRelation(column.Default)
-                ? new StoredTexts(context).Bind(column.Default!, []).Needs : [])
-                .Select(oid => dropped.GetValueOrDefault(Oids.IdOf(oid))).FirstOrDefault(static found => found is not null);
+            ?? (dropped.Count > 0 && column.Default is { } text
+                ? context.Definitions.Bind(DefinitionSite.BinderOf(text, []), out _).Objects : [])
+                .Select(used => dropped.GetValueOrDefault(Oids.IdOf(used.Oid))).FirstOrDefault(static found => found is not null);
     }
 
     private static IdentityKind KindOf(bool isAlways) => isAlways ? IdentityKind.Always : IdentityKind.ByDefault;

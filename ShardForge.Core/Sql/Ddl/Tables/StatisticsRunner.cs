@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -87,7 +88,7 @@ internal sealed class StatisticsRunner(DdlContext context)
     {
         string text = context.Write(key, table.Columns);
         _ = RowExpression.Bind(table, text, isCondition: false);
-        return new StoredTexts(context).Bind(text, table.Columns).Needs.Any()
+        return context.Definitions.Resolve(new(default, "", text, DefinitionSite.BinderOf(text, table.Columns))).Needs.Any()
             ? throw SqlException.NotSupported("A user-defined type or function in an expression of extended statistics", key.Position)
             : text;
     }

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Planner;
@@ -14,17 +15,10 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
-/// <summary>Runs CREATE VIEW and ALTER VIEW, and finds the views that depend on a column or a primary key.</summary>
+/// <summary>Runs CREATE VIEW and ALTER VIEW.</summary>
 internal sealed class ViewBuilder(DdlContext context)
 {
-    public async ValueTask RunAsync(CreateView create)
-    {
-        if (new RowTypeUsers(context, Create(create)) is { IsStored: true } users)
-            await users.VerifyAsync().ConfigureAwait(false);
-    }
-
-    /// <returns>The view's id.</returns>
-    public long Create(CreateView create)
+    public void Create(CreateView create)
     {
         string name = Identifiers.Quote(create.Name.Name);
         string columns = string.Join(", ", create.Columns.Select(Identifiers.Quote));
@@ -47,7 +41,6 @@ internal sealed class ViewBuilder(DdlContext context)
             : view with { Id = old.Id, Revision = old.Revision + (old.Text == view.Text && !context.Change.NestsArrays ? 0 : 1) };
         context.Change.Put(view);
         context.Change.Finish();
-        return view.Id;
     }
 
     /// <summary>Builds a view definition without an id. A view that reads a temporary object is itself temporary.</summary>
@@ -74,7 +67,7 @@ internal sealed class ViewBuilder(DdlContext context)
             Revision = 1,
             Schema = context.SchemaOf(name),
             Name = name.Name,
-            Text = context.Use(new BoundText(text, plan)).Qualify(),
+            Text = context.Use(text, plan),
             Columns = BuildColumns(query, names),
             Sources = [.. plan.Relations.Select(static relation => relation.Id).Distinct()],
             Reads = FindReads(plan, bound),
@@ -173,7 +166,8 @@ internal sealed class ViewBuilder(DdlContext context)
             new ModifyPlanner(plan).BindDefault(column with { Default = text });
             columns[place] = columns[place] with
             {
-                Default = text is null ? null : context.Use(new StoredTexts(context).Bind(text, [], column.Type)).Qualify(),
+                Default = text is null ? null
+                    : context.Use(text, context.Definitions.Bind(DefinitionSite.BinderOf(text, [], column.Type), out _)),
             };
         }
 
@@ -184,10 +178,6 @@ internal sealed class ViewBuilder(DdlContext context)
     public void Alter(RelationEntry relation, AlterAction action)
     {
         View view = relation.View!;
-        if (action is RenameColumn renamed)
-            new RoutineColumns(context, view.Id).Follow(renamed.Column, renamed.NewName);
-        new RowTypeUsers(context, view.Id).Follow(action);
-        new RuleConditions(context).Follow(view.Id, action);
         context.Change.Put(action is RenameColumn rename && relation.GetColumn(rename.Column).Name is var name
             ? view with
             {
@@ -196,13 +186,4 @@ internal sealed class ViewBuilder(DdlContext context)
             }
             : WithOptions(view, ((SetOptions)action).Options, missing: null));
     }
-
-    /// <summary>Returns the views that depend on the table's primary key, because they group by it and select other columns.</summary>
-    public IEnumerable<View> FindKeyUsers(long table) => context.Catalog.ViewsOn(table)
-        .Where(view => new StoredTexts(context).FindGroupedByKey(view).Contains(table));
-
-    /// <summary>Returns the views that read the column.</summary>
-    public IEnumerable<View> FindUsers(long id, string column) => ColumnsOf(id).Where(each => each.Name == column)
-        .SelectMany(found => context.Catalog.UsersOf(id, context.Catalog.FindView)
-            .Where(view => view.Reads.Any(read => read.Relation == id && read.Column == found.Id && read.IsUsed)));
 }

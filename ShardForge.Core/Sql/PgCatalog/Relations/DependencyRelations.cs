@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -62,11 +63,12 @@ internal static class DependencyRelations
 
     private static IEnumerable<DefaultEdge> ReadDefaults(ServerView server)
     {
-        StoredTexts texts = new(ContextOf(server));
+        StoredDefinitions definitions = ContextOf(server).Definitions;
         foreach (ColumnEntry column in server.Objects.ColumnsWithExpression.Where(static column => column.Default is not null))
         {
             IEnumerable<uint> needs = column.Column?.SequenceId is { } id ? [Oids.Of(id)]
-                : BoundText.MayNameRelation(column.Default) ? texts.Bind(column.Default!, []).Needs.Distinct() : [];
+                : !column.Default!.Contains(SqlTypes.RegClass.Name, StringComparison.OrdinalIgnoreCase) ? []
+                : definitions.Of(Oids.IdOf(column.Relation.Oid), DefinitionKind.Default, column.Id).Needs.Distinct();
             foreach (uint oid in needs)
             {
                 if (server.Objects.TryGetRelation(oid, out RelationEntry? needed) && needed.Sequence is not null)
@@ -77,8 +79,8 @@ internal static class DependencyRelations
 
     private static IEnumerable<Edge> Read(ServerView server)
     {
-        DependencyGraph graph = new(ContextOf(server));
-        StoredTexts texts = new(ContextOf(server));
+        DdlContext context = ContextOf(server);
+        DependencyGraph graph = new(context);
         foreach (NamedObject item in NamedObject.InSchemas(server.Objects))
         {
             NamedObject schema = NamedObject.Of(server.Objects.FindSchema(item.Schema!)!);
@@ -90,7 +92,7 @@ internal static class DependencyRelations
                     part.Removal is Alter { Actions: [DropColumn drop] } && needed.Definition is not Routine
                         ? item.Relation?.GetColumn(drop.Column).Number ?? 0 : 0);
             ILookup<uint, int>? columns = item.Definition is not Routine { BodyKind: not RoutineBodyKind.Text } routine ? null
-                : texts.Bind(routine).FindColumns(server.Catalog.Objects)
+                : context.Definitions.Of(routine.Id, DefinitionKind.Body).FindColumns(server.Catalog.Objects)
                     .ToLookup(static column => column.Relation.Oid, static column => column.Number);
             foreach (Edge edge in edges.DistinctBy(static each => (each.From, each.OwnColumn, each.To.Oid)).SelectMany(
                 each => (columns?[each.To.Oid] ?? []).Distinct().DefaultIfEmpty(), static (each, column) => each with { Column = column }))

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -25,7 +26,8 @@ internal static class PartDependencies
             server.Objects.Relations.SelectMany(OfIndex).Concat(server.Objects.Constraints.SelectMany(OfConstraint))
                 .Concat(server.Objects.ColumnsWithExpression.SelectMany(OfExpression))
                 .Concat(server.Objects.Relations.SelectMany(OfStatistics))
-                .Concat(server.Catalog.Defined.Routines.Values.SelectMany(each => OnKeys(each, server)))
+                .Concat(server.Catalog.Defined.Routines.Values
+                    .SelectMany(each => OnKeys(RoutineClass, each.Id, DefinitionKind.Body, server)))
                 .Concat(server.Objects.Relations.SelectMany(each => OnOwner(each, server.Catalog).Concat(OnKeys(each, server)))))
         {
             IsCached = true,
@@ -49,14 +51,13 @@ internal static class PartDependencies
     // A view that groups by a primary key can be created only after it, and pg_dump adds keys last.
     private static IEnumerable<Edge> OnKeys(RelationEntry relation, ServerView server) =>
         relation.View is not { } view || !view.Text.Contains("group", StringComparison.OrdinalIgnoreCase) ? []
-        : new StoredTexts(DependencyRelations.ContextOf(server)).FindGroupedByKey(view)
-            .SelectMany(id => server.Catalog.Objects.GetRelation(id).Constraints.Where(static each => each.Kind == 'p'))
-            .Select(key => new Edge(RuleClass, relation.Oid, ConstraintClass, key.Oid, Column: 0, 'n'));
+        : OnKeys(RuleClass, view.Id, DefinitionKind.Query, server);
 
-    private static IEnumerable<Edge> OnKeys(Routine routine, ServerView server) => routine.BodyKind == RoutineBodyKind.Text ? []
-        : new StoredTexts(DependencyRelations.ContextOf(server)).Bind(routine).Names.Keys
-            .SelectMany(key => server.Catalog.Objects.GetRelation(key.Table).Constraints.Where(each => each.Name == key.Name))
-            .Select(key => new Edge(RoutineClass, routine.Oid, ConstraintClass, key.Oid, Column: 0, 'n')).Distinct();
+    private static IEnumerable<Edge> OnKeys(uint kindOfObject, long id, DefinitionKind kind, ServerView server) =>
+        DependencyRelations.ContextOf(server).Definitions.Of(id, kind).References.Where(static each => each.Kind == ReferenceKind.Key)
+            .SelectMany(key => (NamedObject.Find(server.Catalog, key.Oid)?.Relation!.Constraints ?? [])
+                .Where(each => each.ForeignKey is null && each.Index?.Index!.Id == key.Part))
+            .Select(key => new Edge(kindOfObject, Oids.Of(id), ConstraintClass, key.Oid, Column: 0, 'n')).Distinct();
 
     private static IEnumerable<Edge> OfIndex(RelationEntry relation)
     {

@@ -65,7 +65,6 @@ internal static class RewriteRelations
     private static string TextOf(Entry entry, bool isPretty, EvaluationContext context)
     {
         (RelationEntry relation, RewriteRule rule) = entry;
-        StoredTexts texts = new(OperatorText.ContextOf(context));
         string actions = rule.Actions switch
         {
             [] => "NOTHING",
@@ -76,6 +75,6 @@ internal static class RewriteRelations
             + $"    ON {Trigger.WordOf(rule.Event)} TO {NameOf(relation, isPretty, context)}"
             + $"{(rule.Where is null ? "" : $"\n   WHERE {Print(rule.Where)}")} DO {(rule.IsInstead ? "INSTEAD " : "")}{actions};";
 
-        string Print(RuleCondition text) => OperatorText.Qualify(texts.Bind(text, relation), isExpression: !text.IsAction, context);
+        string Print(RuleCondition text) => OperatorText.Qualify(text, relation, context);
     }
 }

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.PgCatalog.Functions;
@@ -11,8 +12,6 @@ using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
-
-
 using static ShardForge.Sql.PgCatalog.Functions.ServerFunctions;
 using static ShardForge.Sql.Types.Cell;
 
@@ -169,7 +168,7 @@ internal static class RowRuleRelations
 
     private static IEnumerable<Edge> ReadEdges(ServerView server)
     {
-        StoredTexts texts = new(OperatorText.ContextOf(server.OwnSession.Context with { Host = server }));
+        StoredDefinitions definitions = new(server.Catalog, server.OwnSession.Context with { Host = server });
         foreach ((RelationEntry relation, RowRule rule) in Read<RowRule>(server))
         {
             yield return new Edge(rule, "pg_class", relation.Oid, 'a');
@@ -181,13 +180,13 @@ internal static class RowRuleRelations
                 yield return new Edge(rule, "pg_class", relation.Oid, 'S');
             }
 
-            BoundText[] bound = [.. rule.Conditions.Select(each => texts.Bind(each, relation))];
-            Edge[] ofColumns = [.. bound.SelectMany(each => each.FindColumns(server.Catalog.Objects))
+            Definition definition = definitions.Of(Oids.IdOf(relation.Oid), DefinitionKind.Rule, rule.Id);
+            Edge[] ofColumns = [.. definition.FindColumns(server.Catalog.Objects)
                 .Concat((rule as Trigger)?.Columns.Select(id => relation.FindColumn(id)!) ?? [])
                 .Select(column => new Edge(rule, "pg_class", column.Relation.Oid, 'n', column.Number)).Distinct()];
             foreach (Edge edge in ofColumns)
                 yield return edge;
-            foreach (uint oid in bound.SelectMany(static each => each.Needs).Append((rule as Trigger)?.Function ?? 0)
+            foreach (uint oid in definition.Needs.Append((rule as Trigger)?.Function ?? 0)
                 .Except(ofColumns.Select(static edge => edge.Needed).Append(relation.Oid)))
             {
                 if (NamedObject.Find(server.Catalog, oid) is { } needed)
@@ -233,9 +232,7 @@ internal static class RowRuleRelations
             return text;
 
         // A condition with a subquery is shown as it is stored, and not printed from its bound form.
-        StoredTexts texts = new(OperatorText.ContextOf(context));
-        BoundText bound = texts.Bind(condition! with { Text = text, Alias = relation.Name }, relation);
-        return OperatorText.Qualify(bound, isExpression: true, context);
+        return OperatorText.Qualify(condition! with { Text = text, Alias = relation.Name }, relation, context);
     }
 
     private static SqlValue Print(RuleCondition? condition, RelationEntry relation, EvaluationContext context) =>

@@ -2,7 +2,9 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -18,21 +20,24 @@ internal static class OperatorText
 {
     /// <summary>Qualifies the operators of a body that is written with RETURN or BEGIN ATOMIC.</summary>
     public static string QualifyBody(Routine routine, EvaluationContext context) =>
-        Qualify(new StoredTexts(ContextOf(context)).Bind(routine), isExpression: false, context);
+        Qualify(routine.Body, DefinitionSite.BinderOf(routine), isExpression: false, context);
 
     /// <summary>Qualifies the operators of a table's expression if the printer has fallen back to its stored text.</summary>
     public static string QualifyIfUnprinted(string printed, string stored, Table? table, EvaluationContext context) =>
         context.Server is null || (printed != stored && printed != $"({stored})") ? printed
-        : Qualify(new StoredTexts(ContextOf(context)).Bind(printed, table?.Columns ?? []), isExpression: true, context);
+        : Qualify(printed, DefinitionSite.BinderOf(printed, table?.Columns ?? []), isExpression: true, context);
 
     /// <summary>Binding a text reads no rows, so it needs no store.</summary>
     public static DdlContext ContextOf(EvaluationContext context) =>
         new(store: null!, context.Server!.Catalog, context, CancellationToken.None);
 
-    public static string Qualify(BoundText bound, bool isExpression, EvaluationContext context)
+    public static string Qualify(RuleCondition condition, RelationEntry relation, EvaluationContext context) =>
+        Qualify(condition.Text, DefinitionSite.BinderOf(condition, relation), isExpression: !condition.IsAction, context);
+
+    private static string Qualify(string text, Action<PlanContext> bind, bool isExpression, EvaluationContext context)
     {
-        TokenEdits edits = new(bound.Text);
-        Qualify(edits, bound.Text, isExpression, bound.Objects, context);
+        TokenEdits edits = new(text);
+        Qualify(edits, text, isExpression, ContextOf(context).Definitions.Bind(bind, out _).Objects, context);
         return edits.ToString();
     }
 

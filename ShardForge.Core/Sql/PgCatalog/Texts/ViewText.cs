@@ -42,9 +42,9 @@ internal static class ViewText
         {
             query = ViewExpander.Plan(plan, view);
         }
-        catch (SqlException error) when (error.SqlState == SqlState.InvalidObjectDefinition)
+        catch (SqlException error) when (error.SqlState is not ['5', ..])
         {
-            // CREATE OR REPLACE can make a view read itself, and that must not stop pg_dump.
+            // A view that reads itself, or that an older release has broken, must not stop pg_dump.
             return $" {view.Text};";
         }
 

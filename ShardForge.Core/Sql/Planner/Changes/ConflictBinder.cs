@@ -96,8 +96,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
             TableIndex named = table.Indexes.FirstOrDefault(index => index.IsConstraint && index.Name == name)
                 ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for table \"{table.Name}\" does not exist",
                     clause.Position);
-            if (plan.View is null)
-                plan.Names?.Keys.Add(new UsedKey(table.Id, name, clause.Position));
+            plan.Names?.Keys.Add(new UsedKey(table.Id, named.Id, clause.Position));
 
             // A conflict tells that a key exists, so it needs SELECT on the key's columns, as when they are listed.
             for (int i = 0; i < table.Columns.Count; i++)
@@ -111,8 +110,12 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
 
         if (clause.Keys.Count == 0)
             return null;
+        List<UsedColumn> used = plan.Names?.Columns ?? [];
+        int first = used.Count;
         BoundExpression[] keys = [.. clause.Keys.Select(item => plan.Expressions.BindValue(item.Value, scope))];
         BoundExpression[] known = clause.Where is null ? [] : [plan.Expressions.BindCondition(clause.Where, scope, "WHERE")];
+        for (int i = first; i < used.Count; i++)
+            used[i] = used[i] with { IsTarget = true };
         List<TableIndex> found = [.. table.Indexes.Where(index => (index.IsUnique || index.IsDeferrable)
             && new IndexMatch(target.Item, index) is var match && match.HasColumns(keys) && match.HoldsAllRowsOf(known))];
 

@@ -77,9 +77,7 @@ internal sealed class GroupCheck(PlanContext plan, GroupList? groups, List<JoinI
             && table.PrimaryKey.Columns.All(key => groups.Common.OfType<SlotValue>()
                 .Any(group => group.Slot == owner.Names.Columns[owner.Table.IndexOfColumn(key.ColumnId)].UsedSlot));
         if (isDetermined)
-            plan.GroupedByKey.Add(owner!.Table.Id);
-        if (isDetermined && plan.View is null)
-            plan.Names?.Keys.Add(new UsedKey(table!.Id, table.PrimaryKey.Name, Position: null));
+            plan.Names?.Keys.Add(new UsedKey(table!.Id, TableIndex.PrimaryId, Position: 0));
         return isDetermined;
     }
 

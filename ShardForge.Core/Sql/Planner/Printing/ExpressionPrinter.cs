@@ -88,7 +88,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         RowValue row when row.Operands.Any(IsWholeRow) => throw SqlException.NotSupported("The text of a row in a row"),
         RowValue { Written: null, Type.IsUserDefined: true, Operands: [SlotValue, ..] } =>
             throw SqlException.NotSupported("The text of a row"),
-        RowValue row => $"ROW({PrintAll(row.Operands)}){(row.Type.IsUserDefined ? $"::{row.Type.NameIn(context)}" : "")}",
+        RowValue row => $"ROW({PrintAll(row.Written ?? row.Operands)}){(row.Type.IsUserDefined ? $"::{row.Type.NameIn(context)}" : "")}",
         SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
         ContextValue value => PrintContext(value) + (value.Modifier < 0 ? "" : FormattableString.Invariant($"({value.Modifier})")),
         CastValue { Type.IsArray: true } cast when cast.Operand.Type == SqlTypes.Point => Print(cast.Operand),
@@ -330,7 +330,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
 
     private string PrintConstant(ConstantValue constant)
     {
-        string cast = forms.Untyped.Contains(constant) ? "" : $"::{NameOf(constant.Type, constant.Modifier)}";
+        string cast = forms.Untyped.Contains(constant) || constant.Type == SqlTypes.Unknown ? ""
+            : $"::{NameOf(constant.Type, constant.Modifier)}";
         if (constant.Value.IsNull)
             return cast.Length == 0 ? "NULL::unknown" : $"NULL{cast}";
         if (constant.Type.IsArray && SyntaxOf(constant) is CastExpression { Operand: ArrayConstructor { Elements: [] } })

@@ -28,7 +28,17 @@ internal static class StoredExpression
         };
         Scope scope = new(outer: null);
         scope.Tables.Add(names);
-        BoundExpression value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+        BoundExpression value;
+        try
+        {
+            value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+        }
+        catch (SqlException error) when (error.SqlState is ['4', '2', ..] or SqlState.UndefinedSchema)
+        {
+            // A definition that no longer resolves must not stop pg_dump.
+            return text;
+        }
+
         return new ExpressionPrinter(plan.Written, names, isPretty, context)
         {
             Steps = scope.Subqueries,

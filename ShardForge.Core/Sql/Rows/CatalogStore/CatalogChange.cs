@@ -18,6 +18,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     private readonly Dictionary<long, Table?> _tables = [];
     private readonly Dictionary<long, Sequence?> _sequences = [];
     private readonly Dictionary<long, RowRules> _rules = [];
+    private readonly HashSet<long> _defined = [];
     private long _nextId = catalog.NextId;
 
     /// <summary>The role that owns new objects, or null for the administrator.</summary>
@@ -76,6 +77,9 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
 
     /// <summary>The ids of the views and sequences that were changed, created or dropped.</summary>
     public HashSet<long> ChangedRelations { get; } = [];
+
+    /// <summary>The ids of all relations, types, routines and other objects in schemas that were changed, created or dropped.</summary>
+    public IEnumerable<long> ChangedIds => _tables.Keys.Union(ChangedRelations).Union(_defined);
 
     /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
     public HashSet<long> UsedRelations { get; } = [];
@@ -400,12 +404,14 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         UsedObjects.UnionWith(defined is Routine routine ? routine.Parameters.Select(static each => each.Type).Append(routine.Result)
                 .Concat(routine.Parts.Select(static part => part.Oid).Where(static oid => oid != 0))
             : (defined as UserType)?.Parts.Select(static part => part.Type) ?? []);
+        _defined.Add(defined.Id);
         Put(ObjectTables.RowOf(defined));
     }
 
     public void Delete(SchemaObject defined)
     {
         store.Put(ObjectTables.RowOf(defined).Key, null);
+        _defined.Add(defined.Id);
         Forget(defined.Oid);
         ForgetChecks(defined.Oid, kept: []);
     }

@@ -14,7 +14,7 @@ internal static class CatalogRows
     public static IReadOnlyList<PlacedRange> Ranges { get; } =
         [
             SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id),
-            SystemTables.RangeOf(RowRuleTable.Table.Id, EventTriggerTable.Table.Id),
+            SystemTables.RangeOf(RowRuleTable.Table.Id, SystemTables.Definitions.Id),
             SystemTables.RangeOf(TextSearchTables.Objects.Id, TextSearchTables.Objects.Id),
             SystemTables.RangeOf(CollationTable.Table.Id, CollationTable.Table.Id),
             DatabaseTables.Everything,

@@ -26,6 +26,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 50 row traces   (key of a row)    see RowTrace
 /// 65 row rules    (relation)        see RowRuleTable
 /// 66 event triggers (id)            see EventTriggerTable
+/// 67 definitions  (object, …)       see DefinitionTable
 /// 70 text search                    see TextSearchTables
 /// 80 collations   (id)              see CollationTable
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows
@@ -40,6 +41,11 @@ internal static class SystemTables
 
     public static readonly Table Version = Define(
         1, "version", 1, ("only", SqlTypes.Int4), ("version", SqlTypes.Uuid), ("next_id", SqlTypes.Int8), ("number", SqlTypes.Int8));
+
+    public static readonly Table Definitions = Define(67, "definitions", 4, ("object", SqlTypes.Int8), ("kind", SqlTypes.Int4),
+        ("part", SqlTypes.Int8), ("ordinal", SqlTypes.Int4), ("version", SqlTypes.Int4), ("hash", SqlTypes.Int8),
+        ("references", StoredLists.ListOf(
+            SqlTypes.Int2, SqlTypes.Oid, SqlTypes.Int8, SqlTypes.Int4, SqlTypes.Text, SqlTypes.Text, SqlTypes.Int4, SqlTypes.Boolean)));
 
     public static readonly Table Schemas = Define(2, "schemas", 1, ("name", SqlTypes.Text), ("oid", SqlTypes.Int8));
 
