@@ -23,8 +23,11 @@ internal static class FeatureLevels
     /// <summary>Cluster settings that can be changed at run time.</summary>
     public const int Settings = Namespaces;
 
+    /// <summary>Everything that version 0.3 adds, such as its built-in functions and types.</summary>
+    public const int Release03 = 4;
+
     /// <summary>PostgreSQL's lock model: table locks, four row lock modes, the wait-for graph and ordered sequences.</summary>
-    public const int Locks = 4;
+    public const int Locks = Release03;
 
     /// <summary>
     /// Everything that version 0.4 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,

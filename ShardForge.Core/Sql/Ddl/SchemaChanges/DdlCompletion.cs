@@ -24,11 +24,11 @@ internal static class DdlCompletion
     {
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
         await new DefinitionUpdate(context).RunAsync().ConfigureAwait(false);
-        if (Array.Find(NewerExpressions.Types,
-            type => change.UsedObjects.Overlaps([type.Oid, type.ArrayOid == 0 ? type.Oid : type.ArrayOid])) is { } added)
+        if (change.UsedObjects.Select(static oid => SqlTypes.TryGet(oid, out SqlType? type) ? type : null).MaxBy(static type => type?.Level)
+            is { Level: > 0 } added)
         {
             await context.Store.Client.Context.Features
-                .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
+                .RequireAsync(added.Level, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
         }
 
         foreach (Table table in change.Tables)
@@ -89,31 +89,20 @@ internal static class DdlCompletion
         ClusterFeatures features = context.Store.Client.Context.Features;
         if (context.Change.Tables.Any(static table => table.Columns.Any(static column => column.IsVirtual)))
             await features.RequireAsync(FeatureLevels.VirtualColumns, context.Cancellation, "Virtual columns").ConfigureAwait(false);
-        if (features.IsAgreed(FeatureLevels.UuidVersion7))
+        if (features.IsAgreed(FeatureLevels.Supported))
             return;
 
         // A routine's body is stored as it was written, so there the name may mean a function of the user's.
-        bool hasOwn = context.Catalog.Defined.Routines.Values.Any(static routine => routine.Name == UuidFunctions.Version7);
-        if (context.Change.Texts.Exists(text => CallsBuiltIn(text, UuidFunctions.Version7, isHidden: false))
-            || context.Change.Bodies.Exists(text => CallsBuiltIn(text, UuidFunctions.Version7, hasOwn)))
+        foreach (string text in context.Change.Texts.Concat(context.Change.Bodies).Distinct(StringComparer.Ordinal))
         {
-            await features.RequireAsync(FeatureLevels.UuidVersion7, context.Cancellation, "Stored calls of uuidv7").ConfigureAwait(false);
-        }
-    }
-
-    private static bool CallsBuiltIn(string text, string name, bool isHidden)
-    {
-        try
-        {
-            List<Token> tokens = text.Contains(name, StringComparison.OrdinalIgnoreCase) ? Lexer.Read(text, null, out _) : [];
-            return Enumerable.Range(0, Math.Max(tokens.Count - 1, 0)).Any(at => TokenReader.IsName(tokens[at]) && tokens[at].Text == name
-                && tokens[at + 1].Is("(")
-                && (at > 1 && tokens[at - 1].Is(".") ? tokens[at - 2].Text == SystemRelation.PgCatalog : !isHidden));
-        }
-        catch (SqlException)
-        {
-            // A body that was not checked may be invalid, and then no node can run it.
-            return false;
+            List<Token> tokens = Lexer.Read(text, null, out _);
+            for (int at = 0; at < tokens.Count - 1; at++)
+            {
+                if (NewerExpressions.LevelOfCall(tokens, at) is > FeatureLevels.Release03 and int level
+                    && (context.Catalog.Defined.OverloadsOf(tokens[at].Text) is null || context.Change.Texts.Contains(text)
+                        || tokens.ElementAtOrDefault(at - 1).Is(".")))
+                    await features.RequireAsync(level, context.Cancellation, $"Stored calls of {tokens[at].Text}").ConfigureAwait(false);
+            }
         }
     }
 

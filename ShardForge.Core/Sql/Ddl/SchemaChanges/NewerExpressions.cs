@@ -18,33 +18,6 @@ internal static class NewerExpressions
 {
     private const string What = "Such expressions";
 
-    private static readonly string[] s_functionParts =
-    [
-        "tsvector", "tsquery", "pg_current_xact_id", "pg_current_snapshot", "multirange", "point", "pg_input_", "pg_column_size",
-        "box", "circle", "lseg", "xmlcomment",
-        "xml_is_", "xpath", "any_value", "range_agg", "agg_strict", "agg_unique", "uuid_in", "uuid_out", "textin", "textout", "int4in",
-        "int4out", "int8in", "int8out", "boolin", "boolout", "byteain", "byteaout", "json_in", "json_out", "jsonb_in", "jsonb_out",
-        "date_add", "date_subtract", "array_sample", "array_shuffle", "random_normal", "pg_wal_lsn_diff", "pg_sleep_", "typmodin",
-        "_object_field", "_array_element", "arraycontain", "arrayoverlap", "textlike", "texticlike", "regexeq", "int2vector",
-        "hashint", "hashoid", "hashfloat", "hashname", "hashbpchar", "_hash", "hash_numeric", "textsend", "similar_escape", "_larger",
-        "_smaller", "2xor", "4xor", "8xor", "range_union", "range_intersect", "range_minus", "range_overlaps", "range_contain",
-        "range_adjacent", "texteq", "textne", "textcat", "byteacat", "interval_pl", "interval_mi", "int8inc",
-        .. SqlTypes.All.Select(static type => $"{type.Name}out"),
-        .. from type in (string[])["int2", "int4", "int8", "float4", "float8", "numeric_"]
-           from name in (string[])["eq", "ne", "lt", "le", "gt", "ge", "pl", "mi", "add", "sub", "mul", "div", "and", "or"]
-           select type + name,
-    ];
-
-    /// <summary>The built-in types that such a node does not know.</summary>
-    public static SqlType[] Types { get; } =
-    [
-        SqlTypes.RefCursor, SqlTypes.AnyCompatibleRange, SqlTypes.AnyCompatibleNonArray,
-        SqlTypes.Money, SqlTypes.MacAddress, SqlTypes.Xid8, SqlTypes.Snapshot, SqlTypes.TxidSnapshot, SqlTypes.Tid,
-        SqlTypes.TsVector, SqlTypes.TsQuery, SqlTypes.RegConfig, SqlTypes.RegDictionary, SqlTypes.RegOper, SqlTypes.RegOperator,
-        SqlTypes.Cid, SqlTypes.Lsn, SqlTypes.Xml, SqlTypes.Point, SqlTypes.CString, SqlTypes.AnyMultirange, .. SqlTypes.Multiranges,
-        .. SqlTypes.Shapes,
-    ];
-
     /// <summary>Raises the feature level if the expressions of some tables need that.</summary>
     public static async ValueTask RequireLevelAsync(DdlContext context, IEnumerable<Table> tables)
     {
@@ -142,6 +115,11 @@ internal static class NewerExpressions
         return (plan, scope.Subqueries.Count > 0, value);
     }
 
+    /// <summary>Returns the level of the oldest built-in function that a token may call, or 0 if it calls none.</summary>
+    public static int LevelOfCall(List<Token> tokens, int at) => !TokenReader.IsName(tokens[at]) || !tokens[at + 1].Is("(")
+        || (at > 1 && tokens[at - 1].Is(".") && tokens[at - 2].Text is not (SystemRelation.PgCatalog or SystemRelation.InformationSchema))
+            ? 0 : FunctionCatalog.BuiltIn.GetFunctions(tokens[at].Text).Min(static each => (int?)each.Level) ?? 0;
+
     private static bool HasNewName(string text)
     {
         List<Token> tokens = Lexer.Read(text, null, out _);
@@ -152,10 +130,8 @@ internal static class NewerExpressions
                 : name == "json" ? Follows(at, "is") || (Follows(at, "not") && Follows(at - 1, "is"))
                 : Follows(at, "collate") ? name is not ("C" or "POSIX" or "default" or "ucs_basic" or SystemRelation.PgCatalog)
                 : Follows(at, "::") || (Follows(at, ".") && tokens[at - 2].Text == SystemRelation.PgCatalog && Follows(at - 2, "::"))
-                ? Array.Exists(Types, type => type.Name == name)
-                : tokens[at + 1].Is("(") && FunctionCatalog.BuiltIn.GetFunctions(name).Count > 0
-                    && Array.Exists(s_functionParts, part => name.Contains(part, StringComparison.Ordinal))
-                    && name != "jsonb_insert" && !name.Contains("_array_elements", StringComparison.Ordinal)));
+                ? SqlTypes.TryGet(name, out SqlType? type) && type.Level >= FeatureLevels.Release03
+                : LevelOfCall(tokens, at) >= FeatureLevels.Release03));
 
         bool Follows(int at, string word) => at > 0 && tokens[at - 1].Is(word);
     }

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Syntax;
@@ -27,13 +28,13 @@ internal static class ServerFunctions
         ExtendedStatisticsRelations.AddTo(catalog);
         RowRuleRelations.AddTo(catalog);
         RewriteRelations.AddTo(catalog);
-        EventTriggerRelations.AddTo(catalog);
+        EventTriggerRelations.AddTo(catalog.Since(FeatureLevels.Release03));
         PartitionRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
-        InformationFunctions.AddTo(catalog);
+        InformationFunctions.AddTo(catalog.Since(FeatureLevels.Release03));
         WaitingFunctions.AddTo(catalog);
         TransactionFunctions.AddTo(catalog);
-        ValueFunctions.AddTo(catalog);
+        ValueFunctions.AddTo(catalog.Since(FeatureLevels.Release03));
         ObjectDescriptions.AddTo(catalog);
         NullFunctions.AddTo(catalog);
     }

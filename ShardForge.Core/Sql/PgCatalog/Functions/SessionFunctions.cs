@@ -1,4 +1,5 @@
 using System.Net;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -90,14 +91,16 @@ internal static class SessionFunctions
         Add(catalog, "pg_backend_pid() int4", static (_, server, _) => Number(server.Session.ProcessId));
         Add(catalog, "pg_postmaster_start_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
         Add(catalog, "pg_conf_load_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
-        Add(catalog, "current_query() text", static (_, server, _) => Text(server.OwnSession.CurrentQuery), Volatility.Volatile);
-        Add(catalog, "pg_export_snapshot() text", static (_, server, _) => Text(server.OwnSession.ExportSnapshot()), Volatility.Volatile);
+        Add(catalog.Since(FeatureLevels.Release03), "current_query() text",
+            static (_, server, _) => Text(server.OwnSession.CurrentQuery), Volatility.Volatile);
+        Add(catalog.Since(FeatureLevels.Release03), "pg_export_snapshot() text",
+            static (_, server, _) => Text(server.OwnSession.ExportSnapshot()), Volatility.Volatile);
         AddConstant(catalog, "pg_is_in_recovery() bool", Flag(false));
         AddConstant(catalog, "pg_is_wal_replay_paused() bool", Flag(false));
         AddConstant(catalog, "pg_jit_available() bool", Flag(false));
 
         // Each statement reads the statistics anew.
-        AddConstant(catalog, "pg_stat_clear_snapshot() void", Text(""));
+        AddConstant(catalog.Since(FeatureLevels.Release03), "pg_stat_clear_snapshot() void", Text(""));
         Add(catalog, "pg_my_temp_schema() oid",
             static (_, server, context) => Number(server.Objects.FindSchema(context.TemporarySchema ?? "")?.Oid ?? 0));
         Add(catalog, "pg_is_other_temp_schema(oid) bool", static (arguments, server, context) => Flag(server.Objects.Schemas

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
@@ -27,15 +28,15 @@ internal static class WaitingFunctions
         Add(catalog, "pg_cancel_backend(int4) bool");
         Add(catalog, "pg_terminate_backend(int4) bool");
         Add(catalog, "pg_blocking_pids(int4) int4[]");
-        Add(catalog, "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
+        Add(catalog.Since(FeatureLevels.Release03), "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
         Add(catalog, "pg_sleep(float8) void");
-        Add(catalog, "pg_sleep_for(interval) void");
-        Add(catalog, "pg_sleep_until(timestamptz) void");
+        Add(catalog.Since(FeatureLevels.Release03), "pg_sleep_for(interval) void");
+        Add(catalog.Since(FeatureLevels.Release03), "pg_sleep_until(timestamptz) void");
         foreach (string size in (string[])["relation", "table", "indexes", "total_relation"])
             Add(catalog, $"pg_{size}_size(regclass) int8");
         Add(catalog, "pg_relation_size(regclass, text) int8");
-        Add(catalog, "pg_stat_get_live_tuples(oid) int8");
-        Add(catalog, "pg_stat_get_dead_tuples(oid) int8");
+        Add(catalog.Since(FeatureLevels.Release03), "pg_stat_get_live_tuples(oid) int8");
+        Add(catalog.Since(FeatureLevels.Release03), "pg_stat_get_dead_tuples(oid) int8");
         foreach (string key in (string[])["name", "oid"])
         {
             Add(catalog, $"pg_database_size({key}) int8");
@@ -43,7 +44,7 @@ internal static class WaitingFunctions
         }
 
         foreach (string filter in (string[])["", "oid", "oid, oid", "oid, oid, int8"])
-            Add(catalog, $"pg_stat_statements_reset({filter}) void");
+            Add(catalog.Since(FeatureLevels.Release03), $"pg_stat_statements_reset({filter}) void");
     }
 
     public static void Add(FunctionCatalog catalog, string signature, Volatility volatility = Volatility.Volatile) =>

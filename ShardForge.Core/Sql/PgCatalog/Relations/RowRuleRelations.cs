@@ -1,4 +1,5 @@
 using System.Text;
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -116,7 +117,8 @@ internal static class RowRuleRelations
 
     public static void AddTo(FunctionCatalog catalog)
     {
-        catalog.Add("pg_trigger_depth() int4", static (_, context) => Number(context.Frame?.TriggerDepth ?? 0), Volatility.Stable);
+        catalog.Since(FeatureLevels.Release03).Add("pg_trigger_depth() int4",
+            static (_, context) => Number(context.Frame?.TriggerDepth ?? 0), Volatility.Stable);
         Add(catalog, "pg_get_triggerdef(oid, bool?) text", static (arguments, server, context) =>
             Text(ReadAllTriggers(LimitToOwners(server, OidOf(arguments[0])))
                 .Where(each => Oids.Of(each.Rule.Id) == OidOf(arguments[0]))

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
@@ -24,7 +25,8 @@ internal static class SetFunctions
             static _ => static (arguments, _) => Count(arguments, SqlTimeZone.Utc));
         catalog.AddRows("generate_series(timestamptz, timestamptz, interval) timestamptz", static _ => static (arguments, context) =>
             Count(arguments, context.TimeZone));
-        catalog.AddRows("generate_series(timestamptz, timestamptz, interval, text) timestamptz", static _ => static (arguments, _) =>
+        catalog.Since(FeatureLevels.Release03).AddRows("generate_series(timestamptz, timestamptz, interval, text) timestamptz",
+            static _ => static (arguments, _) =>
             Count(arguments, SqlTimeZone.Find(arguments[3].Text)));
         catalog.AddRows("unnest(anyarray) anyelement",
             static _ => static (arguments, _) => arguments[0].Array.Elements.Select(element => new[] { element }));

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using ShardForge.Metadata;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.TextSearch.Functions;
@@ -15,9 +16,13 @@ internal sealed class FunctionCatalog
     private static readonly Lazy<FunctionCatalog> s_builtIn = new(static () => new FunctionCatalog());
     private readonly Dictionary<string, List<SqlFunction>> _functions = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<SqlFunction>> _operators = new(StringComparer.Ordinal);
+    private readonly int _level;
 
     /// <summary>Creates the functions and operators of an extension.</summary>
     public FunctionCatalog(Action<FunctionCatalog> define) => define(this);
+
+    private FunctionCatalog(FunctionCatalog whole, int level) =>
+        (_functions, _operators, _level) = (whole._functions, whole._operators, level);
 
     private FunctionCatalog()
     {
@@ -36,7 +41,7 @@ internal sealed class FunctionCatalog
         RangeFunctions.AddTo(this);
         MultirangeFunctions.AddTo(this);
         PointFunctions.AddTo(this);
-        XmlFunctions.AddTo(this);
+        XmlFunctions.AddTo(Since(FeatureLevels.Release03));
         EnumFunctions.AddTo(this);
         NetworkFunctions.AddTo(this);
         JsonFunctions.AddTo(this);
@@ -44,11 +49,11 @@ internal sealed class FunctionCatalog
         JsonRecords.AddTo(this);
         JsonPathFunctions.AddTo(this);
         SetFunctions.AddTo(this);
-        DocumentFunctions.AddTo(this);
+        DocumentFunctions.AddTo(Since(FeatureLevels.Release03));
         AggregateFunctions.AddTo(this);
-        OperatorFunctions.AddTo(this);
+        OperatorFunctions.AddTo(Since(FeatureLevels.Release03));
         InputOutputFunctions.AddTo(this);
-        RandomFunctions.AddTo(this);
+        RandomFunctions.AddTo(Since(FeatureLevels.Release03));
         AddServerFunctions(this);
 
         // Drivers that treat a question mark as a parameter call these operators through their function names.
@@ -69,6 +74,9 @@ internal sealed class FunctionCatalog
     public IEnumerable<SqlFunction> AllFunctions => _functions.Values.SelectMany(each => each);
 
     public IEnumerable<SqlFunction> AllOperators => _operators.Values.SelectMany(each => each);
+
+    /// <summary>Returns a catalog that adds to this one, and gives its functions a <see cref="SqlFunction.Level"/>.</summary>
+    public FunctionCatalog Since(int level) => new(this, level);
 
     public IReadOnlyList<SqlFunction> GetFunctions(string name) => _functions.GetValueOrDefault(name) ?? [];
 
@@ -137,10 +145,11 @@ internal sealed class FunctionCatalog
             Add(_functions, function);
     }
 
-    private static void Add(Dictionary<string, List<SqlFunction>> table, SqlFunction function)
+    private void Add(Dictionary<string, List<SqlFunction>> table, SqlFunction function)
     {
         if (!table.TryGetValue(function.Name, out List<SqlFunction>? same))
             table.Add(function.Name, same = []);
+        function.Level = _level;
         same.Add(function);
     }
 
