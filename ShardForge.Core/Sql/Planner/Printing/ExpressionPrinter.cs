@@ -89,7 +89,8 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         RowValue { Written: null, Type.IsUserDefined: true, Operands: [SlotValue, ..] } =>
             throw SqlException.NotSupported("The text of a row"),
         RowValue row => $"ROW({PrintAll(row.Written ?? row.Operands)}){(row.Type.IsUserDefined ? $"::{row.Type.NameIn(context)}" : "")}",
-        SlotValue slot => Identifiers.Quote(names.Columns.First(column => column.UsedSlot == slot.Slot).Name),
+        SlotValue slot => Identifiers.Quote(names.Columns.FirstOrDefault(column => column.UsedSlot == slot.Slot)?.Name
+            ?? throw SqlException.NotSupported("The text of a computed value")),
         ContextValue value => PrintContext(value) + (value.Modifier < 0 ? "" : FormattableString.Invariant($"({value.Modifier})")),
         CastValue { Type.IsArray: true } cast when cast.Operand.Type == SqlTypes.Point => Print(cast.Operand),
         CastValue cast when SyntaxOf(cast) is FunctionCall { Form: null, Arguments: [_] } call && call.Name.Name == cast.Type.Name =>
