@@ -39,6 +39,8 @@ if (args is ["search", .. string[] searchArgs])
     return await SearchBenchmark.RunAsync(searchArgs);
 if (args is ["schema", .. string[] schemaArgs])
     return await SchemaBenchmark.RunAsync(schemaArgs);
+if (args is ["client-nodes"])
+    return await ClientNodeBenchmark.RunAsync();
 if (args is ["routines", .. string[] routineArgs])
     return await RoutineBenchmark.RunAsync(routineArgs);
 if (args is ["oltp", .. string[] oltpArgs])

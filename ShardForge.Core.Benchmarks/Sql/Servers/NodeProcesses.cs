@@ -41,6 +41,11 @@ internal sealed class NodeProcesses : SqlServers
 
     public override IReadOnlyList<int> Ports => _ports[.._count];
 
+    public IReadOnlyList<Process> Processes => _nodes;
+
+    /// <summary>The list that all nodes have, or null if they have <c>Members</c>.</summary>
+    public string? StorageNodes { get; private set; }
+
     /// <summary>The most memory that any node has had resident.</summary>
     public long PeakBytes => _nodes.Max(static node => node.PeakWorkingSet64);
 
@@ -68,6 +73,15 @@ internal sealed class NodeProcesses : SqlServers
     /// <summary>Starts nodes whose data stays in a folder, or is deleted if that is null. Settings are named as variables are.</summary>
     public static Task<NodeProcesses> StartInAsync(string? folder, int count, params (string Name, string Value)[] settings) =>
         StartAsync(new NodeProcesses(count, command: null, folder) { _settings = settings });
+
+    /// <summary>Starts storage nodes, and client nodes with the next numbers.</summary>
+    public static Task<NodeProcesses> StartListedAsync(int listed, int clients)
+    {
+        NodeProcesses cluster = new(listed + clients, command: null);
+        cluster.StorageNodes =
+            string.Join(',', cluster._ports[cluster._count..^clients].Select(static (port, i) => $"n{i}=127.0.0.1:{port}"));
+        return StartAsync(cluster);
+    }
 
     private static async Task<NodeProcesses> StartAsync(NodeProcesses cluster)
     {
@@ -117,13 +131,22 @@ internal sealed class NodeProcesses : SqlServers
         for (int node = 0; node < _count; node++)
             _nodes.Add(Process.Start(Describe(node)) ?? throw new InvalidOperationException("The node was not started."));
         foreach (Process node in _nodes)
-        {
-            string line = "";
-            while (!line.StartsWith(Ready, StringComparison.Ordinal))
-                line = await node.StandardOutput.ReadLineAsync() ?? throw new InvalidOperationException("The node has ended.");
-        }
-
+            await UntilReadyAsync(node);
         return Stopwatch.GetElapsedTime(begun);
+    }
+
+    /// <summary>Starts a new process for a node that has ended.</summary>
+    public Task ReplaceAsync(int node)
+    {
+        _nodes[node].Dispose();
+        return UntilReadyAsync(_nodes[node] = Process.Start(Describe(node))!);
+    }
+
+    private static async Task UntilReadyAsync(Process node)
+    {
+        string line = "";
+        while (!line.StartsWith(Ready, StringComparison.Ordinal))
+            line = await node.StandardOutput.ReadLineAsync() ?? throw new InvalidOperationException("The node has ended.");
     }
 
     protected override void Stop()
@@ -146,7 +169,9 @@ internal sealed class NodeProcesses : SqlServers
             return start;
         start.Environment["ShardForge__NodeId"] = $"n{node}";
         start.Environment["ShardForge__ListenEndPoint"] = $"127.0.0.1:{_ports[_count + node]}";
-        for (int member = 0; member < _count; member++)
+        if (StorageNodes is not null)
+            start.Environment["ShardForge__StorageNodes"] = StorageNodes;
+        for (int member = 0; StorageNodes is null && member < _count; member++)
             start.Environment[$"ShardForge__Members__n{member}"] = $"127.0.0.1:{_memberPorts[member]}";
         return start;
     }
