@@ -71,9 +71,15 @@ internal sealed class MergeCursor : EntryCursor
         Invariant.Check(!_backward);
         while (IsValid && EntryTrailer.Compare(Key, Trailer, key, trailer) < 0)
         {
+            // A row that has many versions in the newest run usually has only one in an older run.
             EntryCursor top = _heap[0];
-            top.PrepareSeek(key, trailer);
-            top.Seek(key, trailer);
+            top.MoveNext();
+            if (top.IsValid && EntryTrailer.Compare(top.Key, top.Trailer, key, trailer) < 0)
+            {
+                top.PrepareSeek(key, trailer);
+                top.Seek(key, trailer);
+            }
+
             FixTop(top);
         }
     }
