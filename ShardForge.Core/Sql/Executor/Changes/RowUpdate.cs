@@ -13,7 +13,7 @@ namespace ShardForge.Sql.Executor.Changes;
 internal sealed record RowUpdate(
     Table Table, BoundExpression?[] Values, RowConstraints Rules, AsyncChecks? Checks, BoundExpression? Condition)
 {
-    private bool? _keepsUniqueKeys, _assignsKey;
+    private bool? _keepsUniqueKeys, _assignsKey, _keepsPrimaryKey;
 
     /// <summary>For ON CONFLICT, the subqueries and calls of the condition, or null if there are none.</summary>
     public PlanNode? ConditionSteps { get; init; }
@@ -51,7 +51,7 @@ internal sealed record RowUpdate(
 
     /// <summary>Whether the update must read a column's old value if that is stored apart. Under a new key it is stored anew.</summary>
     public bool NeedsOld(int ordinal) => Triggers is not null || Table.Storage.LargeValues.IsIndexed(ordinal)
-        || (Values[ordinal] is null && (Rules.HasSlot(ordinal) || !Keeps(Table.PrimaryKey)));
+        || (Values[ordinal] is null && (Rules.HasSlot(ordinal) || !(_keepsPrimaryKey ??= Keeps(Table.PrimaryKey))));
 
     /// <summary>Computes the row of ON CONFLICT DO UPDATE, or null if its condition does not hold.</summary>
     public async ValueTask<SqlValue[]?> ComputeIfQualifiesAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)

@@ -175,7 +175,12 @@ internal sealed class ByteaFormat : TypeFormat
         return text.ToString();
     }
 
-    public override void Write(SqlValue value, IBufferWriter<byte> output) => output.Write(value.Bytes);
+    public override void Write(SqlValue value, IBufferWriter<byte> output)
+    {
+        // Asking for all the room at once saves copying a large value at each doubling of the buffer.
+        value.Bytes.CopyTo(output.GetSpan(value.Bytes.Length));
+        output.Advance(value.Bytes.Length);
+    }
 
     public override SqlValue Read(ReadOnlySpan<byte> bytes) => SqlValue.From(bytes.ToArray());
 

@@ -14,7 +14,14 @@ internal class TextFormat : TypeFormat
 
     public override string Format(SqlValue value, EvaluationContext context) => value.Text;
 
-    public override void Write(SqlValue value, IBufferWriter<byte> output) => Encoding.UTF8.GetBytes(value.Text, output);
+    public override void Write(SqlValue value, IBufferWriter<byte> output)
+    {
+        // Most texts fit into the room that is left, and then need not be measured first.
+        if (Encoding.UTF8.TryGetBytes(value.Text, output.GetSpan(value.Text.Length), out int written))
+            output.Advance(written);
+        else
+            Encoding.UTF8.GetBytes(value.Text, output);
+    }
 
     public override SqlValue Read(ReadOnlySpan<byte> bytes) => SqlValue.From(ReadText(bytes));
 
