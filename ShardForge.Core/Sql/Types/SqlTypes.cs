@@ -312,7 +312,7 @@ internal static class SqlTypes
                 ArrayOid = arrayOid,
                 DisplayName = displayName ?? name,
                 Length = length,
-            Level = since,
+                Level = since,
                 Category = category,
                 Format = format,
             };

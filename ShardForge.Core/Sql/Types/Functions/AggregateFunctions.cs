@@ -22,7 +22,7 @@ internal static class AggregateFunctions
         catalog.Since(FeatureLevels.Release03).AddAggregate("any_value(anyelement) anyelement",
             static _ => static () => new Fold<SqlValue>(SqlValue.Null,
             static (first, arguments, _) => first.IsNull ? arguments[0] : first, static (first, _) => first)
-        { Combine = static (first, later) => first.IsNull ? later : first });
+            { Combine = static (first, later) => first.IsNull ? later : first });
         AddBits(catalog);
         AddCollections(catalog);
         AddJson(catalog);
