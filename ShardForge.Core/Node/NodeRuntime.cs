@@ -50,6 +50,9 @@ namespace ShardForge.Node;
 [SuppressMessage("Design", "CA1001", Justification = "Closed in order by StopAsync, with all that it wires.")]
 internal sealed class NodeRuntime
 {
+    // This is asked before the first await, after which the caller's execution context is gone.
+    private readonly bool _colocates = Homes.ColocatesByDefault();
+
     private static readonly TimeSpan s_drainLimit = TimeSpan.FromSeconds(1);
 
     private readonly NodeCore _core;
@@ -352,6 +355,7 @@ internal sealed class NodeRuntime
         _spills = _core.IsClient ? new SpillFolder() : null;
         Sql = new SqlEngine(Client, Config.ClusterName, peers, broadcast)
         {
+            Homes = new Homes(Client.Context, _colocates),
             ListTasks = token => Admin.GetTasksAsync(token),
             Statements = new StatementCache(_core.Memory.PlanBytes),
             WorkSpace = _spills?.CreateWorkSpace(Config.Limits.AllStatementsBytesMax)

@@ -12,17 +12,15 @@ namespace ShardForge.Sql.Rows;
 /// A colocated database begins with the slots of one shard, so its commits are single Raft entries. When that shard splits, the database
 /// is distributed over both halves without a key changing. The home of a spread database is all slots.
 /// </remarks>
-internal sealed class Homes(TransactionContext context)
+internal sealed class Homes(TransactionContext context, bool colocates)
 {
     /// <summary>The fewest slots of a home, which leaves it room to split.</summary>
     public const int SlotsMin = 4_096;
 
-    private readonly bool _colocates = ColocatesByDefault();
-
     /// <summary>Asked once by each node that opens. Only tests change it, to run their statements on spread tables.</summary>
     public static Func<bool> ColocatesByDefault { get; set; } = static () => true;
 
-    private bool Colocates => _colocates && context.Features.IsAgreed(FeatureLevels.Homes);
+    private bool Colocates => colocates && context.Features.IsAgreed(FeatureLevels.Homes);
 
     private ShardMap Map => context.Router.Maps.Current!;
 

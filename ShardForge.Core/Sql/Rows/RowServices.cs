@@ -36,7 +36,7 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     public ClusterSequences Sequences { get; } = new(client, broadcast, versions.Version);
 
-    public Homes Homes { get; } = new(client.Context);
+    public required Homes Homes { get; init; }
 
     /// <summary>This node's leases on tables, or null if it takes none. Set once, before the first statement.</summary>
     public TableLeases? TableLeases { get; set; }
