@@ -79,6 +79,50 @@ public sealed class TableRestoreTests
         await Assert.ThatAsync(() => db.RestoreAsync(store, s_orders), Throws.InvalidOperationException);
     }
 
+    [TestCase("bigint", "int")]
+    [TestCase("int", "bigint")]
+    [TestCase("int", "int, int default 0")]
+    public async Task A_restored_table_and_an_existing_one_keep_their_overloads_and_sequences(string restored, string existing)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenShopAsync(store, TableWith(restored, 100)), db = await OpenAsync();
+        await RunAsync(db, $"{TableWith(existing, 200)}; alter table t rename to mine");
+        await db.RestoreAsync(store, s_all with { Tables = ["t"] });
+
+        Assert.That(await RunAsync(db, "insert into t values (2) returning b"), Is.EqualTo("100"));
+        Assert.That(await RunAsync(db, "insert into mine values (2) returning b"), Is.EqualTo("200"));
+        Assert.That(await StateOfAsync(db, "insert into t values (1)"), Is.EqualTo("23505"));
+        Assert.That(await StateOfAsync(db, "insert into mine values (1)"), Is.EqualTo("23505"));
+        await RunAsync(db, "drop table mine");
+        Assert.That((await db.Admin.CheckAsync()).Problems, Is.Empty);
+
+        static string TableWith(string parameters, int offset) => $"""
+            create function f({parameters}) returns int immutable return $1 + {offset};
+            create sequence s;
+            create table t (a int, b int default f(0), code text default 'n' || nextval('s'));
+            alter sequence s owned by t.code;
+            create unique index on t (f(a));
+            insert into t values (1)
+            """;
+    }
+
+    [Test]
+    public async Task A_pinned_call_is_restored_into_a_cluster_with_other_ids()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await OpenAsync(), source = await OpenShopAsync(store, """
+            create table other (n int);
+            create function counted() returns bigint return (select count(*) from other);
+            create function f(int) returns int immutable return $1;
+            create table t (a int, b bigint default counted()); create unique index on t (f(a)); insert into t values (1);
+            create function f(int, int default 0) returns int return 0
+            """);
+        RestoreInfo done = await db.RestoreAsync(store, s_all with { Tables = ["t"] });
+
+        Assert.That(done.Warnings, Has.Some.Contains("counted"));
+        Assert.That(await StateOfAsync(db, "insert into t values (1, 0)"), Is.EqualTo("23505"));
+    }
+
     [Test]
     public async Task A_table_is_restored_beside_its_composite_type_that_was_altered_before_the_backup()
     {

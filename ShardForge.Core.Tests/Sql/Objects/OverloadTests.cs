@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Sql.Objects;
 public sealed class OverloadTests
 {
     private const string Better = "create function size(int) returns text language sql immutable return 'small'";
+    private const string Ambiguous = "create function size(bigint, int default 0) returns int return 1";
 
     private const string Schema = """
         create function size(bigint) returns text language sql immutable return 'big';
@@ -18,28 +19,42 @@ public sealed class OverloadTests
         insert into t values (1)
         """;
 
-    [TestCase("create index on t (size(a))", Better, "done")]
-    [TestCase("create view v as select size(a) from t", Better, "done")]
-    [TestCase("create index on t (size(a))", "create function size(bigint, int default 0) returns int return 1", "ERROR 0A000")]
+    [TestCase("create index on t (size(a))", Better)]
+    [TestCase("create view v as select size(a) from t", Better)]
+    [TestCase("create index on t (size(a))", Ambiguous, "ERROR 42725")]
     [TestCase("create function size() returns text return 'none'; create view v as select size()",
-        "create or replace function size(bigint default 0) returns text immutable return 'big'", "ERROR 0A000")]
-    [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size", "done")]
-    [TestCase("create index on t (size(a::bigint))", Better, "done")]
-    [TestCase("create index on t (size(a))", "create function size(text) returns int language sql return 1", "done")]
-    public async Task An_overload_is_refused_only_if_casts_cannot_keep_a_stored_call(string definition, string change, string answer)
+        "create or replace function size(bigint default 0) returns text immutable return 'big'")]
+    [TestCase("alter table t add check (size(a) = 'big')", "alter function other rename to size")]
+    [TestCase("create index on t (size(a::bigint))", Better)]
+    [TestCase("create index on t (size(a))", "create function size(text) returns int language sql return 1")]
+    public async Task An_overload_leaves_a_stored_call_alone(string definition, string change, string answer = "a integer\n1")
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         await using ShardForgeConnection connection = await cluster[0].Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(connection, Schema);
         Assert.That(await SqlAnswers.AnswerAsync(connection, definition), Is.EqualTo("done"));
 
-        Assert.That(await SqlAnswers.AnswerAsync(connection, change), Is.EqualTo(answer));
-        Assert.That(await SqlAnswers.AnswerAsync(connection, "select a from t where size(a::bigint) = 'big'"), Is.EqualTo("a integer\n1"));
+        Assert.That(await SqlAnswers.AnswerAsync(connection, change), Is.EqualTo("done"));
+        Assert.That((await cluster[0].Admin.CheckAsync()).Problems, Is.Empty);
+        Assert.That(await SqlAnswers.AnswerAsync(connection, "select a from t where size(a::bigint) = 'big'"), Is.EqualTo(answer));
     }
 
-    [TestCase(Better, "done")]
-    [TestCase("alter function other rename to size", "done")]
-    public async Task An_overload_sees_the_index_that_it_has_waited_for_on_the_same_node(string change, string answer)
+    [TestCase(Better, false)]
+    [TestCase(Ambiguous, true)]
+    public async Task Only_a_call_that_casts_cannot_keep_raises_the_feature_level(string change, bool isRaised)
+    {
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = 4 });
+        await node.RunAsync($"{Schema}; create unique index on t (size(a))");
+        await node.RunAsync(change);
+
+        Assert.That(node.Node.Client.Context.Features.IsAgreed(5), Is.EqualTo(isRaised));
+        Assert.That(await node.RunAsync("insert into t values (1)").StateAsync(), Is.EqualTo("23505"));
+    }
+
+    [TestCase(Better)]
+    [TestCase("alter function other rename to size")]
+    public async Task An_overload_sees_the_index_that_it_has_waited_for_on_the_same_node(string change)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.RunAsync(Schema);
@@ -51,7 +66,7 @@ public sealed class OverloadTests
         await node.UntilBlockedAsync(waiting, holding);
         await holder.RunAsync("commit");
 
-        Assert.That(await outcome, Is.EqualTo(answer));
+        Assert.That(await outcome, Is.EqualTo("done"));
         Assert.That(await node.RunAsync("insert into t values (1)").StateAsync(), Is.EqualTo("23505"));
     }
 }

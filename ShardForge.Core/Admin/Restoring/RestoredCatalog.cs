@@ -4,6 +4,8 @@ using ShardForge.Backup.Restore;
 using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
@@ -132,17 +134,33 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
                     .ConfigureAwait(false);
         }
 
-        TableDependencies? needs = _chosen is null ? null : new TableDependencies(_source, tables);
-        List<Sequence> sequences = [];
-        foreach (Sequence sequence in needs?.SequencesMissingIn(target) ?? _databases.SelectMany(static each => each.Sequences))
-            sequences.Add(await moveState(sequence, cancellationToken).ConfigureAwait(false));
-        if (needs is null && _target is not null)
+        if (_chosen is not null)
+        {
+            await ImportTablesAsync(store, target, tables, MoveAsync, cancellationToken).ConfigureAwait(false);
+            return;
+        }
+
+        List<Sequence> sequences = await MoveAsync(_databases.SelectMany(static each => each.Sequences)).ConfigureAwait(false);
+        if (_target is not null)
             await new DatabaseImport(engine, _source, target, store).RunAsync(_target, RowsOf(tables, sequences), cancellationToken)
                 .ConfigureAwait(false);
-        else if (needs is null)
-            await ReplaceAllAsync(store, target, tables, sequences, cancellationToken).ConfigureAwait(false);
         else
-            Warnings = new TableImport(_source, target, store).Run(tables, sequences, needs);
+            await ReplaceAllAsync(store, target, tables, sequences, cancellationToken).ConfigureAwait(false);
+
+        ValueTask<List<Sequence>> MoveAsync(IEnumerable<Sequence> all) =>
+            all.ToAsyncEnumerable().Select(moveState).ToListAsync(cancellationToken);
+    }
+
+    private async Task ImportTablesAsync(TransactionStore store, CatalogImage target, Table[] tables,
+        Func<IEnumerable<Sequence>, ValueTask<List<Sequence>>> moveStates, CancellationToken cancellationToken)
+    {
+        using SqlSession session = new(engine.For(target.Databases.Find(target.Database)!));
+        StoredDefinitions source = new(_source, session.CreateContext(_source)), before = new(target, session.CreateContext(target));
+        (TableDependencies needs, TableImport import) = (new(source, tables), new(_source, target, store));
+        Warnings = import.Run(tables, await moveStates(needs.SequencesMissingIn(target)).ConfigureAwait(false), needs);
+        CatalogImage after = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
+        DdlContext context = new(store, after, session.CreateContext(after), cancellationToken);
+        Warnings = [.. Warnings, .. await new ImportedDefinitions(import, source, before, context).KeepAsync().ConfigureAwait(false)];
     }
 
     private async Task ReplaceAllAsync(

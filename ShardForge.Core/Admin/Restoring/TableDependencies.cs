@@ -16,15 +16,17 @@ namespace ShardForge.Admin.Restoring;
 internal sealed class TableDependencies
 {
     private readonly CatalogImage _catalog;
+    private readonly StoredDefinitions _definitions;
     private readonly HashSet<long> _tables;
     private readonly Dictionary<long, SchemaObject> _objects = [];
     private readonly Dictionary<long, Sequence> _sequences = [];
     private readonly HashSet<long> _shaping;
     private readonly Queue<SchemaObject> _unread = new();
 
-    public TableDependencies(CatalogImage catalog, IReadOnlyList<Table> tables)
+    public TableDependencies(StoredDefinitions definitions, IReadOnlyList<Table> tables)
     {
-        _catalog = catalog;
+        CatalogImage catalog = _catalog = definitions.Catalog;
+        _definitions = definitions;
         _tables = [.. tables.Select(static table => table.Id)];
         DefinitionSite[] sites = [.. tables.SelectMany(table => DefinitionSite.AllOf(catalog, table.Id))];
         Column[] columns = [.. tables.SelectMany(static table => table.Columns)];
@@ -32,7 +34,7 @@ internal sealed class TableDependencies
             tables.SelectMany(ExtensionsOf), sites.Where(static site => site.Key.Kind == DefinitionKind.Index));
         Follow();
         _shaping = [.. _objects.Keys];
-        Add([], [], sites.Where(static site => site.Key.Kind < DefinitionKind.Index));
+        Add([], [], sites.Where(static site => site.Key.Kind < DefinitionKind.Query));
         Follow();
 
         // No expression names a cast, so the casts of the imported types come along.
@@ -74,9 +76,9 @@ internal sealed class TableDependencies
 
     private void Add(IEnumerable<uint> types, IEnumerable<string?> texts, params IEnumerable<DefinitionSite> sites)
     {
-        (string Text, Definition? Stored)[] definitions = [.. sites.Select(site => (site.Text, DefinitionTable.Find(_catalog, site)))];
-        HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf), .. definitions.SelectMany(static each => each.Stored?.Needs ?? [])];
-        string text = string.Join(' ', texts.Concat(definitions.SelectMany(static each => each.Stored is null ? [each.Text]
+        Definition[] definitions = [.. sites.Select(_definitions.Get)];
+        HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf), .. definitions.SelectMany(static each => each.Needs)];
+        string text = string.Join(' ', texts.Concat(definitions.SelectMany(static each => each.Fault is not null ? [each.Text]
             : Lexer.Read(each.Text, null, out _).Where(static one => one.Kind == TokenKind.String).Select(static one => one.Text))));
         foreach (SchemaObject item in _catalog.Defined.All.Where(static each => each is not EventTrigger))
         {

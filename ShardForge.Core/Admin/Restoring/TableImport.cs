@@ -26,6 +26,9 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     private readonly HashSet<long> _referenced = [];
     private readonly List<string> _warnings = [];
 
+    /// <summary>Maps the OID that each imported object has in the source to its new id.</summary>
+    public IReadOnlyDictionary<uint, long> Added => _added;
+
     /// <param name="tables">The source tables, with their storage ids in the target.</param>
     /// <param name="sequences">The sequences to add, with their state ids in the target.</param>
     /// <param name="needs">The dependencies of the tables.</param>
@@ -59,6 +62,17 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         AddPrivilegesAndComments();
         _change.Finish();
         return [.. _warnings.Distinct(StringComparer.Ordinal)];
+    }
+
+    /// <summary>Returns the OID that an object of the source has in the target after the import, or null if it is missing.</summary>
+    public uint? FindOid(uint oid)
+    {
+        uint whole = CatalogTypes.SourceOf(oid);
+        uint? found = whole < Oids.FirstUserOid ? whole : _added.TryGetValue(whole, out long id) ? Oids.Of(id)
+            : source.Defined.Find(whole) is { } item ? FindInTarget(item)?.Oid
+            : Definition.NameOf(source, whole) is var (schema, name)
+                ? target.Objects.FindRelation([schema, name], EvaluationContext.Default)?.Oid : null;
+        return found | (oid ^ whole);
     }
 
     // ---- types, routines, extensions
@@ -326,6 +340,6 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
 
     private void Put(StoredEntry row) => store.Put(row.Key, row.Value);
 
-    private static InvalidOperationException ConflictError(string what) =>
+    public static InvalidOperationException ConflictError(string what) =>
         new($"{what}. Rename or drop it, or restore into another cluster. No table was restored.");
 }

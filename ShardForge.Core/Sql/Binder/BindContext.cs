@@ -210,7 +210,7 @@ internal abstract class BindContext
     public IReadOnlyList<string> SchemasOf(ObjectName name)
     {
         // A stored text may name the database as it was called then, or the template from which it was copied.
-        if (View is null && !IsInStoredText)
+        if (View is null && !IsInStoredText && name.Pin is null)
             Evaluation.RequireOwnDatabase(name);
         return name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
     }
@@ -221,7 +221,7 @@ internal abstract class BindContext
     public IReadOnlyList<Routine> FindRoutines(ObjectName name) =>
         Catalog.Defined.FindRoutines(name.Name,
         SchemasOf(name).Where(schema => name.Schema is not null || !SchemaNames.IsTemporary(schema))) is { Count: > 0 } found
-        ? [.. found.Where(static routine => routine.IsCallable)] : [];
+        ? [.. found.Where(routine => routine.IsCallable && (name.Pin is null || name.Pin == ObjectName.PinOf(routine.Oid)))] : [];
 
     /// <summary>Finds a view by name. Returns null if there is none, or if a table earlier in the search path shadows it.</summary>
     public View? FindView(ObjectName name)

@@ -231,19 +231,15 @@ internal sealed class TypeBinder(BindContext plan)
         {
             plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
         }
-        else if (type == SqlTypes.RegType && plan.Catalog.Types.Find((uint)value.Integer) is { IsUserDefined: true, IsArray: false } other)
+        else if (type == SqlTypes.RegType && plan.Catalog.Types.Find((uint)value.Integer) is { IsUserDefined: true } other)
         {
-            plan.Objects.Add(
-                new UsedObject(CatalogTypes.SourceOf(other.Oid), other.Schema, other.Name, literal.Position) { LiteralType = type });
+            uint oid = other.IsArray ? other.Oid : CatalogTypes.SourceOf(other.Oid);
+            plan.Objects.Add(new UsedObject(oid, other.Schema, other.Name, literal.Position) { LiteralType = type });
         }
-        else if ((type == SqlTypes.RegConfig || type == SqlTypes.RegDictionary)
-            && plan.Catalog.Defined.TextSearch.Find((uint)value.Integer) is { IsBuiltIn: false } item)
+        else if ((type == SqlTypes.RegConfig || type == SqlTypes.RegDictionary || type == SqlTypes.RegCollation
+            || type == SqlTypes.RegProc || type == SqlTypes.RegProcedure) && plan.Catalog.Defined.Find((uint)value.Integer) is { } item)
         {
             plan.Objects.Add(new UsedObject(item.Oid, item.Schema, item.Name, literal.Position) { LiteralType = type });
-        }
-        else if (type == SqlTypes.RegProc && plan.Catalog.Defined.Routines.TryGetValue((uint)value.Integer, out Routine? routine))
-        {
-            plan.Objects.Add(new UsedObject(routine.Oid, routine.Schema, routine.Name, literal.Position) { LiteralType = type });
         }
     }
 

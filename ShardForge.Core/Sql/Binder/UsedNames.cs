@@ -40,6 +40,9 @@ internal sealed class UsedNames
     /// <summary>The columns that a join matches by their names, or shows under its own alias.</summary>
     public HashSet<ScopeColumn> Joined { get; } = [];
 
+    /// <summary>The joins and functions that have an alias, inner ones first.</summary>
+    public List<(TableAlias Alias, ScopeTable Table)> Aliased { get; } = [];
+
     /// <summary>The columns of joins whose alias names them by their places.</summary>
     public HashSet<ScopeColumn> NumberedColumns { get; } = [];
 

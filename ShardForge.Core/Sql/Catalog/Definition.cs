@@ -41,6 +41,9 @@ internal enum ReferenceKind
 
     /// <summary>A routine's parameter. The part is its number.</summary>
     Parameter = 11,
+
+    /// <summary>A name in the column list of a join's or function's alias. One without a name is where new columns would be.</summary>
+    Alias = 12,
 }
 
 /// <summary>A reference by id. <paramref name="Position"/> is that of its token, or 0 if the text does not spell it.</summary>
@@ -77,7 +80,7 @@ internal sealed record Definition(string Text, IReadOnlyList<ObjectReference> Re
 
     private IEnumerable<(ReferenceKind, uint, long)> Spelled => References
         .Where(static each => each is { Kind: <= ReferenceKind.Row and not ReferenceKind.Value, Position: > 0 })
-        .Select(static each => (each.Kind, each.Oid, each.Part));
+        .Select(static each => (each.Kind, each.Oid, each.Kind == ReferenceKind.Literal ? 0 : each.Part));
 
     /// <summary>Whether another text refers to the same things in the same order. It may spell out more, such as casts.</summary>
     public bool IsKeptBy(Definition other)

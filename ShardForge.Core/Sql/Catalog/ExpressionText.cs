@@ -119,6 +119,8 @@ internal static class ExpressionText
         if (call.IsStar || call.IsDistinct || call.Filter is not null || call.Over is not null
             || call.OrderBy.Count + call.WithinGroup.Count > 0)
             throw SqlException.NotSupported("An aggregate or window function in a definition", call.Position);
+        if (call is { IsStored: true, Name.Pin: { } pin })
+            text.Append(pin).Append('.');
         if (call.Name.Schema is { } schema)
             text.Append(Identifiers.Quote(schema)).Append('.');
         text.Append('"').Append(call.Name.Name.Replace("\"", "\"\"", StringComparison.Ordinal)).Append('"');

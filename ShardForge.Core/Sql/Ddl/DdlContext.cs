@@ -48,6 +48,9 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
 
     public StoredDefinitions Definitions => field ??= new(Catalog, Evaluation);
 
+    /// <summary>What new texts meant before this statement, if the statement itself could change that.</summary>
+    public Dictionary<DefinitionKey, Definition> NewDefinitions { get; } = [];
+
     public Homes Homes => Schema.Session.Engine.Homes;
 
     public DdlLocks Locks => new(this);
@@ -64,7 +67,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     /// <summary>Returns a bound text in a form that means the same in every session, and has its objects locked.</summary>
     /// <remarks>A transaction that renames a sequence or overloads a function cannot see an uncommitted text, so it would neither rewrite
     /// nor check it. Afterwards, <c>nextval('s')</c> or <c>f(1)</c> would mean another object.</remarks>
-    public string Use(string text, PlanContext plan, Func<Routine, bool>? pins = null)
+    public string Use(string text, PlanContext plan)
     {
         Definition definition = new DefinitionResolver(text, plan).Resolve();
         Change.NestsArrays |= plan.Names!.NestsArrays;
@@ -78,7 +81,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
                 Change.UsedRelations.Add(id);
         }
 
-        return new DefinitionPrinter(definition, Catalog, Catalog) { SpellsOut = [ReferenceKind.Object], Pins = pins }.Print();
+        return new DefinitionPrinter(definition, Catalog, Catalog) { SpellsOut = [ReferenceKind.Object] }.Print();
     }
 
     /// <summary>Qualifies the types and functions in a text from <see cref="ExpressionText"/>, before it is bound.</summary>

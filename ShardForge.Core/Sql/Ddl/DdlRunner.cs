@@ -124,6 +124,10 @@ internal sealed class DdlRunner(DdlContext context)
             case Truncate truncate:
                 await new TruncateRunner(context).RunAsync(truncate).ConfigureAwait(false);
                 return "TRUNCATE TABLE";
+            case Drop { Kind: ObjectKind.Index } drop
+                when await new ObjectDrops(context).DropUsersOfIndexesAsync(drop).ConfigureAwait(false):
+                await context.RunStepAsync(statement).ConfigureAwait(false);
+                return "DROP INDEX";
             case Drop drop:
                 new DropRunner(context).Run(drop);
                 return $"DROP {drop.Kind.ToString().ToUpperInvariant()}";

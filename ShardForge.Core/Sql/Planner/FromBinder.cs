@@ -202,13 +202,17 @@ internal sealed class FromBinder(PlanContext plan)
         CheckAliases(alias, originals.Length, alias.Name);
         plan.Names?.Joined.UnionWith(inner.Tables.SelectMany(static table => table.Columns));
         if (alias.Columns.Count > 0)
-            plan.Names?.NumberedColumns.UnionWith(inner.Tables.SelectMany(static table => table.Columns));
+            plan.Names?.NumberedColumns.UnionWith(inner.Tables.SelectMany(ColumnsIn));
         ScopeTable names = new(alias.Name, [.. originals.Select((column, i) => new ScopeColumn(
             plan.Layout, alias.Columns.ElementAtOrDefault(i) ?? column.Name, column.DeclaredType, column.Modifier) { Original = column })]);
         if (scope.Tables.Exists(other => other.Name == names.Name))
             throw new SqlException(SqlState.DuplicateAlias, $"table name \"{names.Name}\" specified more than once", join.Position);
         names.Joined = inner.Tables;
+        plan.Names?.Aliased.Add((alias, names));
         scope.Tables.Add(names);
         return new JoinedItem(items, conditions);
+
+        static IEnumerable<ScopeColumn> ColumnsIn(ScopeTable table) =>
+            [.. table.Columns, .. StackGuard.Descend(table).Joined.SelectMany(ColumnsIn)];
     }
 }

@@ -81,6 +81,8 @@ internal sealed class TableFunctionBinder(PlanContext plan)
         }
 
         plan.Names?.Functions[source.Tokens] = new UsedFunctions(table, source.Alias, plan.RowTypes[firstType..]);
+        if (source.Alias is not null)
+            plan.Names?.Aliased.Add((source.Alias, table));
         PlanNode node = new FunctionScanNode([.. functions.Select(static function => function.Call)], table, source.WithOrdinality);
 
         // Subqueries and routine calls in the arguments run before the functions.

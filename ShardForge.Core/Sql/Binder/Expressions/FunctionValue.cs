@@ -119,7 +119,8 @@ internal sealed class FunctionValue : BoundExpression
     protected override bool HasSameData(BoundExpression other) =>
         ((FunctionValue)other).Function is var theirs && Function.Schema is null
             ? theirs == Function
-            : theirs.Schema == Function.Schema && theirs.Name == Function.Name && theirs.Arguments.SequenceEqual(Function.Arguments);
+            : theirs.Schema == Function.Schema && theirs.Name == Function.Name && theirs.RoutineOid == Function.RoutineOid
+                && theirs.Arguments.SequenceEqual(Function.Arguments);
 }
 
 /// <summary>A cast to another type, or a length coercion to another type modifier.</summary>

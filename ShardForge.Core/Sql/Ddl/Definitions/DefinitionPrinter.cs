@@ -16,6 +16,8 @@ namespace ShardForge.Sql.Ddl.Definitions;
 /// from public.t join s using (a)       a is renamed to b    from public.t AS t (a) join s using (a)
 /// select n from public.t, a parameter  t gains a column n   select $1 AS n from public.t
 /// public.f(a)                          f is overloaded      public.f((a)::bigint)
+/// public.f(a)                          casts cannot decide  pg_oid_16401.public.f((a)::bigint), which needs level 5
+/// from (t cross join s) j (a, b)       t gains a column     from (t cross join s) j (a, "new 2 j 1", b)
 /// </code></remarks>
 internal sealed class DefinitionPrinter(Definition definition, CatalogImage before, CatalogImage after)
 {
@@ -27,6 +29,9 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
 
     /// <summary>Chooses the routines whose arguments get casts, so that no other overload takes their calls.</summary>
     public Func<Routine, bool>? Pins { get; init; }
+
+    /// <summary>Whether those calls also get the id of their routine, which older nodes cannot read.</summary>
+    public bool PinsById { get; init; }
 
     /// <summary>Returns the new text of a literal of a user-defined type.</summary>
     public Func<SqlType, string, string>? Respell { get; init; }
@@ -63,14 +68,16 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
         (string schema, string name) = Definition.NameOf(after, reference.Oid) ?? old;
         bool isMoved = old != (schema, name) || (name is not null && SpellsOut.Contains(ReferenceKind.Object));
         (string written, bool isString) = (Tokens[at].Text, Tokens[at].Kind == TokenKind.String);
+        Routine? routine = after.Defined.Routines.GetValueOrDefault(reference.Oid);
+        bool isContested = routine is not null && Pins?.Invoke(routine) == true;
         switch (reference.Kind)
         {
             case ReferenceKind.Object:
+                string pin = _edits.IsPinned(at) || (isContested && PinsById) ? $"{ObjectName.PinOf(reference.Oid)}." : "";
                 if (isMoved)
-                    Replace(reference, at, _edits.CountParts(at), Join(schema, name!), old.Name == name ? null : old.Name);
-                if (after.Defined.Find(reference.Oid) is Routine { IsAggregate: false, IsProcedure: false } called
-                    && Pins?.Invoke(called) == true && Tokens[at + _edits.CountParts(at)].Is("("))
-                    CastArguments(at + _edits.CountParts(at), [.. called.Parameters.Where(static each => each.IsInput)]);
+                    Replace(reference, at, _edits.CountParts(at), pin + Join(schema, name!), old.Name == name ? null : old.Name);
+                if (isContested && routine is { IsAggregate: false, IsProcedure: false } && Tokens[at + _edits.CountParts(at)].Is("("))
+                    CastArguments(at + _edits.CountParts(at), [.. routine.Parameters.Where(static each => each.IsInput)]);
                 break;
             case ReferenceKind.Relation when isMoved:
                 PrintRelation(reference, at, old.Name, schema, name!);
@@ -84,9 +91,11 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
             case ReferenceKind.Member when isMoved && Tokens[at].Is("operator") && Tokens[at + 3].Is("."):
                 _edits.Replace(at + 2, 1, Quote(schema));
                 break;
-            case ReferenceKind.Literal when isMoved && isString:
-                string cast = Tokens[at + 1].Is("::") ? "" : $"::{after.Types.Get((uint)reference.Part).Name}";
-                _edits.Replace(at, 1, ExpressionText.Write(new StringLiteral(0, Join(schema, name!))) + cast);
+            case ReferenceKind.Literal when isString && name is not null && (isMoved || reference.Part == SqlTypes.RegProcedure.Oid):
+                PrintLiteral(at, after.Types.Get((uint)reference.Part), Join(schema, name), routine, isContested);
+                break;
+            case ReferenceKind.Alias when before != after:
+                PrintColumnList(same, at);
                 break;
             case ReferenceKind.Value when isString && (same[^1].Name
                 ?? (before.Types.Find(reference.Oid) is { } type ? Respell?.Invoke(type, written) : null)) is { } value:
@@ -99,7 +108,7 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
                     Replace(reference, at, 1, Join(qualifies ? reference.Table : null, now), now == written ? null : written);
                 break;
             case ReferenceKind.Star when same.Any(each => each.Oid != 0 && SpellsOut.Contains(each.Kind))
-                || NewColumns.Except(OldColumns).Any(gained => same.Any(each => each.Oid == gained.Key.Oid)):
+                || NewColumns.Except(OldColumns).Any(gained => MayShow(same, gained.Key.Oid)):
                 string list = string.Join(", ", same.Select(each => NameOf(each, each.Name!) is var column && column == each.Name
                     ? Join(each.Table, column) : $"{Join(each.Table, column)} AS {Quote(each.Name!)}"));
                 _edits.ReplaceName(at, Tokens[at].Is("table") ? $"SELECT {list} FROM" : list);
@@ -128,6 +137,36 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
         column.KeepsName ? written : NewColumns.GetValueOrDefault((column.Oid, column.Part), written);
 
     private bool IsTaken(string name) => _edits.HasName(name) || OldColumns.ContainsValue(name);
+
+    // USING may have merged all columns of a relation into those of another.
+    private bool MayShow(ObjectReference[] star, uint oid) => star.Any(each => each.Oid == oid)
+        || (definition.References.Any(each => each is { Kind: ReferenceKind.Relation, KeepsName: true } && each.Oid == oid)
+            && star.DistinctBy(static each => (each.Table, each.Name)).Count() == star.Length);
+
+    /// <summary>A regproc has only a name, so that of an overloaded routine becomes <c>'f(int)'::regprocedure::regproc</c>.</summary>
+    private void PrintLiteral(int at, SqlType type, string name, Routine? routine, bool isContested)
+    {
+        string cast = Tokens[at + 1].Is("::") ? "" : $"::{type.Name}";
+        if (routine is not null && (isContested || type == SqlTypes.RegProcedure))
+        {
+            name += $"({string.Join(',', routine.InputTypes.Select(after.Types.Get).Select(CatalogObjects.NameOfAnyLength))})";
+            cast = type == SqlTypes.RegProcedure ? cast : $"::{SqlTypes.RegProcedure.Name}{cast}";
+        }
+
+        _edits.Replace(at, 1, ExpressionText.Write(new StringLiteral(0, name)) + cast);
+    }
+
+    /// <summary>Keeps each name of an alias with its column, when the columns before it are dropped or new ones come between.</summary>
+    private void PrintColumnList(ObjectReference[] places, int at)
+    {
+        string[] given = [.. places.Select(static each => each.Name).OfType<string>()];
+        string[] wanted = [.. places.SelectMany((each, place) => each.Name is null
+            ? NewColumns.Keys.Except(OldColumns.Keys).Where(key => key.Oid == each.Oid)
+                .Select(key => $"new {key.Id} {Tokens[at].Text} {place}")
+            : OldColumns.ContainsKey((each.Oid, each.Part)) && !NewColumns.ContainsKey((each.Oid, each.Part)) ? [] : [each.Name])];
+        if (!wanted.SequenceEqual(given))
+            _edits.Replace(at + 1, (2 * given.Length) + 1, wanted is [] ? "" : $"({string.Join(", ", wanted.Select(Quote))})");
+    }
 
     /// <summary>Replaces a name. An item that was named after it keeps <paramref name="oldName"/> as its alias.</summary>
     private void Replace(ObjectReference reference, int at, int count, string text, string? oldName)

@@ -16,6 +16,7 @@ internal sealed class DefinitionResolver(string text, PlanContext plan, Definiti
     private readonly UsedNames _names = plan.Names!;
     private readonly List<ObjectReference> _found = [];
     private readonly Dictionary<ScopeColumn, (long Relation, int Id, bool KeepsName)> _sources = [];
+    private readonly HashSet<ScopeColumn> _lastColumns = [];
     private readonly Dictionary<uint, ILookup<string, long>> _columns = [];
 
     // These are the items that take their name from what is in them, the innermost first. RETURN x has no place for an alias.
@@ -45,9 +46,12 @@ internal sealed class DefinitionResolver(string text, PlanContext plan, Definiti
             bool keepsNames = view is null && (alias?.Columns.Count > 0 || used.Columns.Any(each => _names.Joined.Contains(each.Column)));
             ObjectReference relation = new(ReferenceKind.Relation, Oids.Of(used.Id), 0, used.Source.Name.Position);
             _found.Add(relation with { Name = alias?.Name, AliasAt = alias?.Position ?? 0, KeepsName = keepsNames });
-            AddSource(used.Id, view is null ? used.Columns : [], keepsNames);
+            AddSource(used.Id, used.Columns, keepsNames, isOfView: view is not null);
         }
 
+        foreach (UsedRowType used in view is null ? plan.RowTypes : [])
+            AddSource(used.Id, used.Columns, keepsNames: false, isOfView: false);
+        _names.Aliased.ForEach(each => AddAliases(each.Table, each.Alias.Columns.Count));
         foreach (UsedField used in _names.Fields.Where(static used => used.Row.IsUserDefined))
         {
             if (used.Name.Length == 0)
@@ -64,7 +68,8 @@ internal sealed class DefinitionResolver(string text, PlanContext plan, Definiti
         else if (view is null)
             AddColumns();
         return new Definition(text, [.. _found.Select(each => _text.Find(each.Position) is null ? each with { Position = 0 } : each)
-            .OrderBy(static each => each.Position).Distinct()])
+            .Distinct().Concat(_names.Aliased.DistinctBy(static each => each.Alias.Position).SelectMany(OfColumnList))
+            .OrderBy(static each => each.Position)])
         { Fault = fault };
     }
 
@@ -79,19 +84,56 @@ internal sealed class DefinitionResolver(string text, PlanContext plan, Definiti
         },
     };
 
-    private void AddSource(long relation, IEnumerable<(int Id, ScopeColumn Column)> columns, bool keepsNames)
+    private void AddSource(long relation, IReadOnlyList<(int Id, ScopeColumn Column)> columns, bool keepsNames, bool isOfView)
     {
         foreach ((int id, ScopeColumn column) in columns)
         {
             _sources[column] = (relation, id, keepsNames);
-            if (column.IsNeeded || _names.Assigned.Contains(column))
+            if (!isOfView && (column.IsNeeded || _names.Assigned.Contains(column)))
                 _found.Add(OfPart(ReferenceKind.Column, Oids.Of(relation), NameOf(relation, id), 0));
         }
+
+        // A view does not see the columns that its sources gain.
+        if (!isOfView && columns.Count > 0)
+            _lastColumns.Add(columns[^1].Column);
+    }
+
+    private void AddAliases(ScopeTable table, int listed)
+    {
+        foreach ((int place, ScopeColumn column) in table.Columns.Index())
+        {
+            if (_sources.TryGetValue(table.Joined is [] ? column : column.Original ?? column, out (long, int, bool KeepsName) source))
+                _sources[column] = source with { KeepsName = source.KeepsName || place < listed };
+        }
+    }
+
+    private IEnumerable<ObjectReference> OfColumnList((TableAlias Alias, ScopeTable Table) list)
+    {
+        Queue<string> names = new(list.Alias.Columns);
+        foreach ((ScopeColumn column, bool isAfter) in PlacesIn(list.Table).TakeWhile(_ => names.Count > 0))
+        {
+            yield return OfColumn(ReferenceKind.Alias, list.Table, column, list.Alias.Position, mayQualify: false) with
+            {
+                Oid = _sources.TryGetValue(column, out (long Relation, int, bool) source) ? Oids.Of(source.Relation) : 0,
+                Name = isAfter ? null : names.Dequeue(),
+            };
+        }
+    }
+
+    /// <summary>Returns the columns in the order of <c>*</c>, and the place after each relation's last one, even if it is merged.</summary>
+    private (ScopeColumn Column, bool IsAfter)[] PlacesIn(ScopeTable table)
+    {
+        if (StackGuard.Descend(table).Joined is [])
+            return [.. table.Columns.SelectMany(each => new[] { (each, false), (each, true) }.Take(_lastColumns.Contains(each) ? 2 : 1))];
+        Queue<ScopeColumn> own = new(table.Columns);
+        return [.. table.Joined
+            .SelectMany(inner => inner.Leading.Select(static each => (Column: each, IsAfter: false)).Concat(PlacesIn(inner)))
+            .Where(static each => each.IsAfter || each.Column is { IsVisible: true, IsMerged: false }).Distinct()
+            .Select(each => each.IsAfter ? each : (own.Dequeue(), false))];
     }
 
     private void AddColumns()
     {
-        plan.RowTypes.ForEach(used => AddSource(used.Id, used.Columns, keepsNames: false));
         foreach (UsedColumn used in _names.Columns.Where(used => !_names.Stars.ContainsKey(used.Position)))
         {
             _found.Add(used.Column is null ? new(ReferenceKind.Row, used.Table.RelationOid, 0, used.Position) { KeepsName = !IsOfRow }

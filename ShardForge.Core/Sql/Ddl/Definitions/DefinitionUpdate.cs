@@ -28,18 +28,56 @@ internal sealed class DefinitionUpdate(DdlContext context)
         await ReloadAsync().ConfigureAwait(false);
         HashSet<uint> changed = [.. context.Change.ChangedIds.SelectMany(FindChanged)];
         DefinitionSite[] users = [.. FindUsers(changed)];
-        DefinitionSite[] kept = Array.FindAll(users, site => _after.Find(site.Key)!.Text == site.Text);
-        await PrintAsync(kept, pins: null).ConfigureAwait(false);
-        DefinitionSite[] lost = Array.FindAll(users, site => !IsKept(site, _after) && IsKept(site, _before));
-        await PrintAsync(lost.Intersect(kept), routine => changed.Contains(routine.Oid)).ConfigureAwait(false);
-        if (Array.Find(lost, site => !IsKept(site, _after)) is { } broken)
+        Dictionary<DefinitionKey, Definition> meant = users.ToDictionary(static site => site.Key, _before.Get);
+        HashSet<DefinitionKey> rewritten = [.. meant.Keys.Where(key => _after.Find(key)!.Text != meant[key].Text)];
+        await PrintAsync(meant.Keys.Except(rewritten), key => new(meant[key], _before.Catalog, _after.Catalog)).ConfigureAwait(false);
+        Dictionary<DefinitionKey, Definition> lost = meant.Where(each => !_after.Means(each) && _before.Means(each))
+            .Concat(context.NewDefinitions).DistinctBy(static each => each.Key).ToDictionary();
+        DefinitionKey[] broken = [.. lost.Keys.Intersect(rewritten)];
+        if ((broken is [] ? await PinAsync(lost, routine => changed.Contains(routine.Oid)).ConfigureAwait(false) : broken)
+            .Select(_after.Find).FirstOrDefault() is { } first)
         {
-            throw CannotFollow(_after.Resolve(_after.Find(broken.Key)!).Fault?.Message
-                ?? $"A name in the definition of {broken.Name} would refer to another object.");
+            throw CannotFollow(_after.Resolve(first).Fault?.Message
+                ?? $"A name in the definition of {first.Name} would refer to another object.");
         }
 
-        foreach (long id in context.Change.ChangedIds)
-            Store(id, isRedefined: _after.Catalog.FindTable(id) is null || HasNewTypes(id));
+        Store(context.Change.ChangedIds, isRedefined: id => _after.Catalog.FindTable(id) is null || HasNewTypes(id));
+    }
+
+    /// <summary>Makes texts mean the given ids: with casts, or else by id. Returns those for which nothing helps.</summary>
+    public async ValueTask<DefinitionKey[]> PinAsync(Dictionary<DefinitionKey, Definition> meant, Func<Routine, bool> isContested)
+    {
+        DefinitionKey[] lost = [.. meant.Keys];
+        foreach (bool isById in (bool[])[false, true])
+        {
+            lost = FindLost();
+
+            // A restored function may lack its table, which is no reason to raise the feature level.
+            IEnumerable<DefinitionKey> open =
+                lost.Where(key => !isById || _after.Resolve(_after.Find(key)!).Fault?.SqlState != SqlState.UndefinedTable);
+            bool isChanged = await PrintAsync(open, key => new(meant[key], _before.Catalog, _after.Catalog)
+            {
+                SpellsOut = [ReferenceKind.Object],
+                Pins = routine => isContested(routine) && _after.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Count > 1,
+                PinsById = isById,
+            }).ConfigureAwait(false);
+            if (isChanged && isById)
+            {
+                await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Definitions, context.Cancellation,
+                    "Overloads that make a stored call ambiguous").ConfigureAwait(false);
+            }
+        }
+
+        return FindLost();
+
+        DefinitionKey[] FindLost() => Array.FindAll(lost, key => !_after.Means(new(key, meant[key])));
+    }
+
+    /// <summary>Writes the references of the objects' new texts, or of all their texts, and completes the change.</summary>
+    public void Store(IEnumerable<long> ids, Func<long, bool> isRedefined)
+    {
+        foreach (long id in ids)
+            Store(id, isRedefined(id));
         context.Change.Finish();
     }
 
@@ -101,27 +139,28 @@ internal sealed class DefinitionUpdate(DdlContext context)
         return from id in candidates.Distinct()
                let hasNewTypes = HasNewTypes(id)
                from site in _before.SitesOf(id).Values
-               where site.Key.Kind == DefinitionKind.Query ? reachesViews : !hasNewTypes || site.Key.Kind == DefinitionKind.Rule
+               where site.Key.Kind == DefinitionKind.Query
+                   ? reachesViews || _before.Get(site).References.Any(static each => each.Kind == ReferenceKind.Alias)
+                   : !hasNewTypes || site.Key.Kind == DefinitionKind.Rule
                where _after.Find(site.Key) is { } now && (isOfType || now.Text == site.Text)
                where site.Key.Kind > DefinitionKind.Query
-                   || _before.Get(site).References.Any(each => changed.Contains(each.Source) || each.Kind == ReferenceKind.Value)
+                   || _before.Get(site).References.Any(each => changed.Contains(each.Source) || each.Kind == ReferenceKind.Value
+                       || (each.Kind, each.Part) == (ReferenceKind.Literal, SqlTypes.RegProcedure.Oid))
                select site;
     }
 
-    private bool IsKept(DefinitionSite site, StoredDefinitions where) => _before.Get(site).IsKeptBy(where.Resolve(where.Find(site.Key)!));
-
-    private async ValueTask PrintAsync(IEnumerable<DefinitionSite> sites, Func<Routine, bool>? pins)
+    /// <returns>Whether a text has changed.</returns>
+    private async ValueTask<bool> PrintAsync(IEnumerable<DefinitionKey> keys, Func<DefinitionKey, DefinitionPrinter> printerOf)
     {
-        Dictionary<DefinitionKey, string> texts = sites
-            .Select(site => (site.Key,
-                Text: new DefinitionPrinter(_before.Get(site), _before.Catalog, _after.Catalog) { Pins = pins }.Print()))
+        Dictionary<DefinitionKey, string> texts = keys.Select(key => (Key: key, Text: printerOf(key).Print()))
             .Where(each => each.Text != _after.Find(each.Key)!.Text).ToDictionary();
         if (texts.Count == 0)
-            return;
+            return false;
         foreach (long id in texts.Keys.Select(static key => key.Owner).Distinct().Order())
             DefinitionSite.Rewrite(_after.Catalog, id, Put, site => texts.GetValueOrDefault(site.Key, site.Text));
         context.Change.Finish();
         await ReloadAsync().ConfigureAwait(false);
+        return true;
     }
 
     private void Put(object item)
@@ -155,8 +194,8 @@ internal sealed class DefinitionUpdate(DdlContext context)
 
     private async ValueTask ReloadAsync()
     {
-        CatalogImage catalog = await context.Schema.Session.Engine.Catalogs.ReadAsync(context.Store, context.Cancellation)
-            .ConfigureAwait(false);
+        CatalogImage catalog = await context.Evaluation.Server!.SessionAs<IDdlSession>().Engine.Catalogs
+            .ReadAsync(context.Store, context.Cancellation).ConfigureAwait(false);
         _after = new StoredDefinitions(catalog, context.Evaluation with { Host = context.Evaluation.Server!.With(catalog) });
     }
 }

@@ -33,6 +33,9 @@ internal sealed class StoredDefinitions(CatalogImage catalog, EvaluationContext 
     public Definition Resolve(DefinitionSite site) =>
         new DefinitionResolver(site.Text, Bind(site.Bind, out SqlException? fault), site.Key).Resolve(fault);
 
+    /// <summary>Whether the text at a key resolves to the ids of a definition.</summary>
+    public bool Means(KeyValuePair<DefinitionKey, Definition> meant) => meant.Value.IsKeptBy(Resolve(Find(meant.Key)!));
+
     /// <summary>Binds a text. An error is returned and not thrown, so that a broken definition blocks neither DDL nor a dump.</summary>
     public PlanContext Bind(Action<PlanContext> bind, out SqlException? fault)
     {

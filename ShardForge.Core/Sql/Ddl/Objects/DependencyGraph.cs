@@ -44,7 +44,7 @@ internal sealed class DependencyGraph(DdlContext context)
     {
         HashSet<uint> gone = [.. targets.Select(static target => target.Oid)];
         List<(Dependent Item, string Source)> found = [];
-        Stack<(Dependent Item, string Source)> open = new(targets.SelectMany(UsersOf).Concat(ofParts).Reverse());
+        Stack<(Dependent Item, string Source)> open = new(targets.SelectMany(each => UsersOf(each)).Concat(ofParts).Reverse());
         while (open.TryPop(out (Dependent Item, string Source) next))
         {
             if (next.Item.Removal is null && !gone.Add(next.Item.Whole.Oid))
@@ -56,17 +56,20 @@ internal sealed class DependencyGraph(DdlContext context)
 
         return [.. found.Where(each => each.Item.Removal is null || !gone.Contains(each.Item.Whole.Oid))
             .DistinctBy(static each => (each.Item.Whole.Oid, each.Item.Description))];
-
-        // The dependents of an object's array type and row type are listed before those of the object itself.
-        IEnumerable<(Dependent, string)> UsersOf(NamedObject source)
-        {
-            ILookup<uint, Dependent> users = FindUsers(source);
-            return s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
-                (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
-                .Concat(_catalog.SequencesOf(Oids.IdOf(source.Oid))
-                    .SelectMany(owned => UsersOf(NamedObject.Of(_catalog.Objects.GetRelation(owned.Id)))));
-        }
     }
+
+    /// <summary>Returns what depends on an object's array type and row type, on itself, and on its sequences and indexes.</summary>
+    public IEnumerable<(Dependent User, string Source)> UsersOf(NamedObject source)
+    {
+        (ILookup<uint, Dependent> users, long id) = (FindUsers(source), Oids.IdOf(source.Oid));
+        return s_derivedTypes.SelectMany(bits => users[source.Oid | bits], (bits, user) =>
+            (user, bits == 0 ? Describe(source) : $"type {_catalog.Types.Get(source.Oid | bits).NameIn(context.Evaluation)}"))
+            .Concat(UsersOf(_catalog.SequencesOf(id), _catalog.FindTable(id)?.Indexes ?? []));
+    }
+
+    public IEnumerable<(Dependent User, string Source)> UsersOf(IEnumerable<Sequence> sequences, IEnumerable<TableIndex> indexes) =>
+        sequences.Select(static each => each.Id).Concat(indexes.Where(static each => !each.IsHidden).Select(static each => each.Oid))
+            .SelectMany(id => _catalog.Objects.TryGetRelation(Oids.Of(id), out RelationEntry? part) ? UsersOf(NamedObject.Of(part)) : []);
 
     /// <summary>Returns what uses a column, a field or a key, except the table's own expressions, which go with their columns.</summary>
     public IEnumerable<Dependent> FindPartUsers(NamedObject source, string? column, params int[] keys)

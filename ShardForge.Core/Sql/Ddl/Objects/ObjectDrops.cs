@@ -16,17 +16,14 @@ namespace ShardForge.Sql.Ddl.Objects;
 internal sealed class ObjectDrops(DdlContext context)
 {
     /// <summary>
-    /// Whether a DROP needs the dependency graph. If only tables and views are involved, <see cref="DropRunner"/> is enough.
+    /// Whether a DROP needs the dependency graph. If no stored text can be involved, <see cref="DropRunner"/> is enough.
     /// </summary>
     public static bool IsNeeded(Drop drop, DdlContext context) => !context.Evaluation.SkipsPrivilegeChecks
         && drop.Kind is ObjectKind.Table or ObjectKind.View or ObjectKind.MaterializedView or ObjectKind.Sequence or ObjectKind.Schema
         && (drop.Kind is ObjectKind.MaterializedView or ObjectKind.Sequence || context.Catalog.Defined.All.Any()
             || context.Catalog.Links.With(CatalogMark.MaterializedView).Any() || !context.Catalog.Contents.Rules.IsEmpty
             || context.Catalog.Links.Mentioning(SqlTypes.RegClass.Name)!.Any() || context.Catalog.Defined.Types.Rows.Count > 0
-            || drop.Names.Any(name => IsInTextOfTable(name.Name, context.Catalog)));
-
-    private static bool IsInTextOfTable(string name, CatalogImage catalog) =>
-        catalog.Links.Mentioning(name)?.Any(id => catalog.FindTable(id) is not null) != false;
+            || drop.Names.Any(name => context.Catalog.Links.Mentioning(name.Name)?.Any() != false));
 
     public async ValueTask RunAsync(Drop drop)
     {
@@ -74,21 +71,41 @@ internal sealed class ObjectDrops(DdlContext context)
         {
             (string? column, string? key) = ((action as DropColumn)?.Column, (action as DropConstraint)?.Constraint);
             string what = key is null ? $"column {column} of {(table is null ? "composite " : "")}{owner}" : $"constraint {key} on {owner}";
-            IEnumerable<TableIndex> keys = (table?.Indexes ?? []).Where(index => index.IsConstraint
-                && (index.Name == key || table!.Columns.Any(each => each.Name == column && index.DependsOn(each))));
-            (Dependent, string)[] users = [.. new DependencyGraph(current)
-                .FindPartUsers(owner, column, [.. keys.Select(static index => index.Id)]).Select(user => (user, what))];
+            Column? dropped = table?.Columns.FirstOrDefault(each => each.Name == column);
+            TableIndex[] indexes = [.. (table?.Indexes ?? [])
+                .Where(index => dropped is null ? index.IsConstraint && index.Name == key : index.DependsOn(dropped))];
+            DependencyGraph graph = new(current);
+
+            // A default that draws from the column's sequence may go in the same statement, so SequenceRunner checks those last.
+            (Dependent, string)[] users =
+            [
+                .. graph.FindPartUsers(owner, column, [.. indexes.Where(static each => each.IsConstraint).Select(static each => each.Id)])
+                    .Select(user => (user, what)),
+                .. graph.UsersOf(current.Catalog.SequencesOf(Oids.IdOf(owner.Oid)).Where(each => each.OwnerColumn == dropped?.Id), indexes)
+                    .Where(each => each.User.Removal is not Alter { Actions: [SetColumnDefault] }
+                        && (each.User.Whole.Oid != owner.Oid || each.User.Removal is DropRowRule)),
+            ];
             if (users.Length == 0)
                 continue;
             bool isCascade = action is DropColumn { IsCascade: true } or DropConstraint { IsCascade: true };
-            await new ObjectDrops(current).DropAsync([], isCascade, users).ConfigureAwait(false);
+            await new ObjectDrops(current).DropAsync([], isCascade, what, users).ConfigureAwait(false);
             current = await current.ReloadAsync(context.Evaluation.SkipsPrivilegeChecks).ConfigureAwait(false);
         }
 
         return current;
     }
 
-    public async ValueTask DropAsync(IReadOnlyList<NamedObject> targets, bool isCascade, params (Dependent User, string Part)[] ofParts)
+    /// <summary>Drops what names the indexes of a DROP INDEX, as <c>'i'::regclass</c> does. Returns whether there was any.</summary>
+    public async ValueTask<bool> DropUsersOfIndexesAsync(Drop drop)
+    {
+        (Dependent User, string Index)[] users = [.. new DependencyGraph(context).UsersOf([], drop.Names
+            .Select(name => context.Finder.Find(ObjectKind.Table, name)?.Relation?.Index).OfType<TableIndex>())];
+        await DropAsync([], drop.IsCascade, users.FirstOrDefault().Index, users).ConfigureAwait(false);
+        return users.Length > 0;
+    }
+
+    public async ValueTask DropAsync(
+        IReadOnlyList<NamedObject> targets, bool isCascade, string? dropsPart = null, params (Dependent User, string Part)[] ofParts)
     {
         if (targets.Count + ofParts.Length == 0)
             return;
@@ -110,7 +127,7 @@ internal sealed class ObjectDrops(DdlContext context)
         if (listed.Length > 0 && !isCascade)
         {
             throw Dependents.StillNeeded(
-                targets is [] ? ofParts[0].Part : targets is [var only] ? graph.Describe(only) : "desired object(s)",
+                dropsPart ?? (targets is [var only] ? graph.Describe(only) : "desired object(s)"),
                 listed.Select(each => $"{each.Item.Description} depends on {each.Source}"));
         }
 

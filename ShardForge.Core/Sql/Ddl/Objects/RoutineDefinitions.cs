@@ -65,7 +65,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
         // The body may be recursive, so it is checked against a catalog that already has the routine.
         DdlContext after = await context.ReloadAsync().ConfigureAwait(false);
         if (routine.Parts.Count == 0 && context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
-            CheckBody(routine, isPolymorphic ? null : inputs, after);
+            CheckBody(after.Catalog.Defined.Routines[routine.Oid], isPolymorphic ? null : inputs, after);
         if (!routine.IsCallable)
             OperatorDefinitions.RequireUnused(routine, after);
     }
@@ -90,8 +90,17 @@ internal sealed class RoutineDefinitions(DdlContext context)
         DefinitionSite.BinderOf(routine)(plan);
         foreach (UsedObject used in plan.Objects.Where(static used => used.LiteralType is null))
             Authorization.CheckQualifier(_plan, used.Schema);
-        return context.Use(
-            routine.Body, plan, other => other.Id != routine.Id && (other.Schema, other.Name) == (routine.Schema, routine.Name));
+        string body = context.Use(routine.Body, plan);
+
+        // The routine must not take its own calls of an overload.
+        DefinitionKey key = new(routine.Id, DefinitionKind.Body, Part: 0, Ordinal: 0);
+        if (context.Change.CalledNames.Overlaps(context.Change.OverloadedNames))
+        {
+            context.NewDefinitions[key] =
+                context.Definitions.Resolve(new(key, routine.Name, body, DefinitionSite.BinderOf(routine with { Body = body })));
+        }
+
+        return body;
     }
 
     private static void CheckBody(Routine routine, SqlType[]? inputs, DdlContext after)

@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Ddl.Objects;
 
@@ -79,6 +80,9 @@ internal sealed class TokenEdits
             count += 2;
         return count;
     }
+
+    /// <summary>Whether the name that begins at an index has an <see cref="ObjectName.Pin"/>.</summary>
+    public bool IsPinned(int index) => ObjectName.IsPin(Tokens[index].Text) && CountParts(index) == 5;
 
     public override string ToString()
     {

@@ -37,18 +37,4 @@ internal static class Dependents
 
     public static string Describe(Reference reference, EvaluationContext evaluation) =>
         $"constraint {reference.Key.Name} on table {SearchPaths.Qualify(reference.Table.Schema, reference.Table.Name, evaluation)}";
-
-    /// <summary>Returns a detail line for each view that depends on <paramref name="what"/>, directly or through other views.</summary>
-    public static IEnumerable<string> Describe(IReadOnlyList<View> views, string what, DdlContext context)
-    {
-        List<(View View, string Source)> found = [.. views.Select(view => (view, what))];
-        for (int i = 0; i < found.Count; i++)
-        {
-            View view = found[i].View;
-            string name = $"view {SearchPaths.Qualify(view.Schema, view.Name, context.Evaluation)}";
-            found.AddRange(context.Catalog.ViewsOn(view.Id)
-                .Where(each => !found.Exists(other => other.View == each)).Select(each => (each, name)));
-            yield return $"{name} depends on {found[i].Source}";
-        }
-    }
 }

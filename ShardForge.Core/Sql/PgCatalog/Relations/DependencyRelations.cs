@@ -14,8 +14,8 @@ namespace ShardForge.Sql.PgCatalog.Relations;
 /// The <c>pg_depend</c> rows from which pg_dump orders its output: the objects that must exist before an object is created.
 /// </summary>
 /// <remarks>
-/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object, unless they are on a routine. Those
-/// on the columns of their own table are in <see cref="PartDependencies"/>, and a view's sources in <see cref="RuleRelations"/>.
+/// Dependencies of defaults, CHECK constraints and view queries are attributed to the whole object, unless they are on a routine or an
+/// index. Those on their table's columns are in <see cref="PartDependencies"/>, and a view's sources in <see cref="RuleRelations"/>.
 /// </remarks>
 internal static class DependencyRelations
 {
@@ -87,8 +87,10 @@ internal static class DependencyRelations
             IEnumerable<Edge> edges =
                 from part in graph.PartsOf(item).Where(static part => !IsCreatedLater(part))
                 from needed in part.Needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
-                    .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid)).OfType<NamedObject>()
-                select new Edge((needed.Definition is Routine ? AddressOf(part) : null) ?? (ClassOf(item), item.Oid), needed,
+                    .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid) ?? FindIndex(server.Catalog, oid))
+                    .OfType<NamedObject>()
+                let address = needed is { Definition: Routine } or { Kind: ObjectKind.Index } ? AddressOf(part) : null
+                select new Edge(address ?? (ClassOf(item), item.Oid), needed,
                     part.Removal is Alter { Actions: [DropColumn drop] } && needed.Definition is not Routine
                         ? item.Relation?.GetColumn(drop.Column).Number ?? 0 : 0);
             ILookup<uint, int>? columns = item.Definition is not Routine { BodyKind: not RoutineBodyKind.Text } routine ? null
@@ -110,6 +112,9 @@ internal static class DependencyRelations
             }
         }
     }
+
+    private static NamedObject? FindIndex(CatalogImage catalog, uint oid) =>
+        oid >= Oids.FirstUserOid && catalog.Objects.TryGetRelation(oid, out RelationEntry? index) ? NamedObject.Of(index) : null;
 
     // pg_dump can create a view with a dummy query first. So it breaks a cycle of views, and postpones a materialized view.
     private static bool IsNeededByRuleOnly(View view, NamedObject needed) => needed.Relation is { Kind: 'm' }

@@ -42,8 +42,11 @@ internal static class OperatorText
     }
 
     public static void Qualify(
-        TokenEdits edits, string text, bool isExpression, IEnumerable<UsedObject> objects, EvaluationContext context)
+        TokenEdits edits, string text, bool isExpression, IReadOnlyList<UsedObject> objects, EvaluationContext context)
     {
+        // The id in a pinned call means nothing outside this catalog.
+        foreach (int pin in objects.Select(used => edits.Find(used.Position)).OfType<int>().Where(edits.IsPinned))
+            edits.Replace(pin, 3, edits.TextOf(pin + 2, pin + 2));
         ILookup<int, UsedObject> hidden = objects.Where(used => used.IsOfExtension && !context.SearchPath.Contains(used.Schema))
             .ToLookup(static used => used.Position);
         foreach ((Expression operation, int start, int next) in hidden.Count == 0 ? [] : SqlParser.FindOperations(text, isExpression))

@@ -154,6 +154,7 @@ internal sealed class RoutineBinder(PlanContext plan)
         {
             Name = routine.Name,
             Schema = routine.Schema,
+            RoutineOid = routine.Oid,
             Arguments = instance.Inputs,
             ArgumentNames = routine.InputNames,
             EndsWithVariadicArray = routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic),

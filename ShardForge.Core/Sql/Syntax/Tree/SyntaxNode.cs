@@ -13,17 +13,26 @@ internal abstract record SyntaxNode(int Position);
 /// <summary>An object name, optionally qualified with a schema and a database, as in <c>schema.table</c>.</summary>
 internal sealed record ObjectName(int Position, string? Schema, string Name) : SyntaxNode(Position)
 {
+    private const string PinPrefix = "pg_oid_";
+
     /// <summary>The database name, if one was written. It must be the session's own database.</summary>
     public string? Catalog { get; init; }
 
     /// <summary>The parameter list, if the name is that of a routine with its signature.</summary>
     public IReadOnlyList<ParameterDefinition>? Parameters { get; init; }
 
+    /// <summary>The id of the routine that a stored call means, as in <c>pg_oid_16401.public.f(a)</c>, or null.</summary>
+    internal string? Pin => IsPin(Catalog) ? Catalog : null;
+
+    public static string PinOf(uint oid) => FormattableString.Invariant($"{PinPrefix}{oid}");
+
+    public static bool IsPin(string? qualifier) => qualifier?.StartsWith(PinPrefix, StringComparison.Ordinal) == true;
+
     public static ObjectName BuiltIn(int position, string name) => new(position, "pg_catalog", name);
 
     /// <summary>Formats the name for messages, without quotes.</summary>
     public override string ToString() =>
-        Catalog is not null ? $"{Catalog}.{Schema}.{Name}" : Schema is not null ? $"{Schema}.{Name}" : Name;
+        Catalog is not null && Pin is null ? $"{Catalog}.{Schema}.{Name}" : Schema is not null ? $"{Schema}.{Name}" : Name;
 }
 
 /// <summary>A type name as written. Types with special syntax get their catalog names, so <c>int</c> is <c>pg_catalog.int4</c>.</summary>

@@ -42,6 +42,9 @@ internal sealed class SqlFunction
     /// <summary>The schema of a user-defined function, or null for a built-in function.</summary>
     public string? Schema { get; init; }
 
+    /// <summary>The OID of a function that a user has written, or 0. Its polymorphic overload can have the same argument types.</summary>
+    public uint RoutineOid { get; init; }
+
     public required IReadOnlyList<SqlType> Arguments { get; init; }
 
     /// <summary>The parameter names for named notation (<c>days => 3</c>), with null for an unnamed parameter.</summary>
