@@ -46,9 +46,9 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
                 Intent = session.IntentOf(script, index),
             };
             StatementResult result = await retry.RunAsync(AttemptAsync, script.Cancellation).ConfigureAwait(false);
-            if (_store!.SkipsLocks)
+            if (_store!.Mode.SkipsLocks)
                 _store.Instruments.Count(FastPaths.OptimisticAutocommit);
-            if (_store.SkipsLocks && _store.Rows.Guessed is { } guessed)
+            if (_store.Mode.SkipsLocks && _store.Rows.Guessed is { } guessed)
                 session.Engine.Guesses.NoteCommitted(guessed.Item.Key, _guessedRow, _store.Transaction.Committed!.Value);
             if (session.HasChannelWork)
                 await session.Channels.CompleteCommitAsync(_store).ConfigureAwait(false);
@@ -73,11 +73,14 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
 
         if (_store?.Rows.Guessed is { } missed)
             session.Engine.Guesses.NoteMiss(missed.Table);
-        session.Sequences.EndAttempt(drawsAgain: _store is { SkipsLocks: true });
+        session.Sequences.EndAttempt(drawsAgain: _store is { Mode.SkipsLocks: true });
         bool isFresh = _store is not null || !_startsAtLastKnown;
         if (isFresh && session.Engine.Monitor.HasPeers)
             session.Engine.RecentStart.Note(_lockClock);
-        TransactionStore store = _store = new(transaction, session, _lockClock) { IsFresh = isFresh, MaySkipLocks = _store is null };
+        TransactionStore store = _store = new(transaction, session, _lockClock)
+        {
+            Mode = new(isFresh ? TimestampState.Fresh : TimestampState.Used, _store is null ? RowLocking.Optional : RowLocking.Required),
+        };
         if (_job is not null)
         {
             store.Schema = new TransactionDdl(session, store, _job);
@@ -89,7 +92,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         try
         {
             StatementResult result = await session.RunInAsync(script, index, store, cancellationToken).ConfigureAwait(false);
-            if (store.SkipsLocks && store.Rows.Guessed is { } guessed && !transaction.Writes.TryGet(guessed.Item.Key, out _guessedRow))
+            if (store.Mode.SkipsLocks && store.Rows.Guessed is { } guessed
+                && !transaction.Writes.TryGet(guessed.Item.Key, out _guessedRow))
                 throw new TransactionConflictException("The statement has to read its row at the leader. Nothing was written.");
             await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
             return result;
@@ -99,7 +103,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             // The deadlock involves a writer that PostgreSQL's stronger lock would have blocked, so the DDL yields and is retried.
             throw new TransactionConflictException("The schema change deadlocked with a concurrent writer. Nothing was written.", error);
         }
-        catch (SqlException error) when (store.SkipsLocks && error.SqlState != SqlState.Cancelled
+        catch (SqlException error) when (store.Mode.SkipsLocks && error.SqlState != SqlState.Cancelled
             && (error.SqlState == SqlState.UniqueViolation || transaction.Writes.Count > 0 || store.Rows.Guessed is not null))
         {
             // The duplicate row may be about to be deleted, an earlier row locked, or a guess wrong. Only a retry with locks can tell.

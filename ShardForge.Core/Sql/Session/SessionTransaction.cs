@@ -121,8 +121,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             OpenAtLastKnown();
         bool isNew = Store is null;
         TransactionStore store = await OpenAsync(cancellationToken, intent).ConfigureAwait(false);
-        if (isNew)
-            store.IsFresh = beginsNow;
+        if (isNew && beginsNow)
+            store.Mode = new(TimestampState.Fresh);
         if (store.Schema is { } schema)
             await schema.SettleAsync(cancellationToken).ConfigureAwait(false);
         IsUsed = true;
@@ -158,7 +158,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
 
         ClientTransaction transaction =
             client.BeginAtLastKnown(session.Settings.View.Transactions, client.Context.TimeProvider.GetTimestamp());
-        Store = new TransactionStore(transaction, session, lockClock) { Level = Level, HasTakenNoTimestamp = true };
+        Store = new TransactionStore(transaction, session, lockClock) { Level = Level, Mode = new(TimestampState.LastKnown) };
     }
 
     /// <summary>Makes the open transaction, which must be unused, continue one that the key-value API has begun.</summary>
@@ -173,7 +173,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     public void ReadPast(ClientTransaction past)
     {
         Store?.Transaction.Rollback();
-        Store = new TransactionStore(past, session, lockClock: 0) { Level = SqlIsolationLevel.RepeatableRead, ReadsPast = true };
+        Store = new(past, session, lockClock: 0) { Level = SqlIsolationLevel.RepeatableRead, Mode = new(TimestampState.Past) };
         (Level, IsReadOnly, ReadsPast, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true, true);
     }
 
@@ -250,7 +250,8 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         (Status, Store, Level, IsImplicit, IsUsed, HasOneStatement) = (TransactionStatus.Open, store, store.Level, true, true, false);
         BegunAt = session.Activity.TransactionAt = DateTimeOffset.UnixEpoch.AddTicks(
             (begunAt - Timestamps.ToMicroseconds(DateTimeOffset.UnixEpoch)) * TimeSpan.TicksPerMicrosecond);
-        store.MaySkipLocks = false;
+        if (store.Mode.Locking == RowLocking.Optional)
+            store.Mode = store.Mode with { Locking = RowLocking.Required };
         store.Transaction.OnEnd += () =>
             (Status, Store, IsImplicit, IsUsed, IsReadOnly) = (TransactionStatus.Idle, null, false, false, false);
     }

@@ -277,7 +277,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         if (script.ComputeParameters is not null
             || await FastPathRunner.TryQueryAsync(this, script).ConfigureAwait(false) is not { } result)
             return await RunInAsync(script, index, store, script.Cancellation).ConfigureAwait(false);
-        store.IsFresh = false;
+        store.Mode = store.Mode.Begin();
         return result;
     }
 
@@ -320,8 +320,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
                     await store.Transaction.Staging.SettleAsync(cancellationToken).ConfigureAwait(false);
                 return result;
             }
-            catch (StatementOutdatedException)
-                when (attempt < RestartsMax && !store.ReadsPast && (undo is not null || store.Transaction.Writes.PutCount == putCount))
+            catch (StatementOutdatedException) when (attempt < RestartsMax && !store.Mode.ReadsPast
+                && (undo is not null || store.Transaction.Writes.PutCount == putCount))
             {
                 Tally.Retries++;
                 undo?.Invoke();

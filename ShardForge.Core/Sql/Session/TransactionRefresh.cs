@@ -80,7 +80,7 @@ internal sealed class TransactionRefresh(SqlSession session) : ISnapshotOwner
 
     // Uncommitted DDL, the key-value view, an exported snapshot and a cursor all read at earlier timestamps again.
     private TransactionStore? FindMovable() =>
-        session.Transaction.Store is { Snapshot.IsZero: true, ReadsPast: false, Schema: null } store
+        session.Transaction.Store is { Snapshot.IsZero: true, Mode.ReadsPast: false, Schema: null } store
         && store.Transaction is { IsOpen: true, HasRead: false, LockCount: 0, BeforeFirstRead: null }
         && session.Activity.Snapshots is null && session.Cursors.All.All(static cursor => cursor.Transaction is null) ? store : null;
 

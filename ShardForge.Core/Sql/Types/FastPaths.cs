@@ -32,7 +32,9 @@ internal static class FastPathNames
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 
-    public static IEnumerable<string> NamesOf(FastPaths paths) => All.Where(path => (paths & path) != FastPaths.None).Select(NameOf);
+    public static bool HasAny(this FastPaths paths, FastPaths wanted) => (paths & wanted) != FastPaths.None;
+
+    public static IEnumerable<string> NamesOf(FastPaths paths) => All.Where(path => paths.HasAny(path)).Select(NameOf);
 
     /// <summary>Returns the session setting that switches a fast path on and off.</summary>
     public static string SettingOf(FastPaths path) => $"enable_{NameOf(path)}";

@@ -297,7 +297,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
-        Task parents = run.Transaction.SkipsLocks && Table.ForeignKeys.Count > 0 ? StartLockingParents(shown[0], run) : Task.CompletedTask;
+        Task parents = run.Transaction.Mode.SkipsLocks && Table.ForeignKeys.Count > 0
+            ? StartLockingParents(shown[0], run) : Task.CompletedTask;
         try
         {
             using SequenceBatch numbers = new(run, NextValues, shown.Count);

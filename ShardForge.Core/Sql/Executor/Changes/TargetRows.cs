@@ -173,7 +173,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
             .LockAsync([wanted], Timestamp.Max, knowsValues: false, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false))[0];
         if (!result.IsBlocked)
             return result.Value is { } value ? (await lookup.RowOfAsync(key, value, run, seed).ConfigureAwait(false), true) : default;
-        if (result.Value is null || !run.Transaction.HasNoSnapshot || run.Transaction.Transaction.Writes.Contains(key))
+        if (result.Value is null || !run.Transaction.Mode.HasNoSnapshot || run.Transaction.Transaction.Writes.Contains(key))
             throw new StatementOutdatedException();
 
         // The version that came with the refusal serves as the snapshot. The caller waits for the lock, and rechecks a newer version (R45).

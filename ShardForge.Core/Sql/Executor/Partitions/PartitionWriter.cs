@@ -43,7 +43,7 @@ internal sealed class PartitionWriter(CatalogImage catalog, Table table, WorkTab
         {
             await store.LockTablesAsync(this, run.Cancellation).ConfigureAwait(false);
         }
-        catch (StatementOutdatedException) when (!store.SkipsLocks)
+        catch (StatementOutdatedException) when (!store.Mode.SkipsLocks)
         {
             // The lock is held now. ANALYZE, or DDL on another table, can be the cause, and needs no restart.
             await store.RefreshCatalogAsync(run.Cancellation).ConfigureAwait(false);

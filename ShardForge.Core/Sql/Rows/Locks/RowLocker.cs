@@ -44,14 +44,15 @@ internal sealed class RowLocker(TransactionStore store)
     private TransactionRowLocks Locks => store.Transaction.Rows;
 
     /// <summary>Whether the keys of a table are locked, and not only validated at the commit.</summary>
-    public bool LocksRowsOf(Table table) => !store.SkipsLocks && !store.Tables!.IsOwn(table);
+    public bool LocksRowsOf(Table table) => !store.Mode.SkipsLocks && !store.Tables!.IsOwn(table);
 
     /// <summary>Whether a lock is really taken. A statement that skips locks (R52) still locks the parents of its row.</summary>
     public bool IsLocked(Table table, RowLockLevel level) =>
-        (!store.SkipsLocks || level.Mode == RowLockMode.KeyShare) && !store.Tables!.IsOwn(table);
+        (!store.Mode.SkipsLocks || level.Mode == RowLockMode.KeyShare) && !store.Tables!.IsOwn(table);
 
     /// <summary>Whether <see cref="LocksAhead"/> is worth a try. After one failure, the transaction takes its locks one by one.</summary>
-    public bool MayLockAhead => store is { HasNoSnapshot: true, SkipsLocks: false } && !_hasFailedAhead;
+    public bool MayLockAhead =>
+        store.Mode is { HasNoSnapshot: true, SkipsLocks: false } && !_hasFailedAhead;
 
     /// <summary>Locks all the keys without waiting, or none of them. Later calls of <see cref="LockAsync"/> use the results.</summary>
     public async ValueTask<bool> TryLockAheadAsync(RowLockItem[] items, CancellationToken cancellationToken)
@@ -117,12 +118,12 @@ internal sealed class RowLocker(TransactionStore store)
         bool refusesNewer = hasSnapshot && keys.All(static key => key.Item.Level.Mode > RowLockMode.KeyShare);
         while (open.Count > 0)
         {
-            int blocked = !hasSnapshot && !store.SkipsLocks && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
+            int blocked = !hasSnapshot && !store.Mode.SkipsLocks && open is [var only] && keys[only].Wait == LockWait.Wait ? 0
                 : await TryLockAsync(keys, open, results, refusesNewer ? Timestamp.Max : snapshot, knowsValues, cancellationToken)
                     .ConfigureAwait(false);
 
             // In PostgreSQL, a statement that waits for a parent holds the keys of its own row.
-            if (blocked >= 0 && store.SkipsLocks)
+            if (blocked >= 0 && store.Mode.SkipsLocks)
                 throw new TransactionConflictException("The statement has to wait for a parent row with locks. Nothing was written.");
             if (refusesNewer && HasVersionAfter(results, snapshot))
                 throw RowVersions.Conflict();
@@ -265,7 +266,7 @@ internal sealed class RowLocker(TransactionStore store)
             results[i] = new RowLockResult(locks ? RowLockOutcome.Postponed : RowLockOutcome.Present);
             if (locks)
                 open.Add(i);
-            else if (!knowsValues && store is { HasNoSnapshot: true, SkipsLocks: true })
+            else if (!knowsValues && store.Mode is { HasNoSnapshot: true, SkipsLocks: true })
                 results[i] = await ReadNewestAsync(keys[i], cancellationToken).ConfigureAwait(false);
             else if (!knowsValues)
                 (unread ??= new(keys.Count)).Add(i);

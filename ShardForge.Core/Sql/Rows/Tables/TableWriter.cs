@@ -182,7 +182,7 @@ internal sealed class TableWriter
             while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
                 await RequireReleasedAsync(conflict, row.New, row.Key).ConfigureAwait(false);
 
-            bool updatesKeys = _store.SkipsLocks ? !keepsUniqueKeys && !RowVersions.KeepsKeys(_table, row.Old, row.New)
+            bool updatesKeys = _store.Mode.SkipsLocks ? !keepsUniqueKeys && !RowVersions.KeepsKeys(_table, row.Old, row.New)
                 : _store.Transaction.Rows.Find(row.Key).Level.Mode == RowLockMode.Update;
             Update(key, row, new RowReader(row.Stored).KeyUpdates + (updatesKeys ? 1 : 0));
             if (Exclusions is not null && (!UniqueKeys.IsSame(key, row.Key) || TouchesExclusion(row)))

@@ -102,27 +102,10 @@ internal sealed class TransactionStore : StoreView
     /// <summary>The catalog that <see cref="ReadCatalogAsync"/> returned last.</summary>
     public CatalogImage? Catalog { get; set; }
 
-    /// <summary>
-    /// Whether the transaction was begun for the upcoming statement, which can then use its start timestamp instead of a new one.
-    /// </summary>
-    public bool IsFresh { get; set; }
-
-    /// <summary>Whether the transaction began at the last timestamp that its node knew, and has not refreshed it since (R82).</summary>
-    public bool HasTakenNoTimestamp { get; set; }
-
-    /// <summary>Whether the transaction reads both rows and catalog at a past timestamp (AS OF SYSTEM TIME).</summary>
-    public bool ReadsPast { get; init; }
-
-    /// <summary>Whether this is the first attempt of an autocommit statement, which may skip row locks if its plan allows (R52).</summary>
-    public bool MaySkipLocks { get; set; }
-
-    public bool SkipsLocks { get; private set; }
+    public StatementMode Mode { get; set; }
 
     /// <summary>Whether the current statement reads a single row, which is cheaper to fetch than to pass a read barrier for.</summary>
-    public bool ReadsOneRow { get; private set; }
-
-    /// <summary>Whether the current statement took no timestamp, and must read only the newest versions of its keys (R82).</summary>
-    public bool HasNoSnapshot { get; private set; }
+    public bool ReadsOneRow => Snapshot.IsZero && Mode.Paths.HasAny(FastPaths.PointRead | FastPaths.SingleRowWrite);
 
     /// <summary>The transaction's DDL state, or null if it has run no DDL.</summary>
     public ISchemaWork? Schema { get; set; }
@@ -171,9 +154,9 @@ internal sealed class TransactionStore : StoreView
         // A restarted statement must not see the rows that it had bulk-loaded.
         if (Schema is not null)
             await Schema.SettleAsync(cancellationToken).ConfigureAwait(false);
-        if (!IsFresh && !ReadsPast)
+        if (Mode is { IsFresh: false, ReadsPast: false })
             await RefreshCatalogAsync(cancellationToken, Snapshot.IsZero ? intent : null).ConfigureAwait(false);
-        IsFresh = HasNoSnapshot = ReadsOneRow = false;
+        Mode = Mode.Begin();
         if (takesSnapshot && Snapshot.IsZero && Level is SqlIsolationLevel.RepeatableRead or SqlIsolationLevel.Serializable)
             TakeSnapshot();
 
@@ -196,7 +179,8 @@ internal sealed class TransactionStore : StoreView
         Tables?.NoteCatalogRead();
         Timestamp before = CatalogAt;
         CatalogAt = await Client.TakeTimestampAsync(cancellationToken, intent).ConfigureAwait(false);
-        HasTakenNoTimestamp = false;
+        if (Mode.Timestamp == TimestampState.LastKnown)
+            Mode = Mode with { Timestamp = TimestampState.Used };
         if (HasChangedCatalog)
             await Schema!.RebaseAsync(before, cancellationToken).ConfigureAwait(false);
     }
@@ -205,12 +189,12 @@ internal sealed class TransactionStore : StoreView
     public bool TryBeginStatementNow(CatalogReader catalogs, CatalogImage planned)
     {
         long clock = Session!.Engine.Locks.Local.Clock;
-        Timestamp now = IsFresh ? CatalogAt : Client.Context.Timestamps.NextAtOnce();
+        Timestamp now = Mode.IsFresh ? CatalogAt : Client.Context.Timestamps.NextAtOnce();
         if (now.IsZero || !catalogs.IsCurrent(planned, Client.Context, now))
             return false;
-        if (!IsFresh)
+        if (!Mode.IsFresh)
             Tables!.NoteCatalogRead(clock);
-        (CatalogAt, ReadAt, PrivateAt, IsFresh, HasNoSnapshot, Catalog) = (now, now, now, false, false, planned);
+        (CatalogAt, ReadAt, PrivateAt, Mode, Catalog) = (now, now, now, Mode.Begin(), planned);
         return true;
     }
 
@@ -220,14 +204,15 @@ internal sealed class TransactionStore : StoreView
     /// </summary>
     public bool TryBeginWithoutSnapshot(CatalogReader catalogs, CatalogImage planned)
     {
-        HasNoSnapshot = catalogs.IsLeased(planned, CatalogAt);
-        if (HasNoSnapshot)
-            (IsFresh, Catalog, ReadAt) = (false, planned, Timestamp.Later(ReadAt, CatalogAt));
-        return HasNoSnapshot;
+        if (catalogs.IsLeased(planned, CatalogAt))
+            (Mode, Catalog, ReadAt) = (Mode.Begin() with { HasNoSnapshot = true }, planned, Timestamp.Later(ReadAt, CatalogAt));
+        else
+            EndWithoutSnapshot();
+        return Mode.HasNoSnapshot;
     }
 
     /// <summary>Ends a routine's statement that began without a snapshot, so that the calling statement does not go on as one.</summary>
-    public void EndWithoutSnapshot() => HasNoSnapshot = false;
+    public void EndWithoutSnapshot() => Mode = Mode with { HasNoSnapshot = false };
 
     /// <summary>Begins a query at READ COMMITTED at the snapshot of the leases on its tables (R96), if its catalog is current.</summary>
     public bool TryBeginAtLeased(CatalogReader catalogs, CatalogImage planned, Timestamp leased)
@@ -242,8 +227,7 @@ internal sealed class TransactionStore : StoreView
             Transaction.OnEnd += _oldestLeased.Dispose;
         }
 
-        ReadAt = leased;
-        IsFresh = HasNoSnapshot = ReadsOneRow = false;
+        (ReadAt, Mode) = (leased, Mode.Begin());
         return true;
     }
 
@@ -275,15 +259,13 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Decides whether a client statement with this plan takes row locks, and how it reads.</summary>
     public void ChooseLocking(IStatementAccess plan)
     {
-        Transaction.SkipsRowLocks = SkipsLocks = MaySkipLocks && (plan.FastPaths & FastPaths.OptimisticAutocommit) != FastPaths.None;
+        if (Mode.MaySkipLocks)
+            Mode = Mode with { Locking = plan.FastPaths.HasAny(FastPaths.OptimisticAutocommit) ? RowLocking.Skipped : RowLocking.Optional };
+        Transaction.SkipsRowLocks = Mode.SkipsLocks;
         ChooseReading(plan);
     }
 
-    public void ChooseReading(IStatementAccess plan)
-    {
-        _slots = plan.Slots ?? _slots;
-        ReadsOneRow = Snapshot.IsZero && (plan.FastPaths & (FastPaths.PointRead | FastPaths.SingleRowWrite)) != FastPaths.None;
-    }
+    public void ChooseReading(IStatementAccess plan) => (_slots, Mode) = (plan.Slots ?? _slots, Mode with { Paths = plan.FastPaths });
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
@@ -292,7 +274,7 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Advances the key-value snapshot past the row locks taken so far, so that a locked row can protect user keys.</summary>
     public async ValueTask FollowLocksAsync(CancellationToken cancellationToken)
     {
-        if (Snapshot.IsZero && !ReadsPast && !Transaction.Rows.IsEmpty)
+        if (Snapshot.IsZero && !Mode.ReadsPast && !Transaction.Rows.IsEmpty)
             Transaction.MoveTo(await Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false));
     }
 
@@ -340,7 +322,7 @@ internal sealed class TransactionStore : StoreView
 
         // The catalog's version row is locked at commit, and is validated from the timestamp of that lock. A large statement that skips
         // locks has read all its keys at its snapshot, which is also the default.
-        if (!IsPrivate(key) && !(SkipsLocks && Transaction.Writes.Staged is not null)
+        if (!IsPrivate(key) && !(Mode.SkipsLocks && Transaction.Writes.Staged is not null)
             && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
             Transaction.Rows.ValidateFrom(key, Timestamp.Later(CatalogAt, _rowVersion), evenUnwritten: false);
         WriteDerived(key, value);

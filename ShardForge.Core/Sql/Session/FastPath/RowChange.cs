@@ -60,16 +60,16 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     public async ValueTask<StatementResult> RunAsync(SqlSession session, ScriptRun script, TransactionStore store)
     {
         // A hidden key takes its order from a timestamp, which must be above those of the rows that were committed before.
-        if (store.HasTakenNoTimestamp && _change.Table.PrimaryKey.IsHidden)
+        if (store.Mode.Timestamp == TimestampState.LastKnown && _change.Table.PrimaryKey.IsHidden)
         {
             await store.RefreshCatalogAsync(script.Cancellation).ConfigureAwait(false);
-            store.IsFresh = true;
+            store.Mode = store.Mode with { Timestamp = TimestampState.Fresh };
         }
 
         CatalogReader catalogs = session.Engine.Catalogs;
         bool isCurrent = (_needsNoSnapshot && store.TryBeginWithoutSnapshot(catalogs, plan.Catalog))
             || store.TryBeginStatementNow(catalogs, plan.Catalog);
-        byte[]? unconfirmed = isCurrent || store.IsFresh || store.MaySkipLocks || _hasReferences || !_change.ReadsOnlyItsKeys
+        byte[]? unconfirmed = isCurrent || store.Mode.IsFresh || store.Mode.MaySkipLocks || _hasReferences || !_change.ReadsOnlyItsKeys
             ? null : catalogs.VersionOf(plan.Catalog);
         if (!isCurrent && unconfirmed is null)
         {
@@ -95,7 +95,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         {
             if (script.Following is { } following && store.Rows.MayLockAhead)
                 await LockAheadAsync(session, script, following, store).ConfigureAwait(false);
-            result = await ChangeAsync(session, script, store, unconfirmed is null && !store.HasNoSnapshot).ConfigureAwait(false);
+            result = await ChangeAsync(session, script, store, unconfirmed is null && !store.Mode.HasNoSnapshot).ConfigureAwait(false);
         }
         catch (StatementOutdatedException)
         {

@@ -269,7 +269,7 @@ internal sealed class BlockSql
         StatementRun run = Run.ForRoutine(plan, _runner.Variables.Copy(binding.Slots), _context.Evaluation);
         try
         {
-            SqlValue[]? row = await ((IRowChange)plan.Rows.Node).ChangeOneAsync(run, new SqlValue[plan.Width], !store.HasNoSnapshot)
+            SqlValue[]? row = await ((IRowChange)plan.Rows.Node).ChangeOneAsync(run, new SqlValue[plan.Width], !store.Mode.HasNoSnapshot)
                 .ConfigureAwait(false);
             List<SqlValue[]> rows = row is null ? [] : [ResultRows.Project(plan, row, run)];
             if (undo is not null)
