@@ -35,6 +35,15 @@ internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IR
     /// <summary>The fast path of a text that changes one row, or null if it has none or has not been executed yet.</summary>
     public RowChange? RowChange { get; set; }
 
+    /// <summary>Returns the text for another database, without the plans.</summary>
+    public PreparedText CopyUnplanned()
+    {
+        PreparedText copy = new(Statements, ParameterNames);
+        for (int i = 0; i < _shapes.Length; i++)
+            copy._shapes[i] = _shapes[i]?.Copy();
+        return copy;
+    }
+
     public StatementShape ShapeOf(int index) => _shapes[index] ??= new StatementShape(Statements[index], ParameterNames);
 
     /// <summary>
@@ -109,6 +118,9 @@ internal sealed class StatementCache(long bytesMax)
     private readonly Dictionary<TextKey, LinkedListNode<(TextKey Key, PreparedText Text)>> _texts = [];
     private readonly LinkedList<(TextKey Key, PreparedText Text)> _lastUsed = new();
     private readonly StrongBox<long> _bytes = new();
+
+    // The databases of tenants and of tests get the same texts, so each takes the syntax tree from the one that was added last.
+    private readonly Dictionary<TextKey, PreparedText> _ofAnyDatabase = [];
     private DatabaseId _database;
 
     /// <summary>The estimated memory of the cached texts.</summary>
@@ -125,22 +137,56 @@ internal sealed class StatementCache(long bytesMax)
     /// <summary>
     /// The cache key. <paramref name="ParameterNames"/> joins the names in parameter order, and is empty for positional parameters.
     /// </summary>
-    private readonly record struct TextKey(string Text, string ParameterNames, DatabaseId Database);
+    private readonly record struct TextKey(string Text, string ParameterNames, DatabaseId Database)
+    {
+        public TextKey InAnyDatabase => this with { Database = default };
+    }
 
     /// <exception cref="SqlException">The text has a syntax error.</exception>
     public PreparedText Get(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken = default)
     {
+        if (text.Length > TextLengthMax)
+            return Parse(text, parameterNames, cancellationToken);
         TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames), _database);
+        PreparedText? parsed;
         lock (_gate)
         {
-            if (text.Length <= TextLengthMax && _texts.TryGetValue(key, out LinkedListNode<(TextKey Key, PreparedText Text)>? found))
+            if (_texts.TryGetValue(key, out LinkedListNode<(TextKey Key, PreparedText Text)>? found))
             {
                 _lastUsed.Remove(found);
                 _lastUsed.AddFirst(found);
                 return found.Value.Text;
             }
+
+            parsed = _ofAnyDatabase.GetValueOrDefault(key.InAnyDatabase);
         }
 
+        PreparedText prepared = parsed?.CopyUnplanned() ?? Parse(text, parameterNames, cancellationToken);
+        lock (_gate)
+        {
+            if (_texts.TryAdd(key, null!))
+            {
+                _texts[key] = _lastUsed.AddFirst((key, prepared));
+                _bytes.Value += SizeOf(key);
+                _ofAnyDatabase[key.InAnyDatabase] = prepared;
+            }
+
+            while (_texts.Count > TextsMax || _bytes.Value > bytesMax)
+            {
+                (TextKey oldest, PreparedText evicted) = _lastUsed.Last!.Value;
+                _bytes.Value -= SizeOf(oldest);
+                _texts.Remove(oldest);
+                _lastUsed.RemoveLast();
+                if (_ofAnyDatabase.GetValueOrDefault(oldest.InAnyDatabase) == evicted)
+                    _ofAnyDatabase.Remove(oldest.InAnyDatabase);
+            }
+        }
+
+        return prepared;
+    }
+
+    private static PreparedText Parse(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken)
+    {
         Dictionary<string, int>? numbers = null;
         if (parameterNames is not null)
         {
@@ -150,27 +196,8 @@ internal sealed class StatementCache(long bytesMax)
         }
 
         using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
-        PreparedText prepared = new(
+        return new(
             SqlParser.Parse(text, numbers is null ? null : new HashSet<string>(numbers.Keys, StringComparer.OrdinalIgnoreCase)), numbers);
-        if (text.Length > TextLengthMax)
-            return prepared;
-        lock (_gate)
-        {
-            if (_texts.TryAdd(key, null!))
-            {
-                _texts[key] = _lastUsed.AddFirst((key, prepared));
-                _bytes.Value += SizeOf(key);
-            }
-
-            while (_texts.Count > TextsMax || _bytes.Value > bytesMax)
-            {
-                _bytes.Value -= SizeOf(_lastUsed.Last!.Value.Key);
-                _texts.Remove(_lastUsed.Last.Value.Key);
-                _lastUsed.RemoveLast();
-            }
-        }
-
-        return prepared;
     }
 
     private static long SizeOf(TextKey key) => TextOverheadBytes + ((long)BytesPerCharacter * key.Text.Length);
