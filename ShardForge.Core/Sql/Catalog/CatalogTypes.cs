@@ -11,6 +11,8 @@ internal sealed class CatalogTypes(CatalogImage catalog)
     /// <summary>The bit that marks the OID of a row type. The other bits are the relation's OID.</summary>
     public const uint RowBit = 1 << 30;
 
+    private static readonly ConcurrentDictionary<uint, SqlType> s_systemRows = new();
+
     private readonly ConcurrentDictionary<uint, SqlType> _rows = new();
 
     /// <summary>Returns the user-defined types and row types of the listed objects, without their array types.</summary>
@@ -80,7 +82,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         : relation.Kind is 'r' or 'v' or 'm' ? relation.Oid | RowBit : 0;
 
     private SqlType? FindRow(RelationEntry relation) => relation.Kind is 'r' or 'v' or 'm'
-        ? CatalogDependencies.NoteAll(_rows).GetOrAdd(relation.Oid,
+        ? (relation.Oid < Oids.FirstUserOid ? s_systemRows : CatalogDependencies.NoteAll(_rows)).GetOrAdd(relation.Oid,
             static (oid, relation) => UserTypes.CreateComposite(relation.Schema.Name, relation.Name, oid | RowBit,
             [.. relation.Columns.Select(static column => new TypeField(column.Name, column.Type, column.Modifier))]), relation)
         : null;
