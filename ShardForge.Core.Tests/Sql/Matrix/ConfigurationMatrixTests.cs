@@ -149,7 +149,8 @@ public sealed partial class ConfigurationMatrixTests
     {
         TestContext.Out.WriteLine($"{configuration}: {string.Join(", ", database.Uses.Select(static use => $"{use.Key} {use.Value}"))}");
 
-        // A short scan needs all its shards on the session's node.
+        // Some paths need certain traffic, and a short scan needs all its shards on the session's node.
+        expected &= ~FastPathNames.Unexplained;
         if (configuration.Nodes > 1)
             expected &= ~FastPaths.ShortScan;
         Assert.That(database.Uses.Keys, configuration.HasFastPaths ? Is.SupersetOf(FastPathNames.NamesOf(expected)) : Is.Empty, Variables);

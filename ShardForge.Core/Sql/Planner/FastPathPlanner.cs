@@ -20,13 +20,16 @@ internal static class FastPathPlanner
 {
     public static FastPaths Choose(StatementPlan plan, PlanContext context)
     {
-        FastPaths paths = FastPaths.None;
+        // Whether these two apply shows only in the rows. The classes with their names explain them, and RowGuesses the guessed row.
+        FastPaths paths = FastPaths.LocalLookups | FastPaths.LocksAhead;
+        if (CanBeLeased(plan, context))
+            paths |= FastPaths.TableLease;
         if (FindPureScan(plan) is { } scan)
             paths |= IsPointRead(scan) ? FastPaths.PointRead : FastPaths.ShortScan;
         if (IsSingleRowWrite(plan))
             paths |= FastPaths.SingleRowWrite;
         if (IsOptimisticAutocommit(plan, context))
-            paths |= FastPaths.OptimisticAutocommit;
+            paths |= FastPaths.OptimisticAutocommit | FastPaths.GuessedRow;
         if (context.HasLiteralRows)
             paths |= FastPaths.LiteralRows;
         if (IsBatchedInsert(plan, context))
@@ -78,6 +81,16 @@ internal static class FastPathPlanner
     /// </remarks>
     private static bool IsPointRead(TableScanNode scan) =>
         scan is { IsPureLookup: true, PushedLimit.Limit: null or ConstantValue { Value.Integer: > 0 } };
+
+    /// <summary><c>table_lease</c>: the fast path for a query at READ COMMITTED on tables that nobody is writing.</summary>
+    /// <remarks>
+    /// <para>Applies when: the query reads only tables, and has no locks, side effects or user-defined functions.</para>
+    /// <para>Saves: the timestamp and the read barrier, so that a follower sends no message.</para>
+    /// <para>Correct because: a write waits until the leases on its table are revoked or have ended (R96).</para>
+    /// <para>Falls back when: this node lacks the lease on one of the tables or on the catalog. Nothing has been done by then.</para>
+    /// </remarks>
+    private static bool CanBeLeased(StatementPlan plan, PlanContext context) =>
+        !plan.Writes && context is { SideEffects: 0, CalledRoutines: [], ReadsSystemRelation: false, TableLocks: [_, ..] };
 
     /// <summary><c>single_row_write</c>: the fast path for a statement that writes or locks one row at READ COMMITTED.</summary>
     /// <remarks>

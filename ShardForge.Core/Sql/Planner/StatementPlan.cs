@@ -244,7 +244,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         if (planned is { Writes: false, ReadsWhileWriting: false })
             plan.Layout.StaysUnread = (planned.LargeValues = new(query)).StaysUnread;
         planned.FastPaths = FastPathPlanner.Choose(planned, plan);
-        if (!planned.Writes && plan is { SideEffects: 0, CalledRoutines: [], ReadsSystemRelation: false, TableLocks: [_, ..] })
+        if (planned.FastPaths.HasAny(FastPaths.TableLease))
         {
             planned.LeasableRows = [.. plan.TableLocks.Select(each => plan.Catalog.FindTable(each.Id)).OfType<Table>()
                 .Select(static table => RowSnapshot.RowsOf(table).Keys)];

@@ -117,7 +117,7 @@ internal sealed class ExplainRunner
 
     private StatementResult Show(StatementPlan plan, TimeSpan planning, TimeSpan execution, int? roundTrips)
     {
-        string[] fastPaths = [.. FastPathNames.NamesOf(plan.FastPaths)];
+        string[] fastPaths = [.. FastPathNames.NamesOf(plan.FastPaths & ~FastPathNames.Unexplained)];
         List<string> lines = [];
         if (_isJson)
         {

@@ -13,11 +13,18 @@ internal enum FastPaths
     LiteralRows = 16,
     Pushdown = 32,
     BatchedInsert = 64,
+    TableLease = 128,
+    GuessedRow = 256,
+    LocksAhead = 512,
+    LocalLookups = 1_024,
 }
 
 /// <summary>The names by which users know the fast paths: in <c>EXPLAIN</c>, in the counter's tag and in the session settings.</summary>
 internal static class FastPathNames
 {
+    /// <summary>The paths that depend on the traffic and on the node rather than on the plan, so that EXPLAIN omits them.</summary>
+    public const FastPaths Unexplained = FastPaths.TableLease | FastPaths.GuessedRow | FastPaths.LocksAhead | FastPaths.LocalLookups;
+
     public static IReadOnlyList<FastPaths> All { get; } = Enum.GetValues<FastPaths>()[1..];
 
     public static string NameOf(FastPaths path) => path switch
@@ -29,6 +36,10 @@ internal static class FastPathNames
         FastPaths.LiteralRows => "literal_rows",
         FastPaths.Pushdown => "pushdown",
         FastPaths.BatchedInsert => "batched_insert",
+        FastPaths.TableLease => "table_lease",
+        FastPaths.GuessedRow => "guessed_row",
+        FastPaths.LocksAhead => "locks_ahead",
+        FastPaths.LocalLookups => "local_lookups",
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 

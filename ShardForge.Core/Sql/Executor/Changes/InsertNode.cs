@@ -297,7 +297,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
-        Task parents = run.Transaction.Mode.SkipsLocks && Table.ForeignKeys.Count > 0
+        Task parents = run.Transaction.Mode.SkipsLocks && Table.ForeignKeys.Count > 0 && run.FastPaths.HasAny(FastPaths.LocksAhead)
             ? StartLockingParents(shown[0], run) : Task.CompletedTask;
         try
         {

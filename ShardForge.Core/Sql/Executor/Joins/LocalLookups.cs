@@ -30,6 +30,7 @@ internal sealed class LocalLookups(TableScanNode scan, bool isOuter, MatchedRows
     {
         if (run.IsRowByRow || run.Store is not StoreView view || !scan.CanBeReadDirectly(view))
             return [];
+        view.Instruments.Count(FastPaths.LocalLookups);
         int threadsMax = Math.Min(Environment.ProcessorCount, ThreadsMax);
         int count = Math.Min(countMax, _entriesPerLookup is { } each ? threadsMax * (int)Math.Max(ThreadEntriesMax / each, 1) : FirstCount);
         int threads = (int)Math.Clamp(count * (_entriesPerLookup ?? 0) / ThreadEntriesMin, 1, Math.Min(count, threadsMax));

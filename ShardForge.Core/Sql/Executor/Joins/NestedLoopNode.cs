@@ -87,7 +87,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         int batchRowsMin = run.IsRowByRow && DrawsNumbers ? 1 : BatchRowsMin;
         await foreach (List<SqlValue[]> rows in outer.ConfigureAwait(false))
         {
-            if (rows.Count >= LocalLookups.CountMin && Batchable is { } scan)
+            if (rows.Count >= LocalLookups.CountMin && run.FastPaths.HasAny(FastPaths.LocalLookups) && Batchable is { } scan)
             {
                 local ??= new LocalLookups(scan, isOuter, Matched, run);
                 await foreach (List<SqlValue[]> some in JoinLocallyAsync(local, rows, isInAnyOrder, run).ConfigureAwait(false))

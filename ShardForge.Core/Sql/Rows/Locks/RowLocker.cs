@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
 
@@ -52,7 +53,7 @@ internal sealed class RowLocker(TransactionStore store)
 
     /// <summary>Whether <see cref="LocksAhead"/> is worth a try. After one failure, the transaction takes its locks one by one.</summary>
     public bool MayLockAhead =>
-        store.Mode is { HasNoSnapshot: true, SkipsLocks: false } && !_hasFailedAhead;
+        store.Mode is { HasNoSnapshot: true, SkipsLocks: false } && store.Mode.Paths.HasAny(FastPaths.LocksAhead) && !_hasFailedAhead;
 
     /// <summary>Locks all the keys without waiting, or none of them. Later calls of <see cref="LockAsync"/> use the results.</summary>
     public async ValueTask<bool> TryLockAheadAsync(RowLockItem[] items, CancellationToken cancellationToken)
@@ -72,6 +73,7 @@ internal sealed class RowLocker(TransactionStore store)
 
         for (int i = 0; i < items.Length; i++)
             (_ahead ??= new(KeyComparer.Instance))[items[i].Key] = results[i];
+        store.Instruments.Count(FastPaths.LocksAhead);
         return true;
     }
 
@@ -224,10 +226,12 @@ internal sealed class RowLocker(TransactionStore store)
         }
 
         if (item.Level is { IsExclusive: true, Writes: true } && Locks.Find(item.Key).Moment.IsZero && context.Local is { } replicas
+            && store.Mode.Paths.HasAny(FastPaths.GuessedRow)
             && store.Session!.Engine.Guesses.Guess(key.Table, item.Key, replicas) is var (guess, guessedAt)
             && item.IsKeptFor(isPresent: guess is not null))
         {
             Guessed = key;
+            store.Instruments.Count(FastPaths.GuessedRow);
             Locks.ValidateFrom(item.Key, guessedAt, evenUnwritten: false);
             store.NoteRowVersion(guessedAt);
             return new RowLockResult(guess is null ? RowLockOutcome.Absent : RowLockOutcome.Present, guess, guessedAt);

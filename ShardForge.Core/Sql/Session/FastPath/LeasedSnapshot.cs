@@ -7,22 +7,31 @@ namespace ShardForge.Sql.Session.FastPath;
 internal static class LeasedSnapshot
 {
     /// <returns>The snapshot, or zero if the query has to take one.</returns>
-    public static Timestamp Find(SqlSession session, StatementPlan plan) =>
-        plan.LeasableRows is { } tables && !session.HasTemporarySchema
-        && session.Engine.TableLeases?.FindSnapshot(tables, plan.Slots) is { IsZero: false } snapshot
-        && session.Engine.Catalogs.IsLeased(plan.Catalog, snapshot) ? snapshot : default;
+    public static Timestamp Find(SqlSession session, StatementPlan plan) => Count(session, Peek(session, plan));
 
     /// <summary>Finds the snapshot for a statement whose cached plan is the one that this session is going to run.</summary>
     public static (StatementPlan Plan, Timestamp Snapshot)? Find(SqlSession session, ScriptRun script, int index)
     {
         if (script.Text.FindPlan(index) is not { } plan || script.ComputeParameters is not null
-            || script.Text.Statements[index].AsOf is not null || Find(session, plan) is not { IsZero: false } snapshot)
+            || script.Text.Statements[index].AsOf is not null || Peek(session, plan) is not { IsZero: false } snapshot)
         {
             return null;
         }
 
         EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
         return ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View.Key), plan)
-            ? (plan, snapshot) : null;
+            ? (plan, Count(session, snapshot)) : null;
+    }
+
+    private static Timestamp Peek(SqlSession session, StatementPlan plan) =>
+        plan.LeasableRows is { } tables && !session.HasTemporarySchema
+        && session.Engine.TableLeases?.FindSnapshot(tables, plan.Slots) is { IsZero: false } snapshot
+        && session.Engine.Catalogs.IsLeased(plan.Catalog, snapshot) ? snapshot : default;
+
+    private static Timestamp Count(SqlSession session, Timestamp snapshot)
+    {
+        if (!snapshot.IsZero)
+            session.Engine.Client.Context.Instruments.Count(FastPaths.TableLease);
+        return snapshot;
     }
 }
