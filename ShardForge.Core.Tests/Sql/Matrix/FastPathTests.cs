@@ -4,7 +4,7 @@ using ShardForge.Tests.Sql.Execution;
 
 namespace ShardForge.Tests.Sql.Matrix;
 
-/// <summary>Every fast path has a name, a switch, a counter and a line in EXPLAIN.</summary>
+/// <summary>Every fast path has a name, a switch and a counter, and most have a line in EXPLAIN.</summary>
 public sealed class FastPathTests
 {
     private const string Setup = """
@@ -48,6 +48,50 @@ public sealed class FastPathTests
                 Assert.That(await SqlAnswers.AnswerAsync(connection, statement), Is.EqualTo(answer));
             while (database.Uses.GetValueOrDefault(name) == before && ++executions < (isOn ? 10_000 : 40));
             Assert.That(database.Uses.GetValueOrDefault(name) - before, Is.EqualTo(isOn ? 1 : 0));
+        }
+    }
+
+    [Spread]
+    [TestCase("table_lease", "select count(*) from t where id between $1 and $1 + 3", 4)]
+    [TestCase("guessed_row", "update t set a = 9 where id = $1 returning a", 9)]
+    [TestCase("locks_ahead", "insert into child (parent) values ($1) returning 1", 1)]
+    [TestCase("local_lookups", "select count(b) from generate_series(1, 10) i, lateral (select b from t where id = i + $1) s", 10)]
+    public async Task A_path_that_depends_on_the_traffic_is_counted_and_can_be_switched_off(string name, string statement, int answer)
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 3);
+        await using ShardForgeConnection connection = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(connection, $"{Setup}; create table child (id serial primary key, parent int references t)");
+        for (int i = 0; i < 10_000 && !database.Uses.ContainsKey(name); i++)
+            await RunAsync(i);
+        Assert.That(database.Uses.Keys, Has.Member(name));
+
+        await SqlAnswers.AnswerAsync(connection, $"set enable_{name} = off");
+        long uses = database.Uses[name];
+        for (int i = 0; i < 20; i++)
+            await RunAsync(i);
+        Assert.That(database.Uses[name], Is.EqualTo(uses));
+
+        async Task RunAsync(int turn)
+        {
+            await using ShardForgeCommand command = new(statement, connection);
+            command.Parameters.Add(new ShardForgeParameter { Value = 1 + (turn % 1_000) });
+            Assert.That(await command.ExecuteScalarAsync(), Is.EqualTo(answer));
+        }
+    }
+
+    [Test]
+    public async Task Databases_that_get_the_same_text_keep_their_own_plans()
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1);
+        await using ShardForgeConnection first = await database.Node.Sql.OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(first, "create database other");
+        await using ShardForgeConnection second = await database.Node.Sql.ForDatabase("other").OpenConnectionAsync();
+        await SqlAnswers.AnswerAsync(first, "create table t (id int primary key, b text); insert into t values (7, 'first')");
+        await SqlAnswers.AnswerAsync(second, "create table t (b int, id int primary key); insert into t values (222, 7)");
+        for (int i = 0; i < 3; i++)
+        {
+            Assert.That(await SqlAnswers.AnswerAsync(first, "select b from t where id = 7"), Does.Contain("first"));
+            Assert.That(await SqlAnswers.AnswerAsync(second, "select b from t where id = 7"), Does.Contain("222"));
         }
     }
 
