@@ -1,4 +1,3 @@
-using System.Net;
 using Microsoft.Extensions.Logging;
 using ShardForge.Metadata.Group;
 
@@ -9,7 +8,7 @@ internal static partial class NodeEvents
 {
     [LoggerMessage(EventId = 1001, Level = LogLevel.Information,
         Message = "Node {Node} of cluster {Cluster}: open, run {Run}, listening on {EndPoint}")]
-    public static partial void LogOpened(this ILogger logger, string node, string cluster, long run, EndPoint? endPoint);
+    public static partial void LogOpened(this ILogger logger, string node, string cluster, long run, object endPoint);
 
     [LoggerMessage(EventId = 1002, Level = LogLevel.Error,
         Message = "Node {Node}: its replicas could not be opened")]

@@ -266,7 +266,7 @@ internal sealed class NodeRuntime
         if (await RemovedDirectory.MarkIfRemovedAsync(_core, cancellationToken).ConfigureAwait(false))
             return false;
         await _bringUp.StartAsync(cancellationToken).ConfigureAwait(false);
-        _core.Logger.LogOpened(Config.NodeId, Config.ClusterName, _core.Directory.Identity.OpenCount, ListenEndPoint);
+        _core.Logger.LogOpened(Config.NodeId, Config.ClusterName, _core.Directory.Identity.OpenCount, (object?)ListenEndPoint ?? "no port");
         return true;
     }
 
