@@ -77,6 +77,21 @@ public sealed class ColocationTests
     }
 
     [Test]
+    public async Task R121_A_move_waits_only_for_DDL_in_its_own_database()
+    {
+        await using ShardForgeCluster node = await OpenAsync();
+        await node.RunAsync("create database other");
+        await using ShardForgeConnection migration = await node.OpenAsync("begin; create table t (id int)");
+        await using ShardForgeConnection mover = await node.OpenAsync("set lock_timeout = '20s'");
+        await mover.RunAsync("alter database other colocation false");
+        Assert.That((await node.HomeAsync("other")).IsColocated, Is.False);
+
+        await mover.RunAsync("set lock_timeout = '50ms'");
+        Assert.That(await mover.RunAsync("alter database postgres colocation false").StateAsync(), Is.EqualTo("55P03"));
+        Assert.That(await mover.RunAsync("alter database template0 colocation false").StateAsync(), Is.EqualTo("55000"));
+    }
+
+    [Test]
     public async Task R122_A_number_that_is_drawn_without_the_lock_fails_the_move_of_its_sequence()
     {
         await using ShardForgeCluster node = await OpenAsync();

@@ -35,13 +35,18 @@ internal sealed class DdlLocks(DdlContext context)
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
         // DROP OWNED and REASSIGN OWNED would hold a role while they wait for a table, and other DDL takes the two the other way round.
-        // A database gets another home only when no open transaction is creating a table in the old one.
         TableLockMode ofCatalog = statement is Alter { Kind: ObjectKind.Role or ObjectKind.Database } or DropOwned or ReassignOwned
-            or AlterDatabase { IsStep: true }
             || (context.Schema.HasOlderNodes && ObjectLocks.RolesOf(statement).Any())
             ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
         if (!IsOfTemporaryTable(statement))
+        {
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
+
+            // A database gets another home only when no open transaction is creating a table in the old one.
+            TableLockMode ofHome = statement is AlterDatabase { IsStep: true } ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
+            await TakeAsync(new TableLock(context.Store.Database.Oid, ofHome, LockTargetKind.Catalog)).ConfigureAwait(false);
+        }
+
         await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);
         await TakeRelationsAsync(statement).ConfigureAwait(false);
         await RefuseTablesInUseAsync(statement).ConfigureAwait(false);

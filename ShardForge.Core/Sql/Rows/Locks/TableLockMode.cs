@@ -58,6 +58,7 @@ internal enum LockTargetKind : byte
     Name = 2,
 
     /// <summary>The whole catalog. DDL locks it in shared mode, or exclusively to rename a role or alter the database.</summary>
+    /// <remarks>With an id other than 0, it is the part of the database with that OID.</remarks>
     Catalog = 3,
 
     /// <summary>A schema, by its oid.</summary>

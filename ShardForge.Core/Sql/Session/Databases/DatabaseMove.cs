@@ -62,8 +62,12 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
 
         ServerView server = context.Evaluation.Server!;
         DatabaseEntry database = server.FindDatabase(alter.Name) ?? throw DatabaseImage.Missing(alter.Name);
-        return context.Catalog.Security.Owns(server.User, database.Id.Oid) ? database
-            : throw AccessErrors.Denied($"must be owner of database {alter.Name}");
+        if (!context.Catalog.Security.Owns(server.User, database.Id.Oid))
+            throw AccessErrors.Denied($"must be owner of database {alter.Name}");
+
+        // A copy of such a database does not look for sessions that change it.
+        return database.AllowsConnections ? database
+            : throw new SqlException(SqlState.NotInRequiredState, $"database \"{alter.Name}\" must accept connections while it is moved");
     }
 
     private IEnumerable<ParsedStatement> StepsFor(CatalogImage catalog)
