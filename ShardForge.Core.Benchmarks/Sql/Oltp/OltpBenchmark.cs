@@ -6,7 +6,7 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 /// <summary>Runs OLTP workloads over the wire, alternately on ShardForge and on as many PostgreSQL servers as it has nodes.</summary>
 /// <remarks><code>
 /// oltp [--nodes=1,3] [--only=WORD,…] [--clients=8] [--warm=20] [--seconds=5] [--runs=3] [--warehouses=4] [--scale=0.1]
-///      [--command=PATH] [--alone] [--start] [--busiest] [--spread] [--delay=MICROSECONDS] [--shards=N]
+///      [--command=PATH] [--beside=PATH] [--alone] [--start] [--busiest] [--spread] [--delay=MICROSECONDS] [--shards=N]
 /// </code></remarks>
 internal sealed class OltpBenchmark(string[] args)
 {
@@ -35,12 +35,14 @@ internal sealed class OltpBenchmark(string[] args)
             .. isAlone && Option("command") is null ? [new Keys()] : Array.Empty<IWorkload>(),
         ];
         IWorkload[] chosen = [.. all.Where(workload => Option("only")?.Split(',').Any(workload.Name.Contains) != false)];
-        Console.WriteLine("workload              nodes clients  ShardForge  CPU ms retries   MiB  PostgreSQL  CPU ms retries   MiB  ratio");
+        string peer = Option("beside") is null ? "PostgreSQL" : "the other";
+        Console.WriteLine($"workload              nodes clients  ShardForge  CPU ms retries   MiB {peer,11}  CPU ms retries   MiB  ratio");
         foreach (int nodes in Numbers("nodes", "1,3"))
         {
             using NodeProcesses ours = await NodeProcesses.StartAsync(
                 nodes, Option("command"), links, Option("shards") is { } shards ? [("ShardCount", shards)] : []);
-            using PostgresProcesses? theirs = isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
+            using SqlServers? theirs = Option("beside") is { } other ? await NodeProcesses.StartAsync(nodes, other, links)
+                : isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
             if (Option("spread") is not null)
             {
                 using Client owner = new(ours, number: 0);
