@@ -78,7 +78,7 @@ internal sealed class ReadBarriers(
         FindSnapshotNode(intent.Slots) is { } node ? TakeSnapshotAsync(node, intent, cancellationToken) : default;
 
     /// <summary>Returns the other node that has the oracle and leads all the slots, if this node follows them all, or null.</summary>
-    public string? FindSnapshotNode(SlotRange slots)
+    private string? FindSnapshotNode(SlotRange slots)
     {
         if (router.Maps.Current is not { } map || !MayCombine || metadata.OracleNode is not { } node || HasJustFailed(node))
             return null;

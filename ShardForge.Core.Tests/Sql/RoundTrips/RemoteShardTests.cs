@@ -102,19 +102,6 @@ public sealed class RemoteShardTests(int nodes, int shards, int replicas)
         }
     }
 
-    [Test]
-    public async Task R99_A_lookup_in_a_unique_index_asks_for_the_entry_and_the_row_only()
-    {
-        const string Text = "select name from customer where email = 'e8'";
-        for (int node = 0; node < nodes; node++)
-        {
-            await using ShardForgeConnection connection = await _cluster[node].OpenAsync(Text);
-            await SqlCalls.UntilAsync(
-                async () => (await CountAsync(async () => Assert.That(await connection.RunAsync(Text), Is.EqualTo("c8")))).Requests <= 2,
-                $"two requests on node {node}");
-        }
-    }
-
     [TestCase("select note from sale where customer = 0 order by day")]
     [TestCase("select note from sale where customer = 0 order by day desc limit 1500 offset 7")]
     [TestCase("select note from sale where customer >= 0 and product <> 5 order by customer desc, day desc, id desc limit 3000")]

@@ -58,7 +58,7 @@ public sealed class RoundTripBudgetTests
 
     [TestCase("select 1", 0)]
     [TestCase("select name from customer where id = 7", 0.7)]
-    [TestCase("select name from customer where email = 'e7'", 1.4)]
+    [TestCase("select name from customer where email = 'e7'", 1.7)]
     [TestCase("select id from sale where customer = 3", 1.7)]
     [TestCase("select name, (select count(*) from sale where customer = c.id) from customer c order by id limit 10", 1.7)]
     [TestCase("select name, price from sale s join customer c on c.id = s.customer join product p on p.id = s.product", 1.7)]

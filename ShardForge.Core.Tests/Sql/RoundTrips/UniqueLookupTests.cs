@@ -5,7 +5,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.RoundTrips;
 
-/// <summary>A query for one value of a unique index takes no snapshot, and still returns only what some moment had (R99).</summary>
+/// <summary>A query for one value of a unique index returns only what some moment had.</summary>
 [Spread]
 public sealed class UniqueLookupTests
 {
@@ -27,7 +27,7 @@ public sealed class UniqueLookupTests
     [TestCase("plain", "(email)", "email = 'a'")]
     [TestCase("computed", "(upper(email))", "upper(email) = 'A'")]
     [TestCase("partial", "(email) where note is not null", "email = 'a' and note is not null")]
-    public async Task R99_A_value_that_moves_between_rows_is_always_found_in_its_row(string table, string key, string condition)
+    public async Task A_value_that_moves_between_rows_is_always_found_in_its_row(string table, string key, string condition)
     {
         string query = $"select email, note from {table} where {condition}";
         await using ShardForgeConnection writer = await _cluster[0].OpenAsync($"""
@@ -59,7 +59,7 @@ public sealed class UniqueLookupTests
     }
 
     [Test]
-    public async Task R99_A_repeated_lookup_sees_own_writes_a_new_schema_and_a_transaction_snapshot()
+    public async Task A_repeated_lookup_sees_own_writes_a_new_schema_and_a_transaction_snapshot()
     {
         const string Query = "select * from account where email = 'e7'";
         await _cluster[0].RunAsync("""

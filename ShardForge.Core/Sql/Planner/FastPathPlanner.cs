@@ -59,19 +59,6 @@ internal static class FastPathPlanner
             && PureExpressions.AreAll(plan.Rows.Columns.Select(static column => column.Value)) ? scan : null;
     }
 
-    /// <summary>The form of <c>short_scan</c> for <c>select ... from t where email = $1</c>, which any node can run.</summary>
-    /// <remarks>
-    /// <para>Applies when: the short scan is one lookup in a unique index whose entries need no user-defined function.</para>
-    /// <para>Saves: the snapshot timestamp, and so one round trip of three.</para>
-    /// <para>Correct because: a row that has the value when it is read is the only such row at that moment (R99).</para>
-    /// <para>Falls back when: the row has lost the value since its entry was read, the transaction has written, or the catalog has
-    /// changed. Nothing has been done by then.</para>
-    /// </remarks>
-    public static bool IsUniqueRead(StatementPlan plan) => (plan.FastPaths & FastPaths.ShortScan) != FastPaths.None
-        && FindPureScan(plan) is { IsUniqueLookup: true, IsKeyLookup: false, Layout: { DependsOnSession: false } layout } scan
-        && scan.PushedLimit.Limit is null or ConstantValue { Value: { IsNull: false, Integer: > 0 } }
-        && layout.Expressions.Append(layout.Condition).All(static each => each is null or { Routines.Count: 0 });
-
     /// <summary><c>point_read</c>: the fast path for <c>select ... from t where pk = $1</c> at READ COMMITTED.</summary>
     /// <remarks>
     /// <para>Applies when: the plan is one primary-key lookup with pure expressions, and is reused from the cache.</para>

@@ -170,11 +170,6 @@ internal sealed class IndexLayout
     public StoredEntry? EntryOf(SqlValue[] row) => TryMakeEntry(row, rowKey: [], out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
         ? new StoredEntry(key.ToArray(), value.ToArray()) : null;
 
-    /// <summary>Returns whether a stored row has an entry with the given key. False if that depends on a large value.</summary>
-    public bool HasEntry(byte[] rowKey, byte[] rowValue, byte[] key) =>
-        _table.Storage.Read(rowKey, rowValue) is var row && !DependsOnUnread(row)
-        && TryMakeEntry(row, rowKey, out ReadOnlySpan<byte> own, out _) && own.SequenceEqual(key);
-
     public bool DependsOn(int ordinal) => DependsOnSession || Index.DependsOn(_table.Columns[ordinal]);
 
     /// <summary>Whether a row's entries depend on a large value that has not been read.</summary>

@@ -89,7 +89,7 @@ internal static class FastPathRunner
     {
         if (NeedsNoSnapshot(session, plan))
             return 0;
-        if ((plan.FastPaths & FastPaths.PointRead) == FastPaths.None && !FastPathPlanner.IsUniqueRead(plan))
+        if ((plan.FastPaths & FastPaths.PointRead) == FastPaths.None)
             return null;
         RoundTripCounter trips = new();
         trips.Enter();

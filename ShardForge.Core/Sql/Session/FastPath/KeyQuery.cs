@@ -3,7 +3,6 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Monitoring;
-using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -19,7 +18,6 @@ namespace ShardForge.Sql.Session.FastPath;
 /// newer schema, so the catalog version is requested once more.</para>
 /// <para>A short scan needs this node to lead the shards and to host the timestamp oracle. It reads all rows at a fresh timestamp before it
 /// returns, so no snapshot has to stay open.</para>
-/// <para>On any other node, a lookup in a unique index gets the newest entry and then the newest row, without a timestamp (R99).</para>
 /// <para>With a lease on the table, both read this node's replicas at the lease's snapshot (R96).</para>
 /// <para>In every other case the methods return null, and the statement takes the general path. That includes a key which the
 /// transaction may have staged (R84), because only its shard knows that write.</para>
@@ -34,7 +32,7 @@ internal sealed class KeyQuery
     private readonly ShortScan _range;
     private readonly SqlType[] _givenTypes;
     private readonly string _settings;
-    private readonly bool _isOneRow, _isUnique, _mayReadClock;
+    private readonly bool _isOneRow, _mayReadClock;
     private int _callsToSkip, _lastSkip;        // Races are harmless, because an approximate count is enough.
     private ulong _seenWritten;     // The commit timestamp of a row that an earlier call read, so it precedes the current call.
 
@@ -45,7 +43,6 @@ internal sealed class KeyQuery
         _range = new ShortScan(_scan);
         (Columns, Scanned) = (ResultRows.Describe(plan), _scan.Scanned);
         _isOneRow = (plan.FastPaths & FastPaths.PointRead) != FastPaths.None;
-        _isUnique = FastPathPlanner.IsUniqueRead(plan);
         _mayReadClock = StatementParameter.MayReadClock(plan.ParameterTypes);
     }
 
@@ -94,39 +91,18 @@ internal sealed class KeyQuery
         List<SqlValue[]> room = [];
         if (TryRunNow(session, parameters, store, room) is { } rows)
             return ResultOf(session, rows);
-        TransactionContext context = session.Engine.Client.Context;
-
-        // A unique lookup takes two requests here, so the general path is better where it gets its snapshot with one (R125).
-        if (!_isOneRow
-            && (!_isUnique || own?.Count > 0 || context.Router.Barriers?.FindSnapshotNode(_plan.Slots ?? SlotRange.All) is not null))
-        {
+        if (!_isOneRow)
             return null;
-        }
-
+        TransactionContext context = session.Engine.Client.Context;
         CatalogReader catalogs = session.Engine.Catalogs;
         try
         {
-            if (TryBegin(session, parameters, wantsKey: true) is not ({ } run, { } row, { } wanted)
-                || own?.Staged?.Covers(wanted) == true)
-            {
+            if (TryBegin(session, parameters, wantsKey: true) is not ({ } run, { } row, { } key) || own?.Staged?.Covers(key) == true)
                 return null;
-            }
-
-            byte[] key = wanted;
             Timestamp beforeCall = Timestamp.Later(context.Timestamps.LastKnown, new(Volatile.Read(ref _seenWritten)));
             SharedKey.Newest version = catalogs.Version.AskNewest(context);
             (byte[]? value, Timestamp at) = own is not null && own.TryGet(key, out byte[]? written)
                 ? (written, default) : await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
-            IndexLayout? index = _scan.SecondaryIndex;
-            if (index is not null && value is not null)
-            {
-                key = index.RowKeyOf(key, value);
-                (value, Timestamp rowAt) = await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
-                if (value is null)
-                    return null;
-                at = Timestamp.Later(at, rowAt);
-            }
-
             if (at > beforeCall)
             {
                 Volatile.Write(ref _seenWritten, at.Value);
@@ -134,8 +110,7 @@ internal sealed class KeyQuery
             }
 
             return catalogs.IsVersionOf(await version.WaitAsync(cancellationToken).ConfigureAwait(false), _plan.Catalog)
-                && (value is null || index?.HasEntry(key, value, wanted) != false) && !_scan.NeedsLargeValues(value)
-                ? ResultOf(session, Finish(session, run, row, key, value, room)) : null;
+                && !_scan.NeedsLargeValues(value) ? ResultOf(session, Finish(session, run, row, key, value, room)) : null;
         }
         catch (Exception error) when (FastPathRun.GivesUpAt(error) && !cancellationToken.IsCancellationRequested)
         {
@@ -165,7 +140,7 @@ internal sealed class KeyQuery
             return rows;
         }
 
-        if (!_isUnique)
+        if (!_scan.IsUniqueLookup)
             (_callsToSkip, _lastSkip) = (_lastSkip, Math.Clamp(2 * _lastSkip, 1, CallsSkippedMax));
         return null;
     }
@@ -185,7 +160,7 @@ internal sealed class KeyQuery
         if (value is not null && _scan.Project(key, value, row, run) is { } shown)
             room.Add(shown);
         session.FastPathRowsRead = value is null ? 0 : 1;
-        session.Engine.Client.Context.Instruments.Count(_isOneRow ? FastPaths.PointRead : FastPaths.ShortScan);
+        session.Engine.Client.Context.Instruments.Count(FastPaths.PointRead);
         return room;
     }
 
