@@ -155,32 +155,9 @@ public sealed class EventLoopTests
     [TestCase(19, 0, 400, 400, 8, false)]
     [TestCase(10, 0, 400, 100, 8, false)]
     [TestCase(5, 8, 40, 10, 2, true)]
-    public void The_loop_pauses_only_if_more_threads_would_help(int cpuMs, int blocks, int messages, int rounds, int cpus, bool pauses) =>
+    public void The_loop_pauses_only_if_more_threads_would_help(int busyMs, int blocks, int messages, int rounds, int cpus, bool pauses) =>
         Assert.That(
-            LoopLoad.IsTooHigh(LoopLoad.Window, (TimeSpan.FromMilliseconds(cpuMs), blocks), messages, rounds, cpus, static () => true),
-            Is.EqualTo(pauses));
-
-    [TestCase(60, false)]
-    [TestCase(6, true)]
-    public void Beside_a_busy_second_CPU_the_loop_pauses_only_for_very_long_messages(int messages, bool pauses) => Assert.That(
-        LoopLoad.IsTooHigh(LoopLoad.Window, (LoopLoad.Window, 0), messages, rounds: 2, cpus: 2, static () => false), Is.EqualTo(pauses));
-
-    [Test]
-    public void A_spare_CPU_is_found_from_two_samples_and_remembered_while_it_is_used()
-    {
-        int idle = 0;
-        SpareCpu spare = new(() => TimeSpan.FromMilliseconds(idle));
-        (int At, int Idle, bool Exists)[] looks =
-        [
-            (0, 0, false), (50, 50, false), (120, 10, false), (240, 100, true), (2_000, 100, true), (5_000, 4_000, false),
-            (5_200, 4_010, false),
-        ];
-        foreach ((int At, int Idle, bool Exists) look in looks)
-        {
-            idle = look.Idle;
-            Assert.That(spare.Exists(TimeSpan.FromMilliseconds(look.At)), Is.EqualTo(look.Exists), $"at {look.At} ms");
-        }
-    }
+            LoopLoad.IsTooHigh(LoopLoad.Window, (TimeSpan.FromMilliseconds(busyMs), blocks), messages, rounds, cpus), Is.EqualTo(pauses));
 
     private sealed class Link(Socket client, Socket accepted) : IDisposable
     {

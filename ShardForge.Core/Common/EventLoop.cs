@@ -14,8 +14,8 @@ namespace ShardForge.Common;
 /// context switches, and more CPU than a short statement.
 /// <para>The loop is only a cheaper place for work that could run on the thread pool, and work moves there in three cases. A round that
 /// takes too long gives its queue away. A watchdog replaces a thread that is stuck in one work item, so blocking is safe. And while one
-/// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets. Time spent waiting for a CPU counts in none
-/// of these, because the pool would make a busy machine busier.</para>
+/// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets. Time spent waiting for a CPU counts only
+/// in the last case, because a single preemption is not worth the hand-offs.</para>
 /// <para>A waiter resumes on the loop only if it began to wait there, so the application's code stays on its own threads. A wait for a
 /// shared task needs <see cref="ThreadPoolYield.After"/> for that. All nodes of a process share the loop, which ends with their last
 /// socket. Thread-safe.</para>
@@ -278,10 +278,9 @@ internal sealed class EventLoop
     /// <summary>One thread's time as the loop. It ends when the loop does, or after the work item during which it was replaced.</summary>
     private sealed class Runner(EventLoop loop)
     {
-        private readonly Func<bool> _hasSpareCpu = new SpareCpu().Exists;
-        private (TimeSpan Cpu, long Blocks) _usage;
+        private TimeSpan _busy;
         private (TimeSpan Cpu, long Blocks)? _halfway;
-        private long _windowAt, _loneId;
+        private long _windowAt, _loneId, _blocks;
         private int _messages, _rounds, _loneRounds, _eventCount;
 
         public EventLoop Loop => loop;
@@ -303,6 +302,8 @@ internal sealed class EventLoop
                     next.Work?.Execute();
                     next.Sleeper?.WakeForWork();
                 }
+
+                _busy += Stopwatch.GetElapsedTime(begun);
             }
         }
 
@@ -400,10 +401,10 @@ internal sealed class EventLoop
             TimeSpan passed = Stopwatch.GetElapsedTime(_windowAt);
             if (passed < LoopLoad.Window)
                 return false;
-            (TimeSpan Cpu, long Blocks) usage = Epoll.ReadThreadUsage();
-            bool isTooHigh = _windowAt != 0 && !loop._isPaused && LoopLoad.IsTooHigh(passed,
-                (usage.Cpu - _usage.Cpu, usage.Blocks - _usage.Blocks), _messages, _rounds, Environment.ProcessorCount, _hasSpareCpu);
-            (_usage, _windowAt, _messages, _rounds) = (usage, Stopwatch.GetTimestamp(), 0, 0);
+            long blocks = Epoll.ReadThreadUsage().Blocks;
+            bool isTooHigh = _windowAt != 0 && !loop._isPaused
+                && LoopLoad.IsTooHigh(passed, (_busy, blocks - _blocks), _messages, _rounds, Environment.ProcessorCount);
+            (_busy, _blocks, _windowAt, _messages, _rounds) = (default, blocks, Stopwatch.GetTimestamp(), 0, 0);
             return isTooHigh;
         }
     }
