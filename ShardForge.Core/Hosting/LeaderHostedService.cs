@@ -1,7 +1,7 @@
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Common;
 
 namespace ShardForge.Hosting;
 
@@ -16,7 +16,7 @@ internal sealed partial class LeaderHostedService(IServiceProvider provider, str
     // This is longer than the other candidates pause, so that one of them takes over.
     private static readonly TimeSpan s_failurePause = TimeSpan.FromSeconds(2);
 
-    private readonly ILogger _logger = provider.GetService<ILoggerFactory>()?.CreateLogger("ShardForge.Hosting") ?? NullLogger.Instance;
+    private readonly ILogger _logger = GuardedLoggers.Of(provider.GetService<ILoggerFactory>()).CreateLogger("ShardForge.Hosting");
     private CancellationToken _shutdownLimit;
 
     public override Task StopAsync(CancellationToken cancellationToken) => base.StopAsync(_shutdownLimit = cancellationToken);

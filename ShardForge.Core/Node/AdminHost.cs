@@ -1,6 +1,5 @@
 using System.Globalization;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
 using ShardForge.Admin.Restoring;
 using ShardForge.Backup;
@@ -171,7 +170,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         new StartedArchives(node.Location.Files, node.Location.Path),
         (store, options, token) => ArchiveSender.StartAsync(
             node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus()).Cluster,
-            (node.Config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Backup"), token));
+            GuardedLoggers.Of(node.Config.LoggerFactory).CreateLogger("ShardForge.Backup"), token));
 
     public BackupScheduler Scheduler => node.Scheduler;
 

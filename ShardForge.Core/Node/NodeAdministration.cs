@@ -1,6 +1,6 @@
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
+using ShardForge.Common;
 using ShardForge.Network;
 
 namespace ShardForge.Node;
@@ -21,7 +21,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
     public NodeAdministration(NodeRuntime node, bool hasFolder)
     {
         ShardForgeConfig config = node.Config;
-        ILogger logger = (config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Admin");
+        ILogger logger = GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Admin");
         AdminHost host = new(node);
         _metrics = host.Metrics;
         Archives = host.Archives;

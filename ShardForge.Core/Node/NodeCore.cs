@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Backup;
 using ShardForge.Backup.Stores;
 using ShardForge.Common;
@@ -59,7 +58,7 @@ internal sealed class NodeCore
         Config = Memory.Config;
         Live = new LiveSettings(config);
         _environment = environment;
-        Loggers = config.LoggerFactory ?? NullLoggerFactory.Instance;
+        Loggers = GuardedLoggers.Of(config.LoggerFactory);
         Logger = Loggers.CreateLogger("ShardForge.Node");
         Gateways = environment.Gateways ?? new();
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);

@@ -1,6 +1,6 @@
 using System.Net;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Common;
 using ShardForge.Sql.PgWire;
 using ShardForge.Sql.Session;
 
@@ -16,7 +16,7 @@ internal sealed class NodeListeners
     public NodeListeners(
         ShardForgeConfig config, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, (PrivateSocketDirectory, int)? socket)
     {
-        ILogger logger = (config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Sql");
+        ILogger logger = GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Sql");
         _context = config.Postgres is { } options ? new ListenerContext(options, engine, waitUntilReady, logger) : null;
         Private = new PrivateListener(config.Postgres, engine, waitUntilReady, logger)
         {

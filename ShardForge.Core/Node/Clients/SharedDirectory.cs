@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
@@ -27,7 +26,7 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
 
     private readonly string _path = DataLocation.Find(config, environment).Path;
     private readonly NodeEnvironment _environment = environment with { Gateways = new() };
-    private readonly ILogger _logger = (config.LoggerFactory ?? NullLoggerFactory.Instance).CreateLogger("ShardForge.Node");
+    private readonly ILogger _logger = GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Node");
     private readonly CancellationTokenSource _stopping = new();
     private readonly Lock _gate = new();
     private NodeRuntime? _client, _storage;

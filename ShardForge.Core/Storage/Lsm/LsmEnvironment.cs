@@ -21,7 +21,7 @@ internal sealed class LsmEnvironment : IDisposable
     {
         Context = context;
         Options = options;
-        Logger = context.LoggerFactory.CreateLogger("ShardForge.Storage.Lsm");
+        Logger = GuardedLoggers.Of(context.LoggerFactory).CreateLogger("ShardForge.Storage.Lsm");
         _ownResources = context.Resources is null ? new StorageResources() : null;
         Shared = (context.Resources ?? _ownResources!).Lsm;
         Shared.AddEngine(Counters);
