@@ -1,7 +1,9 @@
 using System.Data.Common;
 using ShardForge.Backup;
+using ShardForge.Sql;
 using ShardForge.Tests.Cli;
 using ShardForge.Tests.Cluster;
+using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Backup;
 
@@ -104,6 +106,27 @@ public sealed class TableRestoreTests
             create unique index on t (f(a));
             insert into t values (1)
             """;
+    }
+
+    [Test]
+    public async Task A_restore_waits_for_an_open_definition_that_its_operator_would_take_over()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await OpenAsync(), source = await OpenShopAsync(store, """
+            create function f(int, numeric) returns numeric immutable return 0;
+            create operator + (leftarg = int, rightarg = numeric, function = f);
+            create table t (a int, b numeric default 1 + 0.5)
+            """);
+        await using ShardForgeConnection holder =
+            await db.OpenAsync("begin; create table mine as select 1 as a; create unique index on mine ((a + 0.5))");
+        Task restore = db.RestoreAsync(store, s_all with { Tables = ["t"] });
+        await SqlCalls.UntilAsync(
+            async () => restore.IsCompleted || await RunAsync(db, "select count(*) from pg_locks where not granted") != "0", "a wait");
+        await holder.RunAsync("commit");
+        await restore;
+
+        Assert.That(await StateOfAsync(db, "insert into mine values (1)"), Is.EqualTo("23505"));
+        Assert.That(await RunAsync(db, "insert into t values (1) returning b"), Is.EqualTo("0"));
     }
 
     [Test]

@@ -12,6 +12,8 @@ public sealed class OverloadTests
     private const string Better = "create function size(int) returns text language sql immutable return 'small'";
     private const string Ambiguous = "create function size(bigint, int default 0) returns int return 1";
 
+    private const string Operator = "create operator || (leftarg = text, rightarg = int, function = repeat)";
+
     private const string Schema = """
         create function size(bigint) returns text language sql immutable return 'big';
         create function other(int) returns text language sql immutable return 'other';
@@ -41,6 +43,7 @@ public sealed class OverloadTests
 
     [TestCase(Better, false)]
     [TestCase(Ambiguous, true)]
+    [TestCase(Operator, false)]
     public async Task Only_a_call_that_casts_cannot_keep_raises_the_feature_level(string change, bool isRaised)
     {
         await using ShardForgeCluster node =
@@ -53,12 +56,13 @@ public sealed class OverloadTests
     }
 
     [TestCase(Better)]
+    [TestCase(Operator)]
     [TestCase("alter function other rename to size")]
     public async Task An_overload_sees_the_index_that_it_has_waited_for_on_the_same_node(string change)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.RunAsync(Schema);
-        await using ShardForgeConnection holder = await node.OpenAsync("begin; create unique index on t (size(a))");
+        await using ShardForgeConnection holder = await node.OpenAsync("begin; create unique index on t ((size(a) || a))");
         await using ShardForgeConnection waiter = await node.Sql.OpenConnectionAsync();
         (int holding, int waiting) = (await holder.PidAsync(), await waiter.PidAsync());
 

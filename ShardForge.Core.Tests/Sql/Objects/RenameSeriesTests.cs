@@ -32,6 +32,10 @@ public sealed class RenameSeriesTests
         create function q4() returns text return (select max(a || b) from (select a::text, (p).b from s.t, s.u where c > t.id) y)
         create function q5() returns bigint return (select sum(k + a + c) from (s.t y (k) join s.u on k = id) j)
         create function put(x int) returns int begin atomic insert into s.t values (9, x) on conflict (id) do nothing returning b; end
+        create view v3 as select a + 0.5 as x, b * 1.5 as y, m::text as z from s.t, s.u where c + 0.5 > 6
+        create function q6() returns text return (select max(m::text || length(c::varchar) + 0.5) from s.u)
+        create function rival(int, numeric) returns numeric immutable return -1
+        create function rival(s.mood) returns text immutable return 'rival'
         create table guarded (k int)
         create table log (k int)
         create rule r as on insert to log do instead insert into guarded select a + c + new.k from s.t join s.u using (id)
@@ -46,7 +50,7 @@ public sealed class RenameSeriesTests
     [
         "select * from v1 order by 1", "select * from v2 order by 1", "select q1(1), q2(), q3(2), q4(), q5()", "select put(31)",
         "select put(45)", "begin", "select put(3)", "insert into log values (100)", "select max(k) from guarded",
-        "set local role reader", "select * from guarded", "rollback",
+        "set local role reader", "select * from guarded", "rollback", "select *, q6() from v3 order by 1",
     ];
 
     [Category("Slow")]
@@ -94,6 +98,9 @@ public sealed class RenameSeriesTests
             (string column, string name) = (Pick("a", "b", "c", "id", "k", "m", "n", "x", "z"), Pick("f", "g", "t", "u", "y"));
             string rename = $"select format('alter table %s rename %s to {column}', c.oid::regclass, attname) {Columns} and relkind = 'r'";
             return Pick(rename, rename, rename,
+                $"select 'create operator {Pick("+", "*")} (leftarg = int, rightarg = numeric, function = rival)'",
+                "select format('create cast (%s as text) with function rival(%1$s)', enumtypid::regtype) from pg_enum",
+                "select 'create function length(varchar) returns int return -1'",
                 $"select format('alter type %s rename attribute %s to {column}', c.oid::regclass, attname) {Columns} and relkind = 'c'",
                 $"select format('alter table %s add {column} int default 1000', c.oid::regclass) {Columns} and relkind = 'r'",
                 $"select format('alter table %s rename to {name}', c.oid::regclass) {Columns} and relkind = 'r'",

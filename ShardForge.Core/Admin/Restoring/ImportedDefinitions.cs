@@ -1,7 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.Definitions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Admin.Restoring;
@@ -34,15 +33,14 @@ internal sealed class ImportedDefinitions(TableImport import, StoredDefinitions 
         where definition.Fault is null
         select KeyValuePair.Create(sites.Second.Key, definition with
         {
+            IsPartial = definition.Needs.Any(oid => import.FindOid(oid) is null),
             References = [.. from each in definition.References
                              let oid = each.Kind <= ReferenceKind.Literal ? import.FindOid(each.Oid) : null
                              where oid is not null
                              select each with { Oid = oid.Value }],
         });
 
-    private IEnumerable<KeyValuePair<DefinitionKey, Definition>> FindContested() => import.Added.Keys
-        .Select(source.Catalog.Defined.Find).OfType<Routine>()
-        .SelectMany(added => target.Catalog.Defined.FindRoutines(added.Name, [added.Schema]))
-        .SelectMany(rival => TextUsers.Of(target.Catalog, rival.Id, rival.Name)).Distinct().SelectMany(id => target.SitesOf(id).Values)
+    private IEnumerable<KeyValuePair<DefinitionKey, Definition>> FindContested() => target
+        .FindContested(import.Added.Keys.Select(source.Catalog.Defined.Find))
         .Select(site => KeyValuePair.Create(site.Key, target.Get(site))).Where(target.Means);
 }

@@ -97,6 +97,24 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         return moves;
     }
 
+    // An open transaction could otherwise drop, rename or overload what the tables use, or call what they overload.
+    public async Task WithLocksAsync(Func<Task> publish, CancellationToken cancellationToken)
+    {
+        using SqlSession? session = _chosen is null ? null : new(engine);
+        if (session is not null)
+        {
+            CatalogImage target = await engine.Client.RunInTransactionAsync(
+                async (transaction, token) =>
+                    await engine.Catalogs.ReadAsync(new TransactionStore(transaction, engine.Client), token).ConfigureAwait(false),
+                RestoreRecord.Publishing, cancellationToken).ConfigureAwait(false);
+            DatabaseId database = (_target is null ? null : target.Databases.Find(_target, engine.ClusterName)?.Id) ?? target.Database;
+            await session.TableLocks.TakeAsync(DdlLocks.OfAllDdl(database, isExclusive: true), waits: true, cancellationToken)
+                .ConfigureAwait(false);
+        }
+
+        await publish().ConfigureAwait(false);
+    }
+
     public Task PublishAsync(ClientTransaction transaction, IReadOnlyList<PrefixMove> moves, CancellationToken cancellationToken)
     {
         Dictionary<long, long> storages = moves.Select(static move => (StorageOf(move.From), StorageOf(move.To))).Distinct().ToDictionary();

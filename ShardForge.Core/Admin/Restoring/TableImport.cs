@@ -70,8 +70,9 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         uint whole = CatalogTypes.SourceOf(oid);
         uint? found = whole < Oids.FirstUserOid ? whole : _added.TryGetValue(whole, out long id) ? Oids.Of(id)
             : source.Defined.Find(whole) is { } item ? FindInTarget(item)?.Oid
-            : Definition.NameOf(source, whole) is var (schema, name)
-                ? target.Objects.FindRelation([schema, name], EvaluationContext.Default)?.Oid : null;
+            : Definition.NameOf(source, whole) is not var (schema, name) ? null
+            : schema is null ? target.Objects.FindSchema(name)?.Oid
+            : target.Objects.FindRelation([schema, name], EvaluationContext.Default)?.Oid;
         return found | (oid ^ whole);
     }
 

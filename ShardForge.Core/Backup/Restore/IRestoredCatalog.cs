@@ -29,6 +29,9 @@ internal interface IRestoredCatalog
     /// <exception cref="InvalidOperationException">An existing object in the cluster conflicts with the restore.</exception>
     Task<IReadOnlyList<PrefixMove>> PlaceAsync(CancellationToken cancellationToken);
 
+    /// <summary>Runs the transaction of <see cref="PublishAsync"/>. For single tables, no other DDL is open in their database.</summary>
+    Task WithLocksAsync(Func<Task> publish, CancellationToken cancellationToken);
+
     /// <summary>Writes the catalog rows, after all table rows have been restored.</summary>
     /// <exception cref="InvalidOperationException">A conflicting object was created meanwhile.</exception>
     Task PublishAsync(ClientTransaction transaction, IReadOnlyList<PrefixMove> moves, CancellationToken cancellationToken);

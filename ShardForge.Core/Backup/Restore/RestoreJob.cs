@@ -65,9 +65,9 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         // Incremental backups and the archive replace and delete keys, so the number of writes is not the number of keys.
         (long keys, long bytes) = !isResumed && !writer.HasDeletes && reader.HasEachKeyOnce ? (writer.Keys, writer.Bytes)
             : await CountAsync(scope, cancellationToken).ConfigureAwait(false);
-        await _record.ReplaceAsync(
+        await sql.WithLocksAsync(() => _record.ReplaceAsync(
             note, note with { IsEnded = true }, HasSql ? (transaction, token) => sql.PublishAsync(transaction, note.Moves, token) : null,
-            cancellationToken).ConfigureAwait(false);
+            cancellationToken), cancellationToken).ConfigureAwait(false);
         await _record.RemoveAsync(cancellationToken).ConfigureAwait(false);
         await client.Events.RecordAsync(EventHistory.Backup, $"Chain {options.Chain} was restored as of timestamp {plan.Target}.")
             .ConfigureAwait(false);

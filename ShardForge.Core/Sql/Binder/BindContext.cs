@@ -76,7 +76,28 @@ internal abstract class BindContext
 
     public TypeBinder Types { get; }
 
-    public UserOperators Operators => field ??= new UserOperators(this);
+    public UserOperators Operators => field?.Seal == (Seal ?? Seal.None) ? field : field = new UserOperators(this);
+
+    /// <summary>What the stored definition that is being bound sees, or null while any other text is bound.</summary>
+    public Seal? Seal => ExpressionSeal ?? (View is { } view ? Seal.Read(view.Text) : Parameters.Variables?.Seal);
+
+    /// <summary>The same if that definition is an expression from <see cref="SqlParser.ParseExpression"/>.</summary>
+    public Seal? ExpressionSeal { get; private set; }
+
+    /// <summary>Whether the body of a routine is bound as its author has written it, before its names are qualified.</summary>
+    public bool IsOfNewBody { get => field && !IsInStoredText; set; }
+
+    /// <summary>Sets <see cref="ExpressionSeal"/> until the result is disposed of.</summary>
+    public SealScope Under(Seal? seal)
+    {
+        (Seal? outer, ExpressionSeal) = (ExpressionSeal, seal);
+        return new SealScope(this, outer);
+    }
+
+    public readonly struct SealScope(BindContext plan, Seal? outer) : IDisposable
+    {
+        public void Dispose() => plan.ExpressionSeal = outer;
+    }
 
     public ExpressionBinder Expressions { get; }
 
@@ -183,6 +204,7 @@ internal abstract class BindContext
     public T BindAs<T>(View? rule, Func<T> bind)
     {
         StackGuard.Check();
+        using SealScope own = Under(seal: null);
         (View? outer, View) = (View, rule);
         T bound = bind();
         View = outer;
@@ -196,23 +218,25 @@ internal abstract class BindContext
                 $"infinite recursion detected in {(view.IsCondition ? "policy" : "rules")} for relation \"{view.Name}\"");
         if (++_viewCount > ViewsMax)
             throw new SqlException(SqlState.StatementTooComplex, $"the statement expands more than {ViewsMax} views");
-        (View? outer, View) = (View, view);
-        T bound = bind();
-        View = outer;
+        T bound = BindAs(view, bind);
         _openViews.Remove(view.Id);
         return bound;
     }
 
     /// <summary>
-    /// Returns the schemas to search for a name. A view's definition has qualified names, so the reader's search path does not apply inside
-    /// it.
+    /// Returns the schemas to search for a name. A view or a stored body has qualified the names of all that users have defined, so no
+    /// such object in the reader's search path can take the place of a built-in one.
     /// </summary>
     public IReadOnlyList<string> SchemasOf(ObjectName name)
     {
+        bool isPinned = name.Pin is not null && (Seal is { IsNone: false } || Written is not null);
+        bool isInBody = Parameters.Variables is { IsOfStoredBody: true } && ExpressionSeal is null && !IsOfNewBody;
+
         // A stored text may name the database as it was called then, or the template from which it was copied.
-        if (View is null && !IsInStoredText && name.Pin is null)
+        if (View is null && !IsInStoredText && !isPinned)
             Evaluation.RequireOwnDatabase(name);
-        return name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is null ? Evaluation.SearchPath : [];
+        return name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is not null ? []
+            : isInBody ? [.. Evaluation.SearchPath.Where(static each => each == "information_schema")] : Evaluation.SearchPath;
     }
 
     /// <summary>
@@ -221,7 +245,8 @@ internal abstract class BindContext
     public IReadOnlyList<Routine> FindRoutines(ObjectName name) =>
         Catalog.Defined.FindRoutines(name.Name,
         SchemasOf(name).Where(schema => name.Schema is not null || !SchemaNames.IsTemporary(schema))) is { Count: > 0 } found
-        ? [.. found.Where(routine => routine.IsCallable && (name.Pin is null || name.Pin == ObjectName.PinOf(routine.Oid)))] : [];
+        ? [.. found.Where(routine => routine.IsCallable && Seal?.Sees(routine.Oid) != false
+            && (name.Pin is null || name.Pin == ObjectName.PinOf(routine.Oid)))] : [];
 
     /// <summary>Finds a view by name. Returns null if there is none, or if a table earlier in the search path shadows it.</summary>
     public View? FindView(ObjectName name)

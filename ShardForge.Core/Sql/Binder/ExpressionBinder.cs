@@ -30,9 +30,6 @@ internal sealed class ExpressionBinder
 
     private TypeBinder Types => _plan.Types;
 
-    /// <summary>Whether an expression from <see cref="SqlParser.ParseExpression"/> is being bound.</summary>
-    public bool IsInStoredExpression { get; private set; }
-
     /// <summary>Binds a boolean condition, as in WHERE, ON, HAVING or CHECK.</summary>
     public BoundExpression BindCondition(Expression expression, Scope scope, string clause) =>
         BindCondition(expression, scope, clause, isSplit: clause is "WHERE" or "JOIN/ON" or "POLICY");
@@ -59,8 +56,7 @@ internal sealed class ExpressionBinder
     /// </summary>
     public BoundExpression Bind(Expression expression, Scope scope)
     {
-        if (expression.IsStoredRoot && !IsInStoredExpression)
-            return BindStored(expression, scope);
+        using BindContext.SealScope stored = _plan.Under(expression.Seal ?? _plan.ExpressionSeal);
         using Interrupts.Scope interrupts = Interrupts.Watch(_plan.Evaluation.GetCancellation());
         using CastTable.Scope casts = CastTable.Include(_plan.Operators.ImplicitCasts);
         StackGuard.Check();
@@ -94,19 +90,6 @@ internal sealed class ExpressionBinder
             return bound;
         scope.Subqueries.RemoveRange(firstSubquery, scope.Subqueries.Count - firstSubquery);
         return same;
-    }
-
-    private BoundExpression BindStored(Expression expression, Scope scope)
-    {
-        IsInStoredExpression = true;
-        try
-        {
-            return Bind(expression, scope);
-        }
-        finally
-        {
-            IsInStoredExpression = false;
-        }
     }
 
     private BoundExpression BindAsWritten(Expression expression, Scope scope) => expression switch

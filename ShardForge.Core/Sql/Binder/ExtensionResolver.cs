@@ -9,12 +9,14 @@ namespace ShardForge.Sql.Binder;
 
 /// <summary>Resolves operators and aggregates among the built-in ones and those of the installed extensions.</summary>
 /// <remarks>
-/// A statement sees an extension if its schema is in the search path. A stored definition sees all, so that it means the same in every
-/// session: <c>email in ('a', 'b')</c> has no place for a schema. The same holds for a condition that the planner derives, at position 0,
-/// which never uses a user-defined operator.
+/// A statement sees an extension if its schema is in the search path. A stored definition sees all that its <see cref="Seal"/> allows, so
+/// that it means the same in every session: <c>email in ('a', 'b')</c> has no place for a schema. A condition that the planner derives, at
+/// position 0, sees all too, and never uses a user-defined operator.
 /// </remarks>
 internal static class ExtensionResolver
 {
+    public const string ReplacementHint = "Write OPERATOR() with the schema of the one that is meant, or drop the user-defined operator.";
+
     public static ResolvedFunction ResolveOperator(
         BindContext plan, OperatorName name, SqlType? left, SqlType right, BoundExpression[]? operands = null)
     {
@@ -23,6 +25,13 @@ internal static class ExtensionResolver
         // A definition that is being stored must get the types that it will have later.
         SqlFunction[] ofExtensions = plan.Catalog.Defined.Extensions.Count == 0 ? []
             : [.. plan.Catalog.Extensions.GetOperators(name.Symbol, plan.OnlyBinds && name.Schema is null ? null : schemas)];
+        if (name.Position > 0 && plan.Seal is { IsNone: false } seal)
+        {
+            if (ofExtensions.Length > 0 || plan.Catalog.Defined.OverloadsOf(name.Symbol) is not null)
+                plan.Names?.ContestedOperators.Add(name.Position);
+            ofExtensions = Array.FindAll(ofExtensions, each => seal.Sees(plan.Catalog.Extensions.Find(each.Extension!)!.Oid));
+        }
+
         Dictionary<SqlFunction, Routine>? defined = name.Position == 0 ? null : plan.Operators.Find(name.Symbol, schemas);
         SqlFunction[] added = defined is null ? ofExtensions : [.. ofExtensions, .. defined.Keys];
         bool hasBuiltIn = name.Schema is null or SystemRelation.PgCatalog;
@@ -37,20 +46,17 @@ internal static class ExtensionResolver
         if (defined?.GetValueOrDefault(resolved.Function) is not { } chosen)
             return resolved;
 
-        // This comes before the check, because CREATE OPERATOR must see that an existing definition would use the new operator.
-        ResolvedFunction bound = plan.Operators.Bind(chosen, resolved, name, operands ?? []);
-
         // Any role with a schema could otherwise define = for varchar, and have it run by the readers of every later view and policy.
         if (schemas is null && !plan.Catalog.Security.GetOwner(chosen.Oid).IsSuperuser && IsBuiltIn(name, ofExtensions, left, right))
         {
             throw new SqlException(SqlState.FeatureNotSupported,
                 $"operator {chosen.Schema}.{name.Symbol} would replace a built-in operator in a stored definition", name.Position)
             {
-                Hint = "Write OPERATOR() with the schema of the one that is meant, or drop the user-defined operator.",
+                Hint = ReplacementHint,
             };
         }
 
-        return bound;
+        return plan.Operators.Bind(chosen, resolved, name, operands ?? []);
     }
 
     private static bool IsBuiltIn(OperatorName name, SqlFunction[] ofExtensions, SqlType? left, SqlType right)
@@ -80,8 +86,7 @@ internal static class ExtensionResolver
 
     private static IReadOnlyList<string>? SchemasOf(BindContext plan, string? schema, int position) =>
         schema is not null ? [plan.Evaluation.ResolveSchema(schema)]
-        : position == 0 || plan.View is not null || plan.Expressions.IsInStoredExpression
-            || plan.Parameters.Variables is { IsOfStoredBody: true } ? null : plan.Evaluation.SearchPath;
+        : position == 0 || plan.Seal is not null ? null : plan.Evaluation.SearchPath;
 
     private static ResolvedFunction Note(BindContext plan, int position, ResolvedFunction resolved)
     {

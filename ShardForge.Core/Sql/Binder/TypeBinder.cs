@@ -231,6 +231,11 @@ internal sealed class TypeBinder(BindContext plan)
         {
             plan.Objects.Add(new UsedObject(named.Oid, named.Schema.Name, named.Name, literal.Position) { LiteralType = type });
         }
+        else if (type == SqlTypes.RegNamespace && plan.OnlyBinds
+            && Definition.NameOf(plan.Catalog, (uint)value.Integer) is (null, var schema) && plan.Catalog.HasSchema(schema))
+        {
+            plan.Objects.Add(new((uint)value.Integer, SystemRelation.PgCatalog, schema, literal.Position) { LiteralType = type });
+        }
         else if (type == SqlTypes.RegType && plan.Catalog.Types.Find((uint)value.Integer) is { IsUserDefined: true } other)
         {
             uint oid = other.IsArray ? other.Oid : CatalogTypes.SourceOf(other.Oid);

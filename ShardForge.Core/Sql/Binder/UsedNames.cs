@@ -58,6 +58,9 @@ internal sealed class UsedNames
     /// <summary>Column references that give their name to an XML element or attribute.</summary>
     public HashSet<int> OutputNames { get; } = [];
 
+    /// <summary>The positions of the operators in a sealed text whose symbol a user or an extension has overloaded.</summary>
+    public HashSet<int> ContestedOperators { get; } = [];
+
     /// <summary>Columns that the text inserts into or updates.</summary>
     public HashSet<ScopeColumn> Assigned { get; } = [];
 }

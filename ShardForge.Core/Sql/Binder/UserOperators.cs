@@ -12,7 +12,10 @@ internal sealed class UserOperators(BindContext plan)
 {
     private readonly IReadOnlyList<Routine> _casts =
         [.. plan.Catalog.Defined.OverloadsOf(Routine.CastName)
-            ?.Where(each => each.IsCast && !each.InputTypes.Any(type => plan.Catalog.Types.Get(type).IsDomain)) ?? []];
+            ?.Where(each => each.IsCast && plan.Seal?.Sees(each.Oid) != false
+                && !each.InputTypes.Any(type => plan.Catalog.Types.Get(type).IsDomain)) ?? []];
+
+    public Seal Seal { get; } = plan.Seal ?? Seal.None;
 
     /// <summary>The source and target types of the implicit casts, or null if there are none.</summary>
     public IReadOnlySet<(uint Source, uint Target)>? ImplicitCasts => _casts.Count == 0 ? null : field ??= _casts
@@ -25,7 +28,7 @@ internal sealed class UserOperators(BindContext plan)
     public Dictionary<SqlFunction, Routine>? Find(string symbol, IReadOnlyList<string>? schemas) =>
         plan.Catalog.Defined.OverloadsOf(symbol) is null ? null
         : (schemas is null ? plan.Catalog.Defined.OverloadsOf(symbol)! : plan.Catalog.Defined.FindRoutines(symbol, schemas))
-            .Where(each => each.IsOperator && (schemas?.Count == 1 || !SchemaNames.IsTemporary(each.Schema)))
+            .Where(each => each.IsOperator && Seal.Sees(each.Oid) && (schemas?.Count == 1 || !SchemaNames.IsTemporary(each.Schema)))
             .DistinctBy(static each => string.Join(',', each.InputTypes)).ToDictionary(each => new SqlFunction
             {
                 Name = symbol,

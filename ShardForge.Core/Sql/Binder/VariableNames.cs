@@ -1,3 +1,5 @@
+using ShardForge.Sql.Syntax.Tree;
+
 namespace ShardForge.Sql.Binder;
 
 /// <summary>
@@ -10,7 +12,10 @@ internal sealed class VariableNames() : Dictionary<string, int>(StringComparer.O
     public string? Qualifier { get; init; }
 
     /// <summary>Whether the body's names were resolved when the routine was created, as in BEGIN ATOMIC and RETURN.</summary>
-    public bool IsOfStoredBody { get; init; }
+    public bool IsOfStoredBody => Seal is not null;
+
+    /// <summary>What such a body sees, or null for any other.</summary>
+    public Seal? Seal { get; init; }
 
     /// <summary>The variables of PL/pgSQL, which are nested and so are not in this dictionary. Null for a routine in SQL.</summary>
     public IVariableScope? Block { get; init; }

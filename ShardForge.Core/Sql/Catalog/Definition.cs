@@ -74,6 +74,9 @@ internal sealed record Definition(string Text, IReadOnlyList<ObjectReference> Re
     /// <summary>Why the text cannot be resolved, or null. The references are then those that were found before the error.</summary>
     public SqlException? Fault { get; init; }
 
+    /// <summary>Whether references are left out, because their objects were not restored with the definition.</summary>
+    public bool IsPartial { get; init; }
+
     /// <summary>The objects that must exist for this definition.</summary>
     public IEnumerable<uint> Needs =>
         References.Where(static each => each is { Kind: <= ReferenceKind.Value, Oid: not 0 }).Select(static each => each.Source);
@@ -91,16 +94,22 @@ internal sealed record Definition(string Text, IReadOnlyList<ObjectReference> Re
         return other.Fault is null && open.Count == 0;
     }
 
+    /// <summary>Returns what was chosen among overloads: routines, operators, casts, and the extensions of written operators.</summary>
+    public IEnumerable<uint> FindCallees(CatalogImage catalog) => References
+        .Where(each => each is { Kind: ReferenceKind.Member, Position: > 0 }
+            || (each.Kind <= ReferenceKind.Member && catalog.Defined.Routines.ContainsKey(each.Oid))).Select(static each => each.Oid);
+
     /// <summary>Returns the columns of tables and views that the definition reads or assigns.</summary>
     public IEnumerable<ColumnEntry> FindColumns(CatalogObjects objects) => References
         .Select(each => each.Kind == ReferenceKind.Column && objects.TryGetRelation(each.Oid, out RelationEntry? relation)
             && relation.Kind != 'c' ? relation.FindColumn((int)each.Part) : null).OfType<ColumnEntry>();
 
-    /// <summary>Returns the name that a referenced object has in a catalog, or null if it is missing.</summary>
-    public static (string Schema, string Name)? NameOf(CatalogImage catalog, uint oid) =>
+    /// <summary>Returns the name that a referenced object has in a catalog, or null if it is missing. A schema is in no schema.</summary>
+    public static (string? Schema, string Name)? NameOf(CatalogImage catalog, uint oid) =>
         oid != CatalogTypes.SourceOf(oid) && catalog.Types.Find(oid) is { } type ? (type.Schema, type.Name)
         : catalog.Defined.Find(oid) is { } defined ? (defined.Schema, defined.Name)
-        : catalog.Objects.TryGetRelation(oid, out RelationEntry? relation) ? (relation.Schema.Name, relation.Name) : null;
+        : catalog.Objects.TryGetRelation(oid, out RelationEntry? relation) ? (relation.Schema.Name, relation.Name)
+        : oid != 0 && catalog.Objects.Schemas.FirstOrDefault(each => each.Oid == oid) is { } schema ? (null, schema.Name) : null;
 
     /// <summary>Returns the columns of a table or view, or the fields of a composite type, with the ids that references use.</summary>
     public static (long Id, string Name, uint Type)[] ColumnsOf(CatalogImage catalog, uint oid) =>

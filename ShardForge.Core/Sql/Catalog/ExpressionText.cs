@@ -17,7 +17,7 @@ internal static class ExpressionText
     {
         StringBuilder text = new();
         Append(text, expression);
-        return text.ToString();
+        return text.Append(expression.Seal?.Suffix).ToString();
     }
 
     private static void Append(StringBuilder text, Expression expression)

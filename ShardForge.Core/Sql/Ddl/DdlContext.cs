@@ -38,7 +38,7 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     {
         Owner = Evaluation.Server?.User,
         DrawId = lowest => Schema.DrawId(lowest),
-        Qualify = QualifyNames,
+        Qualify = text => Seal.Read(text).IsNone ? QualifyNames(text) : text,
         FixLiterals = (text, columns, type) => text.Contains('\'', StringComparison.Ordinal)
             || text.Contains(" COLLATE ", StringComparison.Ordinal)
             || (Catalog.Defined.Types.Definitions.Any() && text.AsSpan().ContainsAny(':', '['))
@@ -79,6 +79,8 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
             else if (Catalog.Objects.TryGetRelation(oid, out RelationEntry? relation)
                 && (relation.Table?.Id ?? relation.Sequence?.Id ?? relation.View?.Id) is { } id)
                 Change.UsedRelations.Add(id);
+            else if (Definition.NameOf(Catalog, oid) is (null, var schema))
+                Change.UsedSchemas.Add(schema);
         }
 
         return new DefinitionPrinter(definition, Catalog, Catalog) { SpellsOut = [ReferenceKind.Object] }.Print();

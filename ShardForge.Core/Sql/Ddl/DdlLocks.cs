@@ -30,6 +30,10 @@ internal sealed class DdlLocks(DdlContext context)
 
     private CatalogImage Catalog => context.Catalog;
 
+    /// <summary>Returns the lock that all DDL in a database shares.</summary>
+    public static TableLock OfAllDdl(DatabaseId database, bool isExclusive) =>
+        new(database.Oid, isExclusive ? TableLockMode.AccessExclusive : TableLockMode.AccessShare, LockTargetKind.Catalog);
+
     /// <summary>Locks the relations that the statement names.</summary>
     /// <exception cref="StatementOutdatedException">The catalog has changed, so the statement must restart.</exception>
     public async ValueTask TakeBeforeAsync(Statement statement)
@@ -43,8 +47,9 @@ internal sealed class DdlLocks(DdlContext context)
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
 
             // A database gets another home only when no open transaction is creating a table in the old one.
-            TableLockMode ofHome = statement is AlterDatabase { IsStep: true } ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
-            await TakeAsync(new TableLock(context.Store.Database.Oid, ofHome, LockTargetKind.Catalog)).ConfigureAwait(false);
+            // An operator or a cast must see every definition that it could take over, and no name tells which those are.
+            bool runsAlone = statement is AlterDatabase { IsStep: true } or CreateRoutine { Kind: ObjectKind.Operator or ObjectKind.Cast };
+            await TakeAsync(OfAllDdl(context.Store.Database, runsAlone)).ConfigureAwait(false);
         }
 
         await context.ObjectLocks.TakeBeforeAsync(statement).ConfigureAwait(false);

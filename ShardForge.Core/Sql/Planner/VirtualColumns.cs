@@ -7,6 +7,7 @@ using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner;
@@ -59,6 +60,7 @@ internal static class VirtualColumns
     {
         if (IsOfUser(column.DeclaredType))
             throw SqlException.NotSupported($"A user-defined type for the virtual generated column \"{column.Name}\"");
+        using BindContext.SealScope stored = plan.Under(Seal.Read(column.Generated!));
         int routines = plan.CalledRoutines.Count;
         BoundExpression written = plan.Expressions.Bind(SqlParser.ParseExpression(column.Generated!), scope);
         if (plan.CalledRoutines.Count > routines || Has(written, static each => each is FunctionValue { Function.Schema: not null }

@@ -37,7 +37,8 @@ internal static class SqlParser
     {
         Grammar grammar = new(text, null) { IsStored = true };
         Expression expression = grammar.Expressions.Parse();
-        return grammar.Tokens.Current.Kind == TokenKind.End ? expression with { IsStoredRoot = true } : throw grammar.Tokens.Unexpected();
+        return grammar.Tokens.Current.Kind == TokenKind.End
+            ? expression with { Seal = Seal.Read(text) } : throw grammar.Tokens.Unexpected();
     }
 
     /// <summary>Returns the infix operations of valid statements or of one stored expression, inner ones first.</summary>

@@ -16,7 +16,8 @@ namespace ShardForge.Sql.Ddl.Definitions;
 /// from public.t join s using (a)       a is renamed to b    from public.t AS t (a) join s using (a)
 /// select n from public.t, a parameter  t gains a column n   select $1 AS n from public.t
 /// public.f(a)                          f is overloaded      public.f((a)::bigint)
-/// public.f(a)                          casts cannot decide  pg_oid_16401.public.f((a)::bigint), which needs level 5
+/// public.f(a)                          casts cannot decide  pg_oid_16401.public.f((a)::bigint) /*sees 16401 */, from level 5
+/// a + b                                + is overloaded      a + b /*sees */, from level 5
 /// from (t cross join s) j (a, b)       t gains a column     from (t cross join s) j (a, "new 2 j 1", b)
 /// </code></remarks>
 internal sealed class DefinitionPrinter(Definition definition, CatalogImage before, CatalogImage after)
@@ -30,7 +31,7 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
     /// <summary>Chooses the routines whose arguments get casts, so that no other overload takes their calls.</summary>
     public Func<Routine, bool>? Pins { get; init; }
 
-    /// <summary>Whether those calls also get the id of their routine, which older nodes cannot read.</summary>
+    /// <summary>Whether the text gets a <see cref="Seal"/>, and those calls their ids, which older nodes cannot read.</summary>
     public bool PinsById { get; init; }
 
     /// <summary>Returns the new text of a literal of a user-defined type.</summary>
@@ -59,13 +60,15 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
                 Print(same.First(), [.. same], at);
         }
 
-        return _edits.ToString();
+        // A restored text has the seal of another catalog.
+        bool seals = PinsById || (Pins is not null && !Seal.Read(definition.Text).IsNone);
+        return seals ? Seal.Remove(_edits.ToString()) + Seal.Of(definition.FindCallees(after)).Suffix : _edits.ToString();
     }
 
     private void Print(ObjectReference reference, ObjectReference[] same, int at)
     {
-        (string Schema, string Name) old = Definition.NameOf(before, reference.Oid).GetValueOrDefault();
-        (string schema, string name) = Definition.NameOf(after, reference.Oid) ?? old;
+        (string? Schema, string Name) old = Definition.NameOf(before, reference.Oid).GetValueOrDefault();
+        (string? schema, string name) = Definition.NameOf(after, reference.Oid) ?? old;
         bool isMoved = old != (schema, name) || (name is not null && SpellsOut.Contains(ReferenceKind.Object));
         (string written, bool isString) = (Tokens[at].Text, Tokens[at].Kind == TokenKind.String);
         Routine? routine = after.Defined.Routines.GetValueOrDefault(reference.Oid);
@@ -80,16 +83,16 @@ internal sealed class DefinitionPrinter(Definition definition, CatalogImage befo
                     CastArguments(at + _edits.CountParts(at), [.. routine.Parameters.Where(static each => each.IsInput)]);
                 break;
             case ReferenceKind.Relation when isMoved:
-                PrintRelation(reference, at, old.Name, schema, name!);
+                PrintRelation(reference, at, old.Name, schema!, name!);
                 break;
             case ReferenceKind.Relation when reference.KeepsName && before != after:
-                PrintColumnAliases(reference, at, schema, name!);
+                PrintColumnAliases(reference, at, schema!, name!);
                 break;
             case ReferenceKind.Member when isMoved && char.IsLetter(reference.Name![0]):
                 _edits.ReplaceName(at, Join(schema, reference.Name));
                 break;
             case ReferenceKind.Member when isMoved && Tokens[at].Is("operator") && Tokens[at + 3].Is("."):
-                _edits.Replace(at + 2, 1, Quote(schema));
+                _edits.Replace(at + 2, 1, Quote(schema!));
                 break;
             case ReferenceKind.Literal when isString && name is not null && (isMoved || reference.Part == SqlTypes.RegProcedure.Oid):
                 PrintLiteral(at, after.Types.Get((uint)reference.Part), Join(schema, name), routine, isContested);

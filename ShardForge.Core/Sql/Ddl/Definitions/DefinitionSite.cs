@@ -118,13 +118,14 @@ internal sealed record DefinitionSite(DefinitionKey Key, string Name, string Tex
             ScopeColumn[] row = [.. columns.Select(
                 column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier) { IsHidden = column.IsHidden })];
             ScopeTable names = new(table?.Name ?? "", row) { RelationOid = table is null ? 0 : Oids.Of(table.Id) };
+            using BindContext.SealScope stored = plan.Under(Seal.Read(text));
             BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), new Scope(outer: null) { Tables = { names } });
             if (type is { IsPseudo: false })
                 plan.Types.Assign(value, type.Base, TypeModifier.None, 0);
         };
 
     public static Action<PlanContext> BinderOf(RuleCondition condition, RelationEntry relation) => condition.IsAction
-        ? plan => plan.BindAs(RuleRows.ContextOf(relation), () => new TrialRows(relation).Plan(plan, condition))
+        ? plan => plan.BindAs(RuleRows.ContextOf(relation, condition.Text), () => new TrialRows(relation).Plan(plan, condition))
         : plan => RuleBinder.Bind(plan, relation, condition, RuleBinder.CreateScope(plan, relation, condition.Alias));
 
     public static Action<PlanContext> BinderOf(Routine routine) => plan =>

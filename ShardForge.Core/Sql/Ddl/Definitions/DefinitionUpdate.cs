@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
@@ -23,18 +24,18 @@ internal sealed class DefinitionUpdate(DdlContext context)
 
     public async ValueTask RunAsync()
     {
-        if (!context.Change.ChangedIds.Any())
+        if (!context.Change.ChangedIds.Any() && context.Change.RenamedSchemas.Count == 0)
             return;
         await ReloadAsync().ConfigureAwait(false);
-        HashSet<uint> changed = [.. context.Change.ChangedIds.SelectMany(FindChanged)];
-        DefinitionSite[] users = [.. FindUsers(changed)];
+        HashSet<uint> changed = [.. context.Change.ChangedIds.SelectMany(FindChanged), .. context.Change.RenamedSchemas];
+        DefinitionSite[] users = [.. FindUsers(changed).UnionBy(FindContested(), static site => site.Key)];
         Dictionary<DefinitionKey, Definition> meant = users.ToDictionary(static site => site.Key, _before.Get);
         HashSet<DefinitionKey> rewritten = [.. meant.Keys.Where(key => _after.Find(key)!.Text != meant[key].Text)];
         await PrintAsync(meant.Keys.Except(rewritten), key => new(meant[key], _before.Catalog, _after.Catalog)).ConfigureAwait(false);
         Dictionary<DefinitionKey, Definition> lost = meant.Where(each => !_after.Means(each) && _before.Means(each))
             .Concat(context.NewDefinitions).DistinctBy(static each => each.Key).ToDictionary();
         DefinitionKey[] broken = [.. lost.Keys.Intersect(rewritten)];
-        if ((broken is [] ? await PinAsync(lost, routine => changed.Contains(routine.Oid)).ConfigureAwait(false) : broken)
+        if ((broken is [] ? await PinAsync(lost, IsOverloaded).ConfigureAwait(false) : broken)
             .Select(_after.Find).FirstOrDefault() is { } first)
         {
             throw CannotFollow(_after.Resolve(first).Fault?.Message
@@ -52,9 +53,9 @@ internal sealed class DefinitionUpdate(DdlContext context)
         {
             lost = FindLost();
 
-            // A restored function may lack its table, which is no reason to raise the feature level.
-            IEnumerable<DefinitionKey> open =
-                lost.Where(key => !isById || _after.Resolve(_after.Find(key)!).Fault?.SqlState != SqlState.UndefinedTable);
+            // An operator that is refused in new definitions stays refused, because it would keep their authors from repeating them.
+            IEnumerable<DefinitionKey> open = lost.Where(key => !isById
+                || (!meant[key].IsPartial && _after.Resolve(_after.Find(key)!).Fault?.Hint != ExtensionResolver.ReplacementHint));
             bool isChanged = await PrintAsync(open, key => new(meant[key], _before.Catalog, _after.Catalog)
             {
                 SpellsOut = [ReferenceKind.Object],
@@ -64,7 +65,7 @@ internal sealed class DefinitionUpdate(DdlContext context)
             if (isChanged && isById)
             {
                 await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Definitions, context.Cancellation,
-                    "Overloads that make a stored call ambiguous").ConfigureAwait(false);
+                    "Overloads, operators and casts that a stored definition must ignore").ConfigureAwait(false);
             }
         }
 
@@ -106,18 +107,19 @@ internal sealed class DefinitionUpdate(DdlContext context)
     private IEnumerable<uint> FindChanged(long id)
     {
         (CatalogImage before, CatalogImage after, uint oid) = (_before.Catalog, _after.Catalog, Oids.Of(id));
-        if (after.Defined.Find(oid) is Routine { IsCallable: true } routine
-            && context.Change.OverloadedNames.Contains((routine.Schema, routine.Name)))
-        {
-            return before.Defined.FindRoutines(routine.Name, [routine.Schema]).Select(static each => each.Oid).Except([oid])
-                .Concat(IsRenamed(oid) ? [oid] : []);
-        }
-
         if (Definition.NameOf(before, oid) is null || Definition.NameOf(after, oid) is null)
             return [];
         uint[] renamed = [.. (before.FindTable(id)?.Indexes ?? []).Select(static index => Oids.Of(index.Oid)).Append(oid).Where(IsRenamed)];
         return renamed is [] && Definition.ColumnsOf(before, oid).SequenceEqual(Definition.ColumnsOf(after, oid)) ? [] : [oid, .. renamed];
     }
+
+    private bool IsOverloaded(Routine routine) => context.Change.OverloadedNames.Contains((routine.Schema, routine.Name));
+
+    /// <summary>Returns the unchanged definitions in which a new overload, operator, cast or extension could be chosen.</summary>
+    private IEnumerable<DefinitionSite> FindContested() => _before
+        .FindContested(context.Change.ChangedIds.Select(id => _after.Catalog.Defined.Find(Oids.Of(id)))
+            .Where(each => each is not Routine routine || IsOverloaded(routine)))
+        .Where(site => _after.Find(site.Key)?.Text == site.Text);
 
     private bool IsRenamed(uint oid) =>
         Definition.NameOf(_before.Catalog, oid) is { } old && Definition.NameOf(_after.Catalog, oid) is { } now && old != now;
@@ -196,6 +198,13 @@ internal sealed class DefinitionUpdate(DdlContext context)
     {
         CatalogImage catalog = await context.Evaluation.Server!.SessionAs<IDdlSession>().Engine.Catalogs
             .ReadAsync(context.Store, context.Cancellation).ConfigureAwait(false);
-        _after = new StoredDefinitions(catalog, context.Evaluation with { Host = context.Evaluation.Server!.With(catalog) });
+
+        // Another session may have the schema of a new overload in its search path.
+        IEnumerable<string> others = context.Change.OverloadedNames.Select(static each => each.Schema).Except([SystemRelation.PgCatalog]);
+        _after = new StoredDefinitions(catalog, context.Evaluation with
+        {
+            Host = context.Evaluation.Server!.With(catalog),
+            SearchPath = [.. context.Evaluation.SearchPath.Union(others)],
+        });
     }
 }

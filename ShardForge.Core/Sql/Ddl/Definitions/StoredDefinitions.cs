@@ -29,12 +29,18 @@ internal sealed class StoredDefinitions(CatalogImage catalog, EvaluationContext 
     public Definition Of(long id, DefinitionKind kind, long part = 0) => new("", [.. Enumerable.Range(0, int.MaxValue)
         .Select(i => Find(new(id, kind, part, i))).TakeWhile(static site => site is not null).SelectMany(site => Get(site!).References)]);
 
+    /// <summary>Returns the definitions that some new objects could take over. An operator or a cast may do so in any text.</summary>
+    public IEnumerable<DefinitionSite> FindContested(IEnumerable<SchemaObject?> added) => added.Where(each => each is Routine or Extension)
+        .SelectMany(each => (each is Routine { IsCallable: true } ? catalog.Links.Mentioning(each.Name) : null) ?? TextUsers.All(catalog))
+        .Distinct().SelectMany(id => SitesOf(id).Values);
+
     /// <summary>Finds what the names in a text mean now, whatever is stored.</summary>
     public Definition Resolve(DefinitionSite site) =>
         new DefinitionResolver(site.Text, Bind(site.Bind, out SqlException? fault), site.Key).Resolve(fault);
 
-    /// <summary>Whether the text at a key resolves to the ids of a definition.</summary>
-    public bool Means(KeyValuePair<DefinitionKey, Definition> meant) => meant.Value.IsKeptBy(Resolve(Find(meant.Key)!));
+    /// <summary>Whether the text at a key resolves to the ids of a definition, and calls nothing besides.</summary>
+    public bool Means(KeyValuePair<DefinitionKey, Definition> meant) => Resolve(Find(meant.Key)!) is var now && meant.Value.IsKeptBy(now)
+        && (meant.Value.IsPartial || !now.FindCallees(catalog).Except(meant.Value.Needs).Any());
 
     /// <summary>Binds a text. An error is returned and not thrown, so that a broken definition blocks neither DDL nor a dump.</summary>
     public PlanContext Bind(Action<PlanContext> bind, out SqlException? fault)

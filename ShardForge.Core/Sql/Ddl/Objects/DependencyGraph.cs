@@ -105,7 +105,8 @@ internal sealed class DependencyGraph(DdlContext context)
         // A literal can have a type whose name the text does not contain.
         return source.Definition is UserType or Extension or TextSearchObject or CollationDefinition
             ? _allUsers ??= Index(TextUsers.All(_catalog))
-            : Index(source.Kind == ObjectKind.Schema ? _catalog.Links.In(source.Name)
+            : Index(source.Kind == ObjectKind.Schema
+                ? _catalog.Links.In(source.Name).Union(_catalog.Links.Mentioning(SqlTypes.RegNamespace.Name)!)
                 : TextUsers.Of(_catalog, id, source.Name).Union(_catalog.ReferencesTo(id).Select(static each => each.Table.Id)).Order());
 
         ILookup<uint, Dependent> Index(IEnumerable<long> objects) =>

@@ -2,7 +2,6 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -113,15 +112,5 @@ internal sealed class OperatorDefinitions(DdlContext context, CreateRoutine crea
 
         static SqlException Mismatch(string what, string other) =>
             new(SqlState.InvalidObjectDefinition, $"{what} of cast function must match or be binary-coercible {other} data type");
-    }
-
-    /// <summary>Refuses an operator or cast that a stored text would use from now on, which could invalidate an index.</summary>
-    public static void RequireUnused(Routine routine, DdlContext after)
-    {
-        if (TextUsers.Of(after.Catalog, routine.Id, routine.Name).SelectMany(id => after.Definitions.SitesOf(id).Values)
-            .FirstOrDefault(site => after.Definitions.Resolve(site).Needs.Contains(routine.Oid)) is { } first)
-        {
-            throw DefinitionUpdate.CannotFollow($"The meaning of {first.Name} would change.");
-        }
     }
 }

@@ -66,8 +66,6 @@ internal sealed class RoutineDefinitions(DdlContext context)
         DdlContext after = await context.ReloadAsync().ConfigureAwait(false);
         if (routine.Parts.Count == 0 && context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(after.Catalog.Defined.Routines[routine.Oid], isPolymorphic ? null : inputs, after);
-        if (!routine.IsCallable)
-            OperatorDefinitions.RequireUnused(routine, after);
     }
 
     // An older node would take the routine for a function in SQL, or ignore its settings.
@@ -86,7 +84,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
     private string BindBody(Routine routine)
     {
         PlanContext plan = context.CreatePlan().CreateInner(context.Evaluation.As(Role.Administrator));
-        plan.Names = new UsedNames();
+        (plan.Names, plan.IsOfNewBody) = (new UsedNames(), true);
         DefinitionSite.BinderOf(routine)(plan);
         foreach (UsedObject used in plan.Objects.Where(static used => used.LiteralType is null))
             Authorization.CheckQualifier(_plan, used.Schema);

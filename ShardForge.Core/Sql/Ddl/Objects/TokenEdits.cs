@@ -82,7 +82,14 @@ internal sealed class TokenEdits
     }
 
     /// <summary>Whether the name that begins at an index has an <see cref="ObjectName.Pin"/>.</summary>
-    public bool IsPinned(int index) => ObjectName.IsPin(Tokens[index].Text) && CountParts(index) == 5;
+    public bool IsPinned(int index) => ObjectName.IsPin(Tokens[index].Text) && CountParts(index) == 5 && Tokens[index + 5].Is("(");
+
+    public TokenEdits RemovePins()
+    {
+        foreach (int pin in Enumerable.Range(0, Tokens.Count - 1).Where(IsPinned))
+            Replace(pin, 3, TextOf(pin + 2, pin + 2));
+        return this;
+    }
 
     public override string ToString()
     {

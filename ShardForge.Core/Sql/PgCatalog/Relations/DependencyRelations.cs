@@ -87,7 +87,7 @@ internal static class DependencyRelations
             IEnumerable<Edge> edges =
                 from part in graph.PartsOf(item).Where(static part => !IsCreatedLater(part))
                 from needed in part.Needs.Select(CatalogTypes.SourceOf).Except([item.Oid])
-                    .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid) ?? FindIndex(server.Catalog, oid))
+                    .Select(oid => oid == schema.Oid ? schema : NamedObject.Find(server.Catalog, oid) ?? FindOther(server.Catalog, oid))
                     .OfType<NamedObject>()
                 let address = needed is { Definition: Routine } or { Kind: ObjectKind.Index } ? AddressOf(part) : null
                 select new Edge(address ?? (ClassOf(item), item.Oid), needed,
@@ -113,8 +113,9 @@ internal static class DependencyRelations
         }
     }
 
-    private static NamedObject? FindIndex(CatalogImage catalog, uint oid) =>
-        oid >= Oids.FirstUserOid && catalog.Objects.TryGetRelation(oid, out RelationEntry? index) ? NamedObject.Of(index) : null;
+    private static NamedObject? FindOther(CatalogImage catalog, uint oid) =>
+        oid >= Oids.FirstUserOid && catalog.Objects.TryGetRelation(oid, out RelationEntry? index) ? NamedObject.Of(index)
+        : Definition.NameOf(catalog, oid) is (null, var schema) ? NamedObject.Of(catalog.Objects.FindSchema(schema)!) : null;
 
     // pg_dump can create a view with a dummy query first. So it breaks a cycle of views, and postpones a materialized view.
     private static bool IsNeededByRuleOnly(View view, NamedObject needed) => needed.Relation is { Kind: 'm' }

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.PgCatalog.Texts;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -71,7 +72,8 @@ internal static class RoutineRelations
                 entry.List(SqlTypes.Text, static each => each.Name.Length > 0, static each => Text(each.Name)),
             ["probin"] = static entry => Text(entry.Routine.Library),
             ["prosrc"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? entry.Routine.Body : ""),
-            ["prosqlbody"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? null : entry.Routine.Body),
+            ["prosqlbody"] = static entry => Text(entry.Routine.BodyKind == RoutineBodyKind.Text ? null
+                : new TokenEdits(Seal.Remove(entry.Routine.Body)).RemovePins().ToString()),
             ["proconfig"] = static entry => entry.Routine.AllSettings is [_, ..] settings
                 ? Cell.Array(SqlTypes.Text, settings.Select(static each => Text($"{each.Name}={each.Value}"))) : SqlValue.Null,
             ["proacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Routine.Oid), entry.Catalog.Security),

@@ -24,7 +24,7 @@ internal static class OperatorText
 
     /// <summary>Qualifies the operators of a table's expression if the printer has fallen back to its stored text.</summary>
     public static string QualifyIfUnprinted(string printed, string stored, Table? table, EvaluationContext context) =>
-        context.Server is null || (printed != stored && printed != $"({stored})") ? printed
+        context.Server is null || (printed != stored && Seal.Remove(printed) != $"({Seal.Remove(stored)})") ? printed
         : Qualify(printed, DefinitionSite.BinderOf(printed, table?.Columns ?? []), isExpression: true, context);
 
     /// <summary>Binding a text reads no rows, so it needs no store.</summary>
@@ -36,25 +36,28 @@ internal static class OperatorText
 
     private static string Qualify(string text, Action<PlanContext> bind, bool isExpression, EvaluationContext context)
     {
-        TokenEdits edits = new(text);
-        Qualify(edits, text, isExpression, ContextOf(context).Definitions.Bind(bind, out _).Objects, context);
+        TokenEdits edits = new(Seal.Remove(text));
+        Qualify(edits, text, isExpression, ContextOf(context).Definitions.Bind(bind, out _), context);
         return edits.ToString();
     }
 
-    public static void Qualify(
-        TokenEdits edits, string text, bool isExpression, IReadOnlyList<UsedObject> objects, EvaluationContext context)
+    public static void Qualify(TokenEdits edits, string text, bool isExpression, PlanContext plan, EvaluationContext context)
     {
-        // The id in a pinned call means nothing outside this catalog.
-        foreach (int pin in objects.Select(used => edits.Find(used.Position)).OfType<int>().Where(edits.IsPinned))
-            edits.Replace(pin, 3, edits.TextOf(pin + 2, pin + 2));
-        ILookup<int, UsedObject> hidden = objects.Where(used => used.IsOfExtension && !context.SearchPath.Contains(used.Schema))
-            .ToLookup(static used => used.Position);
-        foreach ((Expression operation, int start, int next) in hidden.Count == 0 ? [] : SqlParser.FindOperations(text, isExpression))
+        // Ids mean nothing outside this catalog. Without its seal, a built-in operator needs its schema too.
+        edits.RemovePins();
+        Dictionary<int, string> schemas = plan.Names!.ContestedOperators.ToDictionary(at => at, _ => SystemRelation.PgCatalog);
+        foreach (UsedObject used in plan.Objects.Where(static used => used.IsOfExtension))
         {
-            if (hidden[operation.Position].FirstOrDefault() is not { } used || edits.Find(operation.Position) is not { } at)
+            if (schemas.ContainsKey(used.Position) || !context.SearchPath.Contains(used.Schema))
+                schemas[used.Position] = used.Schema;
+        }
+
+        foreach ((Expression operation, int start, int next) in schemas.Count == 0 ? [] : SqlParser.FindOperations(text, isExpression))
+        {
+            if (!schemas.TryGetValue(operation.Position, out string? schema) || edits.Find(operation.Position) is not { } at)
                 continue;
             (int first, int last) = (edits.Find(start)!.Value, (edits.Find(next) ?? edits.Tokens.Count - 1) - 1);
-            if (Rewrite(edits, operation, Identifiers.Quote(used.Schema), $"({edits.TextOf(first, at - 1)})", at, last) is { } rewritten)
+            if (Rewrite(edits, operation, Identifiers.Quote(schema), $"({edits.TextOf(first, at - 1)})", at, last) is { } rewritten)
                 edits.Replace(first, last - first + 1, $"({rewritten})");
         }
     }

@@ -45,7 +45,7 @@ internal static class ViewText
         catch (SqlException error) when (error.SqlState is not ['5', ..])
         {
             // A view that reads itself, or that an older release has broken, must not stop pg_dump.
-            return $" {view.Text};";
+            return $" {new TokenEdits(Seal.Remove(view.Text)).RemovePins()};";
         }
 
         if (ViewPrinter.TryPrint(view, plan, isPretty, context) is { } printed)
@@ -78,7 +78,7 @@ internal static class ViewText
 
     private static string Edit(View view, PlanContext plan, string[] written, bool keepsStars, EvaluationContext context)
     {
-        TokenEdits edits = new(view.Text);
+        TokenEdits edits = new(Seal.Remove(view.Text));
         ViewSelectLists lists = new(view, plan, edits);
         bool hasChanged = HasChangedSources(view, plan.Catalog);
         if (hasChanged)
@@ -93,7 +93,7 @@ internal static class ViewText
         bool isRenamed = !hasNames && !keepsStars && lists.TryRename(written);
 
         // These edits copy the text of their operands, and so come last.
-        OperatorText.Qualify(edits, view.Text, isExpression: false, plan.Objects, context);
+        OperatorText.Qualify(edits, view.Text, isExpression: false, plan, context);
         if (hasChanged || isRenamed)
             lists.FollowRows();
         if (hasNames || isRenamed)

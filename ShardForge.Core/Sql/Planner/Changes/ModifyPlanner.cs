@@ -271,6 +271,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         Expression value = (column.Default ?? column.DeclaredType.Definition?.Default) is { } text
             ? SqlParser.ParseExpression(text) : new NullLiteral(0);
         Scope scope = new(outer: null) { Calls = steps?.Calls ?? CallOrder.OutsideList };
+        using BindContext.SealScope stored = plan.Under(value.Seal);
         BoundExpression bound = plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, scope), position: 0, scope));
         steps?.Subqueries.AddRange(scope.Subqueries);
         steps?.Calls = scope.Calls;
@@ -297,8 +298,11 @@ internal sealed class ModifyPlanner(PlanContext plan)
         (int Index, BoundExpression Value)[] written = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
             .Select(each => (each.Index, each.Item.IsVirtual ? new ConstantValue(each.Item.Type, SqlValue.Null)
                 : plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope)))];
-        (int, BoundExpression)[] generated =
-            Array.ConvertAll(written, each => (each.Index, BindStored(table.Columns[each.Index], each.Value, position: 0)));
+        (int, BoundExpression)[] generated = Array.ConvertAll(written, each =>
+        {
+            using BindContext.SealScope stored = plan.Under(Seal.Read(table.Columns[each.Index].Generated!));
+            return (each.Index, BindStored(table.Columns[each.Index], each.Value, position: 0));
+        });
         if (scope.Subqueries.Count > 0)
             throw SqlException.NotSupported("A function that runs statements, in a generated column,");
 

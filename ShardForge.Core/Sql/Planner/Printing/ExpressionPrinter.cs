@@ -52,7 +52,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {
-            return Enclose(ExpressionText.Respell(stored));
+            return Enclose(Seal.Remove(ExpressionText.Respell(stored))) + Seal.Read(stored).Suffix;
         }
     }
 

@@ -54,7 +54,7 @@ internal static class StoredExpression
         // A collation at the top belongs to the key, and not to its expression.
         Expression parsed = SqlParser.ParseExpression(expression);
         if (parsed is CollateExpression collate)
-            return WriteIndexKey(table, ExpressionText.Write(collate.Operand), isPretty, context);
+            return WriteIndexKey(table, ExpressionText.Write(collate.Operand with { Seal = parsed.Seal }), isPretty, context);
         string text = WriteOfIndex(table, expression, isPretty, context);
         return parsed is ColumnReference or FunctionCall or CoalesceExpression or NullIfExpression or GreatestLeastExpression
             ? text : $"({text})";

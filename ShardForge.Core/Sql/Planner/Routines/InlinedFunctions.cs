@@ -38,6 +38,7 @@ internal sealed class InlinedFunctions(PlanContext plan)
         try
         {
             QueryPlan query = plan.BindStoredText(() => plan.BindAs(rule: null, () => plan.Queries.Plan(body, outer: null)));
+            using BindContext.SealScope ofResult = plan.Under(Seal.None);
             return query with { Columns = [new OutputColumn(routine.Name, RoutinePlan.BindResult(instance, query.Columns, plan.Types))] };
         }
         catch (SqlException error)

@@ -196,8 +196,11 @@ internal sealed class RoutineBinder(PlanContext plan)
             PlanContext inner = plan.CreateInner(RoutinePlan.Enter(instance.Routine, plan.Evaluation),
                 RoutinePlan.CreateParameters(instance, areInRow: true, arguments));
             Scope scope = new(outer: null) { Calls = plan.RefusesSteps ? CallOrder.Plain : CallOrder.OutsideList };
-            BoundExpression value =
-                inner.Types.Assign(inner.Expressions.BindValue(item.Value, scope), instance.Result, TypeModifier.None, 0);
+            BoundExpression value = inner.Expressions.BindValue(item.Value, scope);
+
+            // As in PostgreSQL, the cast of the result is no part of a stored body.
+            using BindContext.SealScope ofResult = inner.Under(Seal.None);
+            value = inner.Types.Assign(value, instance.Result, TypeModifier.None, 0);
             return scope.Subqueries.Count == 0 && !inner.Types.HasReadClock && (scope.Calls != CallOrder.PlainChange || plan.RefusesSteps)
                 ? value : null;
         }

@@ -68,7 +68,7 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
         {
             Qualifier = instance.Routine.Name,
             AreInRow = areInRow,
-            IsOfStoredBody = instance.Routine.BodyKind != RoutineBodyKind.Text,
+            Seal = instance.Routine.BodyKind == RoutineBodyKind.Text ? null : Seal.Read(instance.Routine.Body),
         };
         foreach ((int index, RoutineParameter parameter) in instance.Routine.Parameters.Where(static each => each.IsInput).Index())
             names[parameter.Name] = index + 1;
@@ -103,7 +103,7 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
             && body[^1].Statement is Query { IsCall: false, Body: not SelectBody { From: [] } } last
             && (last with { Locks = [] }).OnlyReads())
             statements[^1].Plan = StatementPlan.Create(last.Take(1), catalog, context, CreateParameters(instance));
-        TypeBinder types = new PlanContext(catalog, context, CreateParameters(instance)).Types;
+        TypeBinder types = new PlanContext(catalog, context, new ParameterTable([], names: null)).Types;
         return new RoutinePlan(statements, BindResult(instance, [.. columns.Select(static (column, i) =>
             column with { Value = new SlotValue(column.Value.DeclaredType, column.Value.Modifier, i) })], types));
     }

@@ -168,8 +168,16 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         {
             BoundExpression[] given = [.. Enumerable.Range(0, arguments.Length).Where(i => chosen.Places[i] == place).Select(Convert)];
             yield return given.Length == 0
-                ? plan.BindStoredText(() => plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope))
+                ? plan.BindStoredText(() => BindDefault(parameter))
                 : chosen.IsSpread && parameter.Mode == ParameterMode.Variadic ? Collect(given, parameter) : given[0];
+        }
+
+        BoundExpression BindDefault(RoutineParameter parameter)
+        {
+            using BindContext.SealScope stored = plan.Under(Seal.Read(parameter.Default!));
+            BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope);
+            return plan.Catalog.Types.Get(parameter.Type) is { IsPseudo: false } type
+                ? plan.Types.Assign(value, type, TypeModifier.None, call.Position) : value;
         }
 
         ArrayValue Collect(BoundExpression[] given, RoutineParameter parameter) =>

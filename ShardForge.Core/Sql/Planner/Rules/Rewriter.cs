@@ -140,7 +140,7 @@ internal sealed class Rewriter(PlanContext plan)
 
         Statement statement = RuleRows.Parse(action);
         StatementRows rows = new(query, relation, rule, action.ReadsRow || rule.Where?.ReadsRow == true) { IsUnused = statement is Notify };
-        RuleQuery joined = new(rows.JoinTo(statement), rows);
+        RuleQuery joined = new(rows.JoinTo(statement), rows) { Context = RuleRows.ContextOf(relation, action.Text) };
         return query.Returning.Count > 0 ? joined : joined.WithoutReturning();
     }
 

@@ -16,7 +16,7 @@ internal sealed record RuleQuery(Statement Statement, StatementRows? Origin)
     public (RewriteRule[] Rules, RelationEntry Relation, RuleInput Input)? Exclusions { get; init; }
 
     /// <summary>The rule in which the statement's names are resolved, or null.</summary>
-    public View? Context => Origin is null ? null : RuleRows.ContextOf(Origin.Relation);
+    public View? Context { get; init; }
 
     public TriggerType Event => Statement is Insert ? TriggerType.Insert : Statement is Update ? TriggerType.Update : TriggerType.Delete;
 

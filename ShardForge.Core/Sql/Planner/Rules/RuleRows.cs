@@ -22,14 +22,14 @@ internal abstract record RuleRows() : TableSource(0)
         s_parsed.GetValue(action.Text, static text => SqlParser.Parse(text)[0].Statement);
 
     /// <summary>Returns what stands for a relation's rules while they are bound, with the privileges of the relation's owner.</summary>
-    public static View ContextOf(RelationEntry relation)
+    public static View ContextOf(RelationEntry relation, string text = "")
     {
         View owner = new()
         {
             Id = Oids.IdOf(relation.Oid),
             Schema = relation.Schema.Name,
             Name = relation.Name,
-            Text = "",
+            Text = text,
             Columns = [],
             Sources = [],
             Reads = [],

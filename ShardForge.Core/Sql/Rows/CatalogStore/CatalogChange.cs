@@ -81,6 +81,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The ids of all relations, types, routines and other objects in schemas that were changed, created or dropped.</summary>
     public IEnumerable<long> ChangedIds => _tables.Keys.Union(ChangedRelations).Union(_defined);
 
+    public List<uint> RenamedSchemas { get; } = [];
+
     /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
     public HashSet<long> UsedRelations { get; } = [];
 
@@ -465,6 +467,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
 
     public void RenameSchema(string old, string name)
     {
+        RenamedSchemas.Add(catalog.Objects.FindSchema(old)!.Oid);
         FreeSchemaName(old);
         NewNames.Add(("", name));
         Put(CatalogRows.OfSchema(name, catalog.GetSchemaOid(old)));

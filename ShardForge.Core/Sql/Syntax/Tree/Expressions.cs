@@ -6,8 +6,8 @@ namespace ShardForge.Sql.Syntax.Tree;
 /// </summary>
 internal abstract record Expression(int Position) : SyntaxNode(Position)
 {
-    /// <summary>Whether this is the whole of an expression that the catalog stores.</summary>
-    internal bool IsStoredRoot { get; init; }
+    /// <summary>What the expression sees if it is the whole of one that the catalog stores, and otherwise null.</summary>
+    internal Seal? Seal { get; init; }
 
     /// <summary>For a key of GROUP BY, ORDER BY or DISTINCT ON: the position of the select item that it repeats, or 0.</summary>
     internal int RepeatedItem { get; init; }

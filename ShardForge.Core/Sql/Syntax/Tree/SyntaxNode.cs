@@ -21,7 +21,7 @@ internal sealed record ObjectName(int Position, string? Schema, string Name) : S
     /// <summary>The parameter list, if the name is that of a routine with its signature.</summary>
     public IReadOnlyList<ParameterDefinition>? Parameters { get; init; }
 
-    /// <summary>The id of the routine that a stored call means, as in <c>pg_oid_16401.public.f(a)</c>, or null.</summary>
+    /// <summary>The id of the routine that a call in a sealed text means, as in <c>pg_oid_16401.public.f(a)</c>, or null.</summary>
     internal string? Pin => IsPin(Catalog) ? Catalog : null;
 
     public static string PinOf(uint oid) => FormattableString.Invariant($"{PinPrefix}{oid}");
@@ -32,7 +32,7 @@ internal sealed record ObjectName(int Position, string? Schema, string Name) : S
 
     /// <summary>Formats the name for messages, without quotes.</summary>
     public override string ToString() =>
-        Catalog is not null && Pin is null ? $"{Catalog}.{Schema}.{Name}" : Schema is not null ? $"{Schema}.{Name}" : Name;
+        Catalog is not null ? $"{Catalog}.{Schema}.{Name}" : Schema is not null ? $"{Schema}.{Name}" : Name;
 }
 
 /// <summary>A type name as written. Types with special syntax get their catalog names, so <c>int</c> is <c>pg_catalog.int4</c>.</summary>
