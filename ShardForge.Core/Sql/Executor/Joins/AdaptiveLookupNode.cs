@@ -80,7 +80,7 @@ internal sealed class AdaptiveLookupNode(PlanNode direct, long directRunsMax, do
         StateOf(run, isInAnyOrder || IgnoresOrder) is var state && state.Work < buildCost ? directRunsMax - state.Runs : 0;
 
     /// <summary>Counts the lookups that a batch has stood in for.</summary>
-    public void Count(LookupBatch batch, double work, StatementRun run, bool isInAnyOrder)
+    public void Count(LookupJoin batch, double work, StatementRun run, bool isInAnyOrder)
     {
         State state = StateOf(run, isInAnyOrder || IgnoresOrder);
         (state.Runs, state.Work) = (state.Runs + batch.Count, state.Work + work);

@@ -26,7 +26,7 @@ internal sealed class LocalLookups(TableScanNode scan, bool isOuter, MatchedRows
 
     /// <summary>Joins the first outer rows, at most <paramref name="countMax"/> from <paramref name="first"/> on.</summary>
     /// <returns>The finished batches in order. If there are none, or the last is not complete, the rest needs the general path.</returns>
-    public async ValueTask<List<LookupBatch>> JoinAsync(List<SqlValue[]> rows, int first, int countMax)
+    public async ValueTask<List<LookupJoin>> JoinAsync(List<SqlValue[]> rows, int first, int countMax)
     {
         if (run.IsRowByRow || run.Store is not StoreView view || !scan.CanBeReadDirectly(view))
             return [];
@@ -34,17 +34,17 @@ internal sealed class LocalLookups(TableScanNode scan, bool isOuter, MatchedRows
         int threadsMax = Math.Min(Environment.ProcessorCount, ThreadsMax);
         int count = Math.Min(countMax, _entriesPerLookup is { } each ? threadsMax * (int)Math.Max(ThreadEntriesMax / each, 1) : FirstCount);
         int threads = (int)Math.Clamp(count * (_entriesPerLookup ?? 0) / ThreadEntriesMin, 1, Math.Min(count, threadsMax));
-        List<LookupBatch> batches = [];
+        List<LookupJoin> batches = [];
         for (int i = 0; i < threads; i++)
         {
             (int from, int to) = (count * i / threads, count * (i + 1) / threads);
-            batches.Add(new LookupBatch(scan, rows.GetRange(first + from, to - from), isOuter, matched, view, run));
+            batches.Add(new LookupJoin(scan, new BatchedLookup(scan, run), rows.GetRange(first + from, to - from), isOuter, matched, run));
         }
 
-        Task others = Task.WhenAll(batches.Skip(1).Select(static batch => Task.Run(batch.Run, CancellationToken.None)));
+        Task others = Task.WhenAll(batches.Skip(1).Select(batch => Task.Run(() => batch.JoinLocally(view), CancellationToken.None)));
         try
         {
-            batches[0].Run();
+            batches[0].JoinLocally(view);
         }
         finally
         {

@@ -9,7 +9,7 @@ namespace ShardForge.Sql.Executor.Joins;
 /// </summary>
 /// <remarks>
 /// The plan still runs one row at a time. Before a window of outer rows, each of its scans is told about those rows, and reads ahead for
-/// all of them at once (<see cref="PrefetchedReads"/>). A scan whose range depends on another inner table finds NULL there, and so reads
+/// all of them at once (<see cref="BatchedLookup"/>). A scan whose range depends on another inner table finds NULL there, and so reads
 /// nothing ahead.
 /// </remarks>
 internal sealed class LookupPrefetcher
@@ -31,7 +31,7 @@ internal sealed class LookupPrefetcher
                 if (node is CteScanNode || node.Reads is null || !seen.Add(node))
                     continue;
                 if (node is TableScanNode { CanPrefetch: true } scan)
-                    _lookups.Add((scan, around, testsExistence ? ExistenceEntriesMax : PrefetchedReads.EntriesMax));
+                    _lookups.Add((scan, around, testsExistence ? ExistenceEntriesMax : BatchedLookup.EntriesMax));
                 foreach (PlanNode input in node is AdaptiveLookupNode ? node.Inputs.Take(1) : node.Inputs)
                     open.Push((input, around ?? node as AdaptiveLookupNode));
             }

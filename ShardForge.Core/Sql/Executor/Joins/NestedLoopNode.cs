@@ -63,9 +63,9 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
         for (bool goesOn = true; goesOn && Math.Min(rows.Count - done, lookup?.DirectRunsLeft(run, isInAnyOrder) ?? int.MaxValue)
             is > 0 and long countMax;)
         {
-            List<LookupBatch> batches = await local.JoinAsync(rows, done, (int)countMax).ConfigureAwait(false);
+            List<LookupJoin> batches = await local.JoinAsync(rows, done, (int)countMax).ConfigureAwait(false);
             goesOn = batches is [.., { IsComplete: true }];
-            foreach (LookupBatch batch in batches)
+            foreach (LookupJoin batch in batches)
             {
                 double before = run.Work;
                 Batchable!.Count(batch, run);
@@ -97,7 +97,8 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
             }
 
             if (right is TableScanNode { IsKeyLookup: true } table && table.FindOldRows(run) is null
-                && await table.JoinEachAsync(run, rows, isOuter, Matched).ConfigureAwait(false) is { } found)
+                && await new LookupJoin(table, table.KeyBatchIn(run), rows, isOuter, Matched, run).JoinByKeysAsync().ConfigureAwait(false)
+                    is { } found)
             {
                 if (found.Count > 0)
                     yield return found;
@@ -105,7 +106,7 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
             }
 
             List<SqlValue[]> joined = [];
-            int window = rows.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+            int window = rows.Count > 1 ? BatchedLookup.WindowOf(run) : 0;
             for (int at = 0; at < rows.Count; at++)
             {
                 SqlValue[] row = rows[at];

@@ -70,7 +70,7 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
         {
             using (new SequenceBatch(run, NextValues, isRowByRow ? 0 : rows.Count))
             {
-                int window = rows.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+                int window = rows.Count > 1 ? BatchedLookup.WindowOf(run) : 0;
                 for (int at = 0; at < rows.Count; at++)
                 {
                     SqlValue[] row = rows[at];

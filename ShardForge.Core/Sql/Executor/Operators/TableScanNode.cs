@@ -1,11 +1,12 @@
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
@@ -227,8 +228,8 @@ internal sealed class TableScanNode : PlanNode
     private async IAsyncEnumerable<List<SqlValue[]>> PushDownAsync(
         PushdownProgram program, List<byte[]> prefixes, StatementRun run, SqlValue[] seed)
     {
-        PrefetchedReads? ahead = PrefetchedIn(run);
-        int window = ahead is null && prefixes.Count > 1 ? PrefetchedReads.WindowOf(run) : 0;
+        BatchedLookup? ahead = PrefetchedIn(run);
+        int window = ahead is null && prefixes.Count > 1 ? BatchedLookup.WindowOf(run) : 0;
         for (int at = 0; at < prefixes.Count; at++)
         {
             if (window > 0 && at % window == 0 && ahead?.WasLocal != true)
@@ -252,7 +253,7 @@ internal sealed class TableScanNode : PlanNode
             return;
         List<byte[]> keys = [];
         List<PlacedRange> ranges = [];
-        int rangesMax = PrefetchedReads.WindowOf(run);
+        int rangesMax = BatchedLookup.WindowOf(run);
         foreach (SqlValue[] seed in seeds)
         {
             try
@@ -270,36 +271,34 @@ internal sealed class TableScanNode : PlanNode
             }
         }
 
-        PrefetchedReads ahead = new(SecondaryIndex, _table.Home, run);
+        BatchedLookup ahead = new(this, run);
         if (LooksUpKeys)
             await ahead.ReadKeysAsync(keys).ConfigureAwait(false);
         else
-            await ahead.ReadRangesAsync(ranges, IsReverse, entriesMax).ConfigureAwait(false);
+            await ahead.ReadRangesAsync(ranges, entriesMax, wanted: entriesMax, filter: null).ConfigureAwait(false);
         run.KeepResult(_range, ahead);
     }
 
-    private PrefetchedReads? PrefetchedIn(StatementRun run) => run.FindResult<PrefetchedReads>(_range);
+    private BatchedLookup? PrefetchedIn(StatementRun run) => run.FindResult<BatchedLookup>(_range);
 
     /// <summary>Reads the start of several ranges of one execution at once, as for <c>customer_id = any ($1)</c>.</summary>
-    private async ValueTask<PrefetchedReads> ReadAheadAsync(IEnumerable<byte[]> prefixes, StatementRun run, SqlValue[] seed)
+    private async ValueTask<BatchedLookup> ReadAheadAsync(IEnumerable<byte[]> prefixes, StatementRun run, SqlValue[] seed)
     {
-        PrefetchedReads ahead = new(SecondaryIndex, _table.Home, run);
+        BatchedLookup ahead = new(this, run);
         List<PlacedRange> ranges = [.. PlacesOf(prefixes, run, seed)];
-        if (PrefetchedReads.HasRemoteShards(run, _table.Home))
-        {
-            byte[]? filter = HasFilter && IsFilterStable && !IsIndexOnly
-                ? new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants().Encoded : null;
-            int wanted = ScanSizes.CountOf(filter is null ? PushedLimit : _limitAbove, run, seed)
-                ?? (ranges.Count == 1 ? BatchRowsMax / 2 : PrefetchedReads.EntriesMax);
-            if (await ahead.TryLookUpAsync(ranges, IsReverse, Math.Clamp(wanted, 1, BatchRowsMax - 1), filter).ConfigureAwait(false))
-                return ahead;
-        }
-
-        int entriesMax = Math.Clamp(CountWanted(run, seed) ?? int.MaxValue, 1, PrefetchedReads.EntriesMax);
-        if (ranges.Count > 1)
-            await ahead.ReadRangesAsync(ranges, IsReverse, entriesMax).ConfigureAwait(false);
+        byte[]? filter = HasFilter && IsFilterStable && !IsIndexOnly && HasRemoteShards(run)
+            ? new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants().Encoded : null;
+        int? limit = CountWanted(run, seed);
+        int wanted = (filter is null ? limit : ScanSizes.CountOf(_limitAbove, run, seed))
+            ?? (ranges.Count == 1 ? BatchRowsMax / 2 : BatchedLookup.EntriesMax);
+        int entriesMax = Math.Clamp(limit ?? int.MaxValue, 1, BatchedLookup.EntriesMax);
+        await ahead.ReadRangesAsync(ranges, entriesMax, Math.Clamp(wanted, 1, BatchRowsMax - 1), filter).ConfigureAwait(false);
         return ahead;
     }
+
+    /// <summary>Returns whether a shard of the table has no replica here, so that each batch of rows to fetch or join is a trip.</summary>
+    public bool HasRemoteShards(StatementRun run) => (run.Context.Server?.Session as IRowsSession)?.Engine.Locality
+        is { Current.Remote: > 0 } shards && shards.Of(_table.Home).Remote > 0;
 
     public void CountScans(StatementRun run, int count) => run.Tally?.Of(Scanned).Scans += count;
 
@@ -360,7 +359,7 @@ internal sealed class TableScanNode : PlanNode
         && (_range.Index.IsPrimary || view.CanBeReadDirectly(_table.Storage.LayoutOf(_table.PrimaryKey).RangeOf([])));
 
     /// <summary>Counts the executions that a batch has stood in for.</summary>
-    public void Count(LookupBatch batch, StatementRun run)
+    public void Count(LookupJoin batch, StatementRun run)
     {
         CountScans(run, batch.Count);
         run.Work += (batch.Count * (LooksUpKeys ? 0 : IsInOneShard ? CostModel.ScanOfOneShard : CostModel.ScanOfAllShards))
@@ -372,7 +371,7 @@ internal sealed class TableScanNode : PlanNode
     /// <summary>Looks up complete keys of the primary key or a unique index. Each has at most one entry, in one shard.</summary>
     private async IAsyncEnumerable<List<SqlValue[]>> LookUpAsync(List<byte[]> values, StatementRun run, SqlValue[] seed)
     {
-        PrefetchedReads? ahead = PrefetchedIn(run);
+        BatchedLookup? ahead = PrefetchedIn(run);
         for (int first = 0, batchRows = FirstKeysMax; first < values.Count;)
         {
             ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[Math.Min(batchRows, values.Count - first)];
@@ -423,65 +422,18 @@ internal sealed class TableScanNode : PlanNode
         return _filter.Length == 0 || FilterNode.Holds(_filter, row, run);
     }
 
-    /// <summary>
-    /// A batched key lookup join: fetches the matches of all outer rows in parallel. The outer rows may be modified and returned.
-    /// </summary>
-    /// <remarks>If <paramref name="isOuter"/> is true, unmatched outer rows are returned too.</remarks>
-    /// <returns>Null if a match needs a large value, so that the rows have to be joined one by one.</returns>
-    public async ValueTask<List<SqlValue[]>?> JoinEachAsync(StatementRun run, List<SqlValue[]> seeds, bool isOuter, MatchedRows matched)
+    /// <summary>Returns the batch for a join by keys. Many outer rows have the same keys, so it is kept until it is large.</summary>
+    public BatchedLookup KeyBatchIn(StatementRun run)
     {
-        Invariant.Check(IsKeyLookup);
-
-        // Many outer rows look up the same keys, so fetched rows are cached for the following batches.
-        FetchedRows? known = run.FindResult<FetchedRows>(this);
-        if (known is null)
-            run.KeepResult(this, known = new());
-        known.ClearIfFull(run);
-        List<(byte[] Key, StrongBox<byte[]?> Value, int Seed)> wanted = new(seeds.Count), asked = [];
-        for (int i = 0; i < seeds.Count; i++)
-        {
-            foreach (byte[] key in KeysOf(run, seeds[i]))
-            {
-                ref StrongBox<byte[]?>? value = ref CollectionsMarshal.GetValueRefOrAddDefault(known, key, out bool isKnown);
-                wanted.Add((key, value ??= new(), i));
-                if (!isKnown)
-                    asked.Add(wanted[^1]);
-            }
-        }
-
-        byte[]?[] values = asked.Count == 0 ? [] : await run.Store.GetManyAsync(
-            asked.ConvertAll(static each => (ReadOnlyMemory<byte>)each.Key), run.Cancellation).ConfigureAwait(false);
-        for (int i = 0; i < values.Length; i++)
-            known.Bytes += (asked[i].Value.Value = values[i])?.Length ?? 0;
-        if (wanted.Exists(each => NeedsLargeValues(each.Value.Value)))
-            return null;
-        CountScans(run, seeds.Count);
-        List<SqlValue[]> joined = new(seeds.Count);
-        int foundCount = 0;
-        bool fillsSeeds = _range.IsSingle && !(isOuter && HasFilter);       // otherwise the seeds must stay intact
-        for (int i = 0, next = 0; i < seeds.Count; i++)
-        {
-            int before = joined.Count;
-            for (; next < wanted.Count && wanted[next].Seed == i; next++)
-            {
-                (byte[] key, StrongBox<byte[]?> stored, _) = wanted[next];
-                if (stored.Value is { } value && (matched == MatchedRows.All || joined.Count == before)
-                    && Fill(fillsSeeds ? seeds[i] : Copy(seeds[i]), key, value, run) is { } row)
-                    joined.Add(row);
-            }
-
-            foundCount += joined.Count - before;
-            if (isOuter && joined.Count == before)
-                joined.Add(seeds[i]);
-            else if (matched == MatchedRows.None)
-                joined.RemoveAt(before);
-        }
-
-        run.Profile?.Add(this, seeds.Count, foundCount);
-        return joined;
+        if (run.FindResult<BatchedLookup>(this) is not { HasManyRows: false } batch)
+            run.KeepResult(this, batch = new(this, run));
+        return batch;
     }
 
-    private byte[][] KeysOf(StatementRun run, SqlValue[] seed)
+    /// <summary>Whether one execution has at most one key or range.</summary>
+    public bool IsSingle => _range.IsSingle;
+
+    public byte[][] KeysOf(StatementRun run, SqlValue[] seed)
     {
         if (_range.IsSingle)
             return SingleKeyOf(run, seed) is { } only ? [only] : [];
@@ -491,12 +443,12 @@ internal sealed class TableScanNode : PlanNode
         return keys;
     }
 
-    private static ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, PrefetchedReads? ahead, StatementRun run) =>
+    private static ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, BatchedLookup? ahead, StatementRun run) =>
         ahead is null ? run.Store.GetManyAsync(keys, run.Cancellation) : ahead.GetManyAsync(keys);
 
     /// <returns>The mean stored size of the rows.</returns>
     private async ValueTask<long> AddRowsAsync(
-        List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, PrefetchedReads? ahead, StatementRun run, SqlValue[] seed)
+        List<SqlValue[]> rows, List<ReadOnlyMemory<byte>> keys, BatchedLookup? ahead, StatementRun run, SqlValue[] seed)
     {
         byte[]?[] values = await GetManyAsync(keys, ahead, run).ConfigureAwait(false);
         rows.EnsureCapacity(values.Length);
@@ -537,13 +489,19 @@ internal sealed class TableScanNode : PlanNode
     private ConfiguredCancelableAsyncEnumerable<List<SqlValue[]>> FinishAsync(List<SqlValue[]> rows, StatementRun run) =>
         LargeValueRows.FinishAllAsync(rows, Decoder, _filter, run).ConfigureAwait(false);
 
+    /// <summary>Gives a row its stored form, if locking or modifying it needs that.</summary>
+    public void KeepStored(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value)
+    {
+        if (KeySlot >= 0)
+            (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
+    }
+
     private SqlValue[]? Fill(SqlValue[] row, ReadOnlySpan<byte> key, byte[] value, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
         run.Work += _range.Index.IsPrimary && !_range.IsExact ? 1 : CostModel.KeyRead;
         run.Tally?.Of(Scanned).RowsRead += 1;
-        if (KeySlot >= 0)
-            (row[KeySlot], row[ValueSlot]) = (SqlValue.From(key.ToArray()), SqlValue.From(value));
+        KeepStored(row, key, value);
         if (!NeedsLargeValues(value))
             return TryRead(key, value, row, run) ? row : null;
         PointerDecoder.Read(key, value, row);
@@ -556,17 +514,17 @@ internal sealed class TableScanNode : PlanNode
         ScanOptions options = new() { Reverse = IsReverse, Limit = CountWanted(run, seed), IsForChange = KeySlot >= 0 };
         List<SqlValue[]> rows = [];
         List<ReadOnlyMemory<byte>>? keys = null;
-        bool hasRemote = PrefetchedReads.HasRemoteShards(run, _table.Home);
+        bool hasRemote = HasRemoteShards(run);
         int batchRows = Math.Clamp(
-            options.Limit ?? (hasRemote ? ScanSizes.CountOf(_limitAbove, run, seed) ?? PrefetchedReads.EntriesMax : 1), 1, BatchRowsMax);
+            options.Limit ?? (hasRemote ? ScanSizes.CountOf(_limitAbove, run, seed) ?? BatchedLookup.EntriesMax : 1), 1, BatchRowsMax);
         long batchBytes = 0;
-        PrefetchedReads? ahead = PrefetchedIn(run);
+        BatchedLookup? ahead = PrefetchedIn(run);
 
         // Batches start small for a consumer that stops early. That saves nothing if all is in memory and no filter can fail.
         if (ahead is not null && options.Limit is null && !HasFilter && SecondaryIndex is null)
             batchRows = Math.Max(batchRows, FirstPrefetchedRows);
         int window = ahead is null && (prefixes.Count > 1 || (hasRemote && (SecondaryIndex is not null || HasFilter)))
-            ? PrefetchedReads.WindowOf(run) : 0;
+            ? BatchedLookup.WindowOf(run) : 0;
         for (int at = 0; at < prefixes.Count; at++)
         {
             if (window > 0 && at % window == 0 && ahead?.WasLocal != true)
@@ -586,7 +544,7 @@ internal sealed class TableScanNode : PlanNode
                     AddEntry(rows, ref keys, key, value, run, seed);
                     passedCount += rows.Count - before;
                     batchBytes += value.Length;
-                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax || key == lastAhead)
+                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax || key.AsSpan().SequenceEqual(lastAhead))
                     {
                         long rowBytes = keys is null ? 0 : await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
                         batchRows = ScanSizes.NextBatchRows(batchRows, rows, rowBytes);

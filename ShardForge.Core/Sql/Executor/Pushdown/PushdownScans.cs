@@ -22,7 +22,7 @@ internal static class PushdownScans
     /// <summary>Scans a range, and returns the output of the program's stage.</summary>
     /// <remarks>A range that <paramref name="isLarge"/> is pushed down at once if its first rows would cost a round trip.</remarks>
     public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(
-        PushdownProgram program, PlacedRange range, UsageKey scanned, PrefetchedReads? ahead, bool isLarge)
+        PushdownProgram program, PlacedRange range, UsageKey scanned, BatchedLookup? ahead, bool isLarge)
     {
         StatementRun run = program.Run;
         IRowStore store = program.Stage is { Reduces: true } ? run.Store.ForAllOf(range) : run.Store;
