@@ -67,7 +67,7 @@ public sealed class HoldTests
             byte[] state = new byte[ReplicaStateRecord.Bytes], held = new byte[HeldHistory.Bytes];
             new ReplicaStateRecord(default, default, limit, default).Write(state);
             new HeldHistory(1, new Timestamp(deletesLimit)).Write(held);
-            CompactionScope scope = new(KeyRange.All, MvccKey.SuffixBytes, (asked, target) =>
+            CompactionScope scope = new((asked, target) =>
             {
                 byte[]? found = asked.SequenceEqual(ReplicaStateRecord.Key) ? state : asked.SequenceEqual(HeldHistory.Key) ? held : null;
                 target.Write(found);

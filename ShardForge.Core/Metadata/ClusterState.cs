@@ -405,9 +405,9 @@ internal sealed record ShardInfo
 internal sealed record HostedReplica(ShardId Shard, ReplicaId Replica, SlotRange Slots, Epoch Epoch, IReadOnlyList<RaftMember> Members,
     bool PrefersToLead)
 {
-    /// <summary>Encodes the members for <c>INodeLog.CreateReplicaAsync</c>.</summary>
+    /// <summary>Encodes the members for <c>NodeLog.CreateReplicaAsync</c>.</summary>
     public byte[] EncodeConfiguration() => new RaftConfiguration(Members).Encode();
 
-    /// <summary>Encodes shard, slots and epoch for <c>INodeLog.CreateReplicaAsync</c>.</summary>
+    /// <summary>Encodes shard, slots and epoch for <c>NodeLog.CreateReplicaAsync</c>.</summary>
     public byte[] EncodeDescriptor() => new ReplicaDescriptor(Shard, Slots, Epoch).Encode();
 }

@@ -41,7 +41,7 @@ internal static class FeatureLevels
     /// <summary>Client nodes, which are members through their lock leases alone (R130).</summary>
     public const int ClientNodes = Release04;
 
-    /// <summary>Read barriers that bring their timestamp (R125), and commits that validate each read from its own (R126).</summary>
+    /// <summary>Read barriers that bring their timestamp (R125), and commits that validate each read from its own (R62).</summary>
     public const int CombinedRequests = Release04;
 
     /// <summary>The messages in which nodes tell each other how much of a table has changed.</summary>

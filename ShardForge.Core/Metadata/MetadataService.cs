@@ -45,7 +45,7 @@ namespace ShardForge.Metadata;
 /// foreach (HostedReplica hosted in record.ReplicasOn(node))
 ///     if (!log.WasCreated(hosted.Replica))                // use the record, never a later state: it has the members at index 0
 ///         await log.CreateReplicaAsync(hosted.Replica, hosted.EncodeDescriptor(), hosted.EncodeConfiguration());
-/// replica = service.OpenReplica(log)                      // the metadata replica, if the node log has one
+/// replica = service.OpenReplica(...)                      // the metadata replica, if the node log has one
 /// group = await raftNode.OpenGroupAsync(ShardId.Metadata, its log, replica, ...); service.Attach(group)
 /// ...
 /// await service.StopAsync(); dispose the groups; await service.DisposeAsync()       // a kill skips StopAsync
@@ -192,26 +192,29 @@ internal sealed class MetadataService : IAsyncDisposable
         return service;
     }
 
-    /// <summary>
-    /// Opens this node's metadata replica, or returns null if the node log has none. Call this once, after <see cref="Formed"/>.
-    /// </summary>
-    public MetadataReplica? OpenReplica(INodeLog nodeLog)
+    /// <summary>Opens this node's metadata replica with a known id.</summary>
+    public MetadataReplica OpenReplica(ReplicaId replicaId, long generation, LogIndex compacted)
     {
-        ClusterState record = Record;
-        foreach (IReplicaLog log in nodeLog.Replicas)
+        MetadataReplica replica = MetadataReplica.Open(new()
         {
-            if (ReplicaDescriptor.Decode(nodeLog.GetDescriptor(log.Replica).Span).Shard == ShardId.Metadata)
-                return OpenReplica(record, log.Replica, log.Generation, log.CompactedIndex);
-        }
-
-        return null;
+            Replica = replicaId,
+            Formation = Record,
+            FileSystem = _options.FileSystem,
+            Directory = Path.Combine(_options.Directory, "shards", replicaId.ToString()),
+            Generation = generation,
+            CompactedIndex = compacted,
+            NodeId = NodeId,
+            TimeProvider = _options.TimeProvider,
+            Logger = _options.Logger,
+        });
+        replica.StateChanged += Publish;
+        replica.LeadershipChanged += OnLeadershipChanged;
+        _client.Replica = replica;
+        Publish(replica.State);
+        return replica;
     }
 
-    /// <summary>Opens this node's metadata replica with a known id.</summary>
-    public MetadataReplica OpenReplica(ReplicaId replica, long generation, LogIndex compacted) =>
-        OpenReplica(Record, replica, generation, compacted);
-
-    /// <summary>Sets the Raft group of the replica that <see cref="OpenReplica(INodeLog)"/> returned.</summary>
+    /// <summary>Sets the Raft group of the replica that <see cref="OpenReplica"/> returned.</summary>
     public void Attach(IRaftGroup group) => Replica!.Attach(group);
 
     /// <summary>Closes this node's replica after it has left the metadata group. Dispose its Raft group first.</summary>
@@ -478,27 +481,6 @@ internal sealed class MetadataService : IAsyncDisposable
     }
 
     // ---- state changes
-
-    private MetadataReplica OpenReplica(ClusterState record, ReplicaId replicaId, long generation, LogIndex compacted)
-    {
-        MetadataReplica replica = MetadataReplica.Open(new()
-        {
-            Replica = replicaId,
-            Formation = record,
-            FileSystem = _options.FileSystem,
-            Directory = Path.Combine(_options.Directory, "shards", replicaId.ToString()),
-            Generation = generation,
-            CompactedIndex = compacted,
-            NodeId = NodeId,
-            TimeProvider = _options.TimeProvider,
-            Logger = _options.Logger,
-        });
-        replica.StateChanged += Publish;
-        replica.LeadershipChanged += OnLeadershipChanged;
-        _client.Replica = replica;
-        Publish(replica.State);
-        return replica;
-    }
 
     /// <summary>
     /// Adopts a state if it is newer than the known one. The links are updated before waiters wake, so that they can reach the new state's

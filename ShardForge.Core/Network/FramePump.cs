@@ -221,7 +221,7 @@ internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
             bytes += frameBytes;
         }
 
-        _counters.Sent(_batch.Count, bytes);
+        _counters.Sent(bytes);
         ReleaseBatch();
     }
 

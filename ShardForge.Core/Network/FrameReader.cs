@@ -64,7 +64,6 @@ internal sealed class FrameReader(
     {
         // Requests that arrive together share a timestamp request, an fsync and a write to each node.
         using DeferredWakes together = DeferredWakes.Begin(isOfOneWriter: false);
-        long bytes = buffer.Length;
         int frames = 0;
         CloseCause? goodbye = null;
         while (goodbye is null
@@ -88,7 +87,7 @@ internal sealed class FrameReader(
 
         if (frames > 0)
             connection.OnHeard();
-        counters.Heard(frames, bytes - buffer.Length);
+        counters.Heard(frames);
         return goodbye;
     }
 

@@ -126,14 +126,7 @@ internal readonly record struct PeerLinkStatistics
 
     public long BytesSent { get; init; }
 
-    public long BytesReceived { get; init; }
-
-    public long FramesSent { get; init; }
-
     public long FramesReceived { get; init; }
-
-    /// <summary>Writes to the transport; each carries a batch of frames.</summary>
-    public long Flushes { get; init; }
 
     public long DuplicatesDropped { get; init; }
 

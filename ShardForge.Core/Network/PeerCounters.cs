@@ -7,7 +7,7 @@ internal sealed class PeerCounters
 {
     private const int SmoothingShift = 3;
     private int _incomingCount;
-    private long _lastHeard, _roundTripTicks, _bytesSent, _bytesReceived, _framesSent, _framesReceived, _flushes, _duplicates, _connects;
+    private long _lastHeard, _roundTripTicks, _bytesSent, _framesReceived, _duplicates, _connects;
 
     public LinkProbation Probation { get; } = new();
 
@@ -20,20 +20,14 @@ internal sealed class PeerCounters
     /// <summary>Records that a link from the peer has opened or closed.</summary>
     public void LinkedBack(bool isOpen) => Interlocked.Add(ref _incomingCount, isOpen ? 1 : -1);
 
-    public void Heard(int frames, long bytes)
+    public void Heard(int frames)
     {
         if (frames > 0)
             Volatile.Write(ref _lastHeard, Stopwatch.GetTimestamp());
         Interlocked.Add(ref _framesReceived, frames);
-        Interlocked.Add(ref _bytesReceived, bytes);
     }
 
-    public void Sent(int frames, long bytes)
-    {
-        Interlocked.Add(ref _framesSent, frames);
-        Interlocked.Add(ref _bytesSent, bytes);
-        Interlocked.Increment(ref _flushes);
-    }
+    public void Sent(long bytes) => Interlocked.Add(ref _bytesSent, bytes);
 
     public void DroppedDuplicate() => Interlocked.Increment(ref _duplicates);
 
@@ -50,10 +44,7 @@ internal sealed class PeerCounters
     {
         RoundTrip = new TimeSpan(Volatile.Read(ref _roundTripTicks)),
         BytesSent = Volatile.Read(ref _bytesSent),
-        BytesReceived = Volatile.Read(ref _bytesReceived),
-        FramesSent = Volatile.Read(ref _framesSent),
         FramesReceived = Volatile.Read(ref _framesReceived),
-        Flushes = Volatile.Read(ref _flushes),
         DuplicatesDropped = Volatile.Read(ref _duplicates),
         Connects = Volatile.Read(ref _connects),
         RequestsPending = requestsPending,

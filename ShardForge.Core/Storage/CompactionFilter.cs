@@ -59,17 +59,11 @@ internal enum CompactionVerdict
     DropUnique,
 }
 
-/// <summary>Describes a compaction to its filter: the key range, and read access to the durable state.</summary>
-internal sealed class CompactionScope(KeyRange range, int versionSuffixBytes, CompactionScope.DurableRead tryGetDurable)
+/// <summary>Gives the filter of a compaction read access to the durable state.</summary>
+internal sealed class CompactionScope(CompactionScope.DurableRead tryGetDurable)
 {
     /// <summary>Reads a key from the SSTables that the manifest lists.</summary>
     public delegate bool DurableRead(ReadOnlySpan<byte> key, IBufferWriter<byte> value);
-
-    /// <summary>A range that contains every key of the compaction.</summary>
-    public KeyRange Range => range;
-
-    /// <summary>The <see cref="StorageEngineContext.VersionSuffixBytes"/> that the directory was created with.</summary>
-    public int VersionSuffixBytes => versionSuffixBytes;
 
     /// <summary>Reads a value from the engine's last durable state, which would survive a power failure now.</summary>
     public bool TryGetDurable(ReadOnlySpan<byte> key, IBufferWriter<byte> value) => tryGetDurable(key, value);

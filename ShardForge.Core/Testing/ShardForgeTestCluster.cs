@@ -87,8 +87,6 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         }
     }
 
-    internal NetworkFaults Faults => _faults;
-
     /// <summary>The files of a node, up or down.</summary>
     internal FaultyFileSystem FilesOf(int node) => At(node).Files;
 

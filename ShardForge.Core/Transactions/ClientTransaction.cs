@@ -152,7 +152,7 @@ internal sealed class ClientTransaction
     /// <summary>Guard keys that must not change after the snapshot, each with its child mark among the writes (R97).</summary>
     public IReadOnlyList<byte[]> Guards { get; set; } = [];
 
-    /// <summary>Keys that the commit validates from timestamps before the snapshot (R126). Set it right before committing.</summary>
+    /// <summary>Keys that the commit validates from timestamps before the snapshot (R62). Set it right before committing.</summary>
     public (byte[] Key, Timestamp Moment)[] EarlierReads { get; set; } = [];
 
     public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
@@ -459,18 +459,6 @@ internal sealed class ClientTransaction
         return _options.Isolation == IsolationLevel.Serializable && options.Limit != 0 && !range.Keys.IsEmpty
             ? scan.RunAndNoteAsync(range, options, cancellationToken)
             : scan.RunAsync(range, options, cancellationToken);
-    }
-
-    /// <summary>Scans a range of the snapshot with pushdown. The results are not in key order.</summary>
-    /// <returns>Null if the transaction has written in the range or is serializable. The caller must then use a normal scan.</returns>
-    public IAsyncEnumerable<IScanResult>? TryCompute(KeyRange range, IScanPushdown program, CancellationToken cancellationToken)
-    {
-        CheckOpen();
-        if (_options.Isolation == IsolationLevel.Serializable || _writes.Current.HasAny(range))
-            return null;
-        _reads.HasRead = true;
-        return new PushdownScan(_context.Router, new ScanSettings(StartDeadline, _context.Limits.ScanPageBytesMax), _start, program)
-            .RunAsync(range, cancellationToken);
     }
 
     /// <summary>Commits all writes atomically and ends the transaction.</summary>

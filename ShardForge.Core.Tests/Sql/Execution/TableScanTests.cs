@@ -63,8 +63,6 @@ public sealed class TableScanTests
         public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
             throw new NotSupportedException();
 
-        public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();
-
         public Guid NextRowId() => throw new NotSupportedException();
     }
 }

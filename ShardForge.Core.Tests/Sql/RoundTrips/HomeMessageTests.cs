@@ -87,7 +87,7 @@ public sealed class HomeMessageTests
     }
 
     [Test]
-    public async Task R126_A_commit_validates_each_locked_row_from_its_own_timestamp([Values] bool isChanged, [Values] bool onLeader)
+    public async Task R62_A_commit_validates_each_locked_row_from_its_own_timestamp([Values] bool isChanged, [Values] bool onLeader)
     {
         await using ShardForgeConnection holder =
             await (onLeader ? Leader : Follower).OpenAsync("begin; select * from item where id = 1 for update");
@@ -104,7 +104,7 @@ public sealed class HomeMessageTests
     }
 
     [Test]
-    public async Task R126_Earlier_reads_are_validated_when_the_commit_turns_out_to_span_shards([Values] bool isChanged)
+    public async Task R62_Earlier_reads_are_validated_when_the_commit_turns_out_to_span_shards([Values] bool isChanged)
     {
         StoreClient client = Follower.Node.Client;
         byte[] read = "read"u8.ToArray();

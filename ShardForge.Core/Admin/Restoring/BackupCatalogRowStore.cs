@@ -13,7 +13,5 @@ internal sealed class BackupCatalogRowStore(SortedDictionary<byte[], byte[]> row
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken) =>
         rows.Where(row => range.Contains(row.Key)).ToAsyncEnumerable();
 
-    public void Put(byte[] key, byte[]? value) => throw new NotSupportedException();
-
     public Guid NextRowId() => throw new NotSupportedException();
 }

@@ -20,13 +20,6 @@ internal static class SealedFormat
 
     public static ReadOnlySpan<byte> Magic => "SFBE"u8;
 
-    /// <summary>Returns the encrypted size of an object with the given plaintext size.</summary>
-    public static long SealedBytes(long bytes)
-    {
-        long frames = Math.Max(1, (bytes + FrameBytesMax - 1) / FrameBytesMax);
-        return HeaderBytes + bytes + (frames * (LengthBytes + TagBytes));
-    }
-
     public static AesGcm OpenCipher(BackupKey key, string objectName, ReadOnlySpan<byte> random) =>
         new(key.Of($"{objectName}\n{Convert.ToHexString(random)}"), TagBytes);
 

@@ -6,14 +6,6 @@ internal static class LogSegmentReader
 {
     private const int RunBytesMax = 1024 * 1024, GapBytesMax = 16 * 1024;
 
-    /// <summary>Reads the payload of a durable entry.</summary>
-    public static ReadOnlyMemory<byte> ReadEntry(LogEntry entry)
-    {
-        ReadOnlyMemory<byte>[] payload = new ReadOnlyMemory<byte>[1];
-        ReadEntries([new LogReadRequest(entry, entry.Place, entry.Parts, 0)], (_, bytes) => payload[0] = bytes);
-        return payload[0];
-    }
-
     /// <summary>Reads several entries, with a single file read for those that lie close together in a segment.</summary>
     public static void ReadEntries(List<LogReadRequest> requests, Action<int, ReadOnlyMemory<byte>> found)
     {

@@ -16,7 +16,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// replica table, a replica, then the queue. No I/O and no waiter's continuation runs under these locks.</para>
 /// </remarks>
 [SuppressMessage("Design", "MA0049", Justification = "The entry type of a folder has the folder's name.")]
-internal sealed class NodeLog : INodeLog
+internal sealed class NodeLog : IAsyncDisposable
 {
     /// <summary>The maximum size of a replica's descriptor.</summary>
     public const int DescriptorBytesMax = 64 * 1024;
@@ -46,8 +46,13 @@ internal sealed class NodeLog : INodeLog
         _writer = new LogWriter(this, _queue, store, options, recovered);
     }
 
+    /// <summary>
+    /// Raised when a replica's old entries keep the log over its budget. The replica should flush its state and call
+    /// <see cref="IReplicaLog.Compact"/>. Handlers run on the log thread and must not block.
+    /// </summary>
     public event Action<WantedCompaction>? CompactionWanted;
 
+    /// <summary>Raised once, when an error stops the log (R35).</summary>
     public event Action<Exception>? Failed;
 
     /// <summary>
@@ -56,6 +61,7 @@ internal sealed class NodeLog : INodeLog
     /// </summary>
     public event Action<long>? SegmentBegan;
 
+    /// <summary>The logs of the replicas that were created and not removed.</summary>
     public IReadOnlyCollection<IReplicaLog> Replicas
     {
         get
@@ -65,8 +71,12 @@ internal sealed class NodeLog : INodeLog
         }
     }
 
+    /// <summary>
+    /// The byte position after the last durable batch, counted over the log's whole life. The position never decreases (R38).
+    /// </summary>
     public long DurablePosition => _writer.DurablePosition;
 
+    /// <summary>The disk space that the log's segments use, in bytes.</summary>
     public long RetainedBytes => _writer.RetainedBytes;
 
     /// <summary>The number of fsyncs since the log was opened.</summary>
@@ -132,16 +142,30 @@ internal sealed class NodeLog : INodeLog
         }
     }
 
+    /// <summary>Whether a replica with this id was ever created here, even if it was removed later (R40).</summary>
     public bool WasCreated(ReplicaId replica)
     {
         lock (_gate)
             return _replicas.ContainsKey(replica) || _removedBefore.Contains(replica);
     }
 
+    /// <summary>
+    /// Creates a replica's log with term 1, no vote, generation 1, and the given configuration at index 0. The log is durable when the task
+    /// completes. Reusing an id, even a removed one, throws <see cref="InvalidOperationException"/>.
+    /// </summary>
+    /// <param name="replica">An id that was never used.</param>
+    /// <param name="descriptor">Up to 64 KiB that the layer above reads back at the next open, such as the shard id.</param>
+    /// <param name="configuration">The encoded members.</param>
+    /// <param name="cancellationToken">Stops the wait.</param>
     public ValueTask<IReplicaLog> CreateReplicaAsync(ReplicaId replica, ReadOnlyMemory<byte> descriptor, ReadOnlyMemory<byte> configuration,
         CancellationToken cancellationToken = default) => CreateReplicaAsync(
             replica, descriptor, configuration, default, default, cancellationToken);
 
+    /// <summary>
+    /// Like the other overload, but for a replica that starts with data (R40): generation 1 durably holds everything up to
+    /// <paramref name="index"/>, and the term is <paramref name="term"/>, without a vote. All of this is one record, so a crash cannot
+    /// leave a part of it.
+    /// </summary>
     public async ValueTask<IReplicaLog> CreateReplicaAsync(
         ReplicaId replica, ReadOnlyMemory<byte> descriptor, ReadOnlyMemory<byte> configuration, LogIndex index, Term term,
             CancellationToken cancellationToken = default)
@@ -164,8 +188,10 @@ internal sealed class NodeLog : INodeLog
         return created;
     }
 
+    /// <summary>Returns the descriptor with which the replica was created.</summary>
     public ReadOnlyMemory<byte> GetDescriptor(ReplicaId replica) => Find(replica).Descriptor;
 
+    /// <summary>Removes a replica's log, but remembers its id. The removal is durable when the task completes.</summary>
     public async ValueTask RemoveReplicaAsync(ReplicaId replica, CancellationToken cancellationToken = default)
     {
         await Find(replica).RemoveAsync(cancellationToken).ConfigureAwait(false);

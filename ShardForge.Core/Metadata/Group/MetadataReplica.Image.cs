@@ -16,7 +16,7 @@ internal sealed partial class MetadataReplica
     private Task _lastSave = Task.CompletedTask;
 
     /// <summary>
-    /// Saves the current image and releases the log up to it. Called when the log asks for compaction (<c>INodeLog.CompactionWanted</c>)
+    /// Saves the current image and releases the log up to it. Called when the log asks for compaction (<c>NodeLog.CompactionWanted</c>)
     /// and before a clean close.
     /// </summary>
     public Task FlushAsync()

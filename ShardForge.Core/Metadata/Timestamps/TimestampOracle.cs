@@ -38,16 +38,6 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     private bool _isAfterDowntime;
     private Task<bool>? _extension;
 
-    /// <summary>The highest timestamp that this oracle has issued or skipped, or zero before its first term.</summary>
-    public Timestamp Last
-    {
-        get
-        {
-            lock (_gate)
-                return new(_last);
-        }
-    }
-
     /// <summary>
     /// Issues consecutive timestamps without waiting. Fails unless this replica is the serving leader, holds its lease, and has enough of
     /// its window left.

@@ -493,7 +493,7 @@ internal sealed record WriteRequest : ShardRequest
     /// <summary>Whether the request has reads to validate.</summary>
     public bool HasReads => ReadKeys.Count > 0 || ReadRanges.Count > 0;
 
-    /// <summary>The timestamps from which the first <see cref="ReadKeys"/> are validated, in place of the later start (R126).</summary>
+    /// <summary>The timestamps from which the first <see cref="ReadKeys"/> are validated, in place of the later start (R62).</summary>
     public Timestamp[] ReadSince { get; init; } = [];
 
     /// <summary>A serializable transaction's point reads: validated up to the commit timestamp (R16).</summary>

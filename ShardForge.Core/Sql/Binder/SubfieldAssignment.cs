@@ -16,8 +16,6 @@ internal sealed class SubfieldAssignment(BindContext plan, Scope scope)
 {
     private readonly SubscriptBinder _subscripts = new(plan);
 
-    public static ColumnReference RootOf(Expression path) => (ColumnReference)StepsOf(path)[0];
-
     private static Expression[] StepsOf(Expression path)
     {
         List<Expression> steps = [path];

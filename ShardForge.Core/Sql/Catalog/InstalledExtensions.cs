@@ -18,9 +18,6 @@ internal sealed class InstalledExtensions(CatalogImage catalog)
     public ExtensionOperatorClass? FindOperatorClass(string name, string method, IEnumerable<string> schemas) => OperatorClasses
         .FirstOrDefault(each => each.Class.Name == name && each.Class.Method == method && schemas.Contains(each.Owner.Schema)).Class;
 
-    public ExtensionOperatorClass? FindDefaultOperatorClass(string method, SqlType type) => OperatorClasses
-        .FirstOrDefault(each => each.Class.IsDefault && each.Class.Method == method && each.Class.Type == (type.Template ?? type)).Class;
-
     public Extension? OwnerOfOperatorClass(string name, string method) =>
         OperatorClasses.FirstOrDefault(each => each.Class.Name == name && each.Class.Method == method).Owner;
 

@@ -32,9 +32,6 @@ internal interface IRowStore
     /// <returns>The results, or null if pushdown is not possible and the range must be scanned.</returns>
     IAsyncEnumerable<IScanResult>? TryPushDown(PlacedRange placed, IScanPushdown program, CancellationToken cancellationToken) => null;
 
-    /// <summary>Writes a key, or deletes it if the value is null. Until the commit, only this transaction sees that.</summary>
-    void Put(byte[] key, byte[]? value);
-
     /// <summary>Generates the hidden key for a row of a table without a primary key. Keys are unique and mostly ascending.</summary>
     Guid NextRowId();
 }

@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Session;
 /// <remarks>
 /// Locks can be lost, so correctness rests on validation: each key and range must be unchanged since the timestamp at which it was read
 /// (R62). The shards validate from a single start timestamp, the latest of those. For example, with keys read at 50 and at 60, the first
-/// key is validated from 50 to 60 here, and the commit validates both from 60. A commit in one shard does both (R126).
+/// key is validated from 50 to 60 here, and the commit validates both from 60. A commit in one shard does both.
 /// </remarks>
 internal readonly struct CommitChecks(TransactionStore store)
 {
@@ -100,7 +100,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         }
     }
 
-    // Such a commit is a single request, which can carry the timestamps of the keys (R126).
+    // Such a commit is a single request, which can carry the timestamps of the keys (R62).
     private bool CommitsInShardOf(List<(byte[] Key, Timestamp Moment)> keys)
     {
         if (store.Schema is not null || Transaction.Writes.Staged is not null || Transaction.IsStagingDue

@@ -33,7 +33,6 @@ internal static class SqlState
     public const string InvalidTileCount = "22014";
     public const string IntervalOverflow = "22015";
     public const string InvalidNthValue = "22016";
-    public const string InvalidEscapeCharacter = "22019";
     public const string InvalidRegularExpression = "2201B";
     public const string InvalidArgumentForLogarithm = "2201E";
     public const string InvalidArgumentForPower = "2201F";
@@ -53,7 +52,6 @@ internal static class SqlState
     public const string ArraySubscriptError = "2202E";
     public const string DuplicateJsonKey = "22030";
     public const string InvalidJsonTime = "22031";
-    public const string InvalidJson = "22032";
     public const string InvalidJsonSubscript = "22033";
     public const string NonNumericJsonItem = "22036";
     public const string NoSingleJsonItem = "22038";
@@ -65,7 +63,6 @@ internal static class SqlState
     public const string InvalidBinary = "22P03";
     public const string BadCopyFormat = "22P04";
     public const string UntranslatableCharacter = "22P05";
-    public const string NonstandardEscape = "22P06";
 
     public const string NotNullViolation = "23502";
     public const string ForeignKeyViolation = "23503";

@@ -411,17 +411,6 @@ internal readonly struct SqlNumeric : IComparable<SqlNumeric>, IEquatable<SqlNum
         return IsFinite;
     }
 
-    /// <exception cref="OverflowException">The value has too many digits for a <see cref="decimal"/>, or is NaN or infinite.</exception>
-    public decimal ToDecimal()
-    {
-        SqlNumeric value = DecimalPlaces > 28 ? Round(28) : this;
-        if (!value.IsFinite || BigInteger.Abs(value.Digits) >= BigInteger.One << 96)
-            throw new OverflowException($"The numeric {this} does not fit into a decimal.");
-        BigInteger digits = BigInteger.Abs(value.Digits);
-        return new decimal((int)(uint)(digits & uint.MaxValue), (int)(uint)((digits >> 32) & uint.MaxValue), (int)(uint)(digits >> 64),
-            value.Sign < 0, (byte)value.DecimalPlaces);
-    }
-
     public override string ToString() => Reference is Special special ? special.Text : NumericText.Format(Digits, DecimalPlaces);
 
     private sealed record Scale(int Places);

@@ -42,19 +42,7 @@ internal sealed class SqliteReadView
     }
 
     /// <returns>False if the view has already been released.</returns>
-    public bool TryHold()
-    {
-        int holders = Volatile.Read(ref _holders);
-        while (holders > 0)
-        {
-            int seen = Interlocked.CompareExchange(ref _holders, holders + 1, holders);
-            if (seen == holders)
-                return true;
-            holders = seen;
-        }
-
-        return false;
-    }
+    public bool TryHold() => ReferenceCount.TryAdd(ref _holders);
 
     public void Release()
     {

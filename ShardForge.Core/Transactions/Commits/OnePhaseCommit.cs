@@ -13,10 +13,6 @@ namespace ShardForge.Transactions.Commits;
 /// </summary>
 internal readonly struct OnePhaseCommit(TransactionContext context, CommitSpec spec, OnePhasePart[] parts, Timestamp commit)
 {
-    /// <summary>Whether this node has the only replica of a key's shard, and leads it.</summary>
-    public static bool MayStart(TransactionContext context, ReadOnlySpan<byte> key) =>
-        context.Router.Maps.Current is { } map && context.FindLocalReplica?.Invoke(map.Find(key).Shard)?.Joint.BytesMax > 0;
-
     /// <returns>The started commit, or null if nothing was written and the caller must use the general path.</returns>
     /// <exception cref="TransactionConflictException">The transaction has a conflict that the general path would meet too.</exception>
     public static OnePhaseCommit? TryStart(TransactionContext context, CommitSpec spec)

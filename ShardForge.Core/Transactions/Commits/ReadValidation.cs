@@ -46,7 +46,7 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
     /// for.</exception>
     public async ValueTask RunAsync(Deadline deadline)
     {
-        // A commit that was planned for one shard gets here after a split (R126).
+        // A commit that was planned for one shard gets here after a split (R62).
         if (_spec.ReadSince.Length > 0)
             await Task.WhenAll(ListEarlier().Select(earlier => earlier.RunAsync(deadline).AsTask())).ConfigureAwait(false);
         while (true)

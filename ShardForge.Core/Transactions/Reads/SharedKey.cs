@@ -14,7 +14,6 @@ internal sealed class SharedKey(byte[] key)
     private readonly KnownVersion _known = new(key);
     private readonly CoalescedRequest<Answer> _newest = new();
     private Question? _last;
-    private volatile Answer? _told;
 
     public byte[] Key => key;
 
@@ -40,13 +39,6 @@ internal sealed class SharedKey(byte[] key)
             SeemsElsewhere = !isKnown;
         return isKnown;
     }
-
-    /// <summary>
-    /// Whether a remote leader has reported that this value was written at or before a timestamp. The key must never get the same value
-    /// twice.
-    /// </summary>
-    public bool WasWrittenBy(byte[]? value, Timestamp at) =>
-        SeemsElsewhere && _told is { Value: { } told } answer && answer.Written <= at && told.AsSpan().SequenceEqual(value);
 
     /// <summary>
     /// Starts a read of the newest value, as of some moment after this call (R08). The caller may await it later, or never.
@@ -81,7 +73,7 @@ internal sealed class SharedKey(byte[] key)
         try
         {
             (byte[]? value, Timestamp written) = await context.Reads.AskAsync(key, at, CancellationToken.None).ConfigureAwait(false);
-            return _told = new Answer(value, written, Error: null);
+            return new Answer(value, written, Error: null);
         }
         catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)
         {

@@ -25,8 +25,6 @@ internal sealed class ValuesNode(IReadOnlyList<BoundExpression[]> rows, int[] sl
 {
     public IReadOnlyList<BoundExpression[]> Rows => rows;
 
-    public int[] Slots => slots;
-
     public override IEnumerable<BoundExpression?> Reads => rows.SelectMany(static row => row);
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => slots.Select((slot, i) => (slot, rows[0][i].Type));

@@ -12,8 +12,6 @@ internal sealed class RowBuffer(StatementRun run) : IDisposable
     private readonly List<SqlValue[][]> _batches = [];
     private SpillFile? _file;
 
-    public bool IsEmpty => _batches.Count == 0;
-
     /// <summary>Reads all rows before it returns the first, in batches of about <see cref="PlanNode.BatchRowsMax"/>.</summary>
     public static async IAsyncEnumerable<List<SqlValue[]>> ReadAllFirstAsync(IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run)
     {

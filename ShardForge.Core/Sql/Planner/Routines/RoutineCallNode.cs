@@ -12,8 +12,6 @@ namespace ShardForge.Sql.Planner.Routines;
 internal sealed class RoutineCallNode(RoutineInstance instance, CatalogImage catalog, IReadOnlyList<BoundExpression> arguments, int slot)
     : PlanNode, ICallNode
 {
-    public IReadOnlyList<BoundExpression> Arguments => arguments;
-
     public Routine Routine => instance.Routine;
 
     public bool IsVolatile => instance.Routine.Volatility == Volatility.Volatile;

@@ -167,10 +167,6 @@ internal sealed class TableStorage
             ? (null, was.Value.AsSpan().SequenceEqual(now.Value) ? null : after) : (before?.Key, after);
     }
 
-    /// <summary>Returns the only key under which a unique index can store a value.</summary>
-    /// <remarks><paramref name="columns"/> holds all key columns, encoded. None of them may be NULL.</remarks>
-    public byte[] KeyOfUnique(TableIndex index, ReadOnlySpan<byte> columns) => LayoutOf(index).KeyOf(columns);
-
     /// <summary>
     /// Returns the guard key, which is written only when a row gives up its values in a unique index. A transaction that references the row
     /// validates this key at commit, so other updates of the row do not conflict.

@@ -412,14 +412,7 @@ internal sealed class CallParser(Grammar grammar)
         }
 
         if (!_tokens.IsAny("from", "for"))
-        {
-            List<FunctionArgument> arguments = [new FunctionArgument(text.Position, null, text)];
-            while (_tokens.Accept(","))
-                arguments.Add(ParseArgument());
-            _tokens.Expect(")");
-            return new FunctionCall(name.Position, new ObjectName(name.Position, null, name.Text), arguments);
-        }
-
+            return ParseOtherArguments(name, text);
         Expression? length = _tokens.Accept("for") ? _grammar.Expressions.Parse() : null;
         Expression? start = _tokens.Accept("from") ? _grammar.Expressions.Parse() : null;
         if (length is null && _tokens.Accept("for"))
@@ -430,20 +423,22 @@ internal sealed class CallParser(Grammar grammar)
         return length is null ? BuiltIn(name.Position, "substring", text, start) : BuiltIn(name.Position, "substring", text, start, length);
     }
 
+    private FunctionCall ParseOtherArguments(Token name, Expression first)
+    {
+        List<FunctionArgument> arguments = [new FunctionArgument(first.Position, null, first)];
+        while (_tokens.Accept(","))
+            arguments.Add(ParseArgument());
+        _tokens.Expect(")");
+        return new FunctionCall(name.Position, new ObjectName(name.Position, null, name.Text), arguments);
+    }
+
     private FunctionCall ParseOverlay()
     {
         Token name = _tokens.Take();
         _tokens.Expect("(");
         Expression text = _grammar.Expressions.Parse();
         if (!_tokens.Accept("placing"))
-        {
-            List<FunctionArgument> arguments = [new FunctionArgument(text.Position, null, text)];
-            while (_tokens.Accept(","))
-                arguments.Add(ParseArgument());
-            _tokens.Expect(")");
-            return new FunctionCall(name.Position, new ObjectName(name.Position, null, name.Text), arguments);
-        }
-
+            return ParseOtherArguments(name, text);
         Expression replacement = _grammar.Expressions.Parse();
         _tokens.Expect("from");
         Expression start = _grammar.Expressions.Parse();

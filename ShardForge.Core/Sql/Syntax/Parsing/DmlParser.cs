@@ -217,7 +217,6 @@ internal sealed class DmlParser(Grammar grammar)
         ParseCopyOptions(options);
         return new Copy(position, table, columns, source, isFrom, file)
         {
-            IsProgram = isProgram,
             Options = options,
             Where = _tokens.Is("where") && !isFrom ? throw _tokens.Unexpected() : ParseWhere(),
         };

@@ -100,8 +100,6 @@ internal sealed record Truncate(int Position, IReadOnlyList<NamedTable> Tables, 
 internal sealed record Copy(int Position, ObjectName? Table, IReadOnlyList<string> Columns, Statement? Source, bool IsFrom, string? File)
     : Statement(Position)
 {
-    public bool IsProgram { get; init; }
-
     public IReadOnlyList<OptionItem> Options { get; init; } = [];
 
     public Expression? Where { get; init; }

@@ -39,9 +39,7 @@ internal sealed class CollatedFormat(Collation collation, TypeFormat plain) : Ty
     {
         if (KeepsEquality)
             return plain.Hash(value);
-        HashCode hash = default;
-        hash.AddBytes(Collator.KeyOf(TextOf(value)));
-        return hash.ToHashCode();
+        return ByteOrder.Instance.GetHashCode(Collator.KeyOf(TextOf(value)));
     }
 
     public byte[] KeyOf(SqlValue value) =>

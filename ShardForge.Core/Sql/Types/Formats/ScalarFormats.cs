@@ -186,12 +186,7 @@ internal sealed class ByteaFormat : TypeFormat
 
     public override int Compare(SqlValue left, SqlValue right) => left.Bytes.AsSpan().SequenceCompareTo(right.Bytes);
 
-    public override int Hash(SqlValue value)
-    {
-        HashCode hash = default;
-        hash.AddBytes(value.Bytes);
-        return hash.ToHashCode();
-    }
+    public override int Hash(SqlValue value) => ByteOrder.Instance.GetHashCode(value.Bytes);
 }
 
 internal sealed class UuidFormat : TypeFormat

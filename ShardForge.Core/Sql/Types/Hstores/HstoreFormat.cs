@@ -97,12 +97,7 @@ internal sealed class HstoreFormat : TypeFormat, IKeyedFormat
     public override int Compare(SqlValue left, SqlValue right) =>
         left.Bytes.AsSpan().SequenceEqual(right.Bytes) ? 0 : KeyOf(left).AsSpan().SequenceCompareTo(KeyOf(right));
 
-    public override int Hash(SqlValue value)
-    {
-        HashCode hash = default;
-        hash.AddBytes(value.Bytes);
-        return hash.ToHashCode();
-    }
+    public override int Hash(SqlValue value) => ByteOrder.Instance.GetHashCode(value.Bytes);
 
     /// <summary>Orders as PostgreSQL does: by all keys and values joined together, and then by where each of them ends.</summary>
     public byte[] KeyOf(SqlValue value)

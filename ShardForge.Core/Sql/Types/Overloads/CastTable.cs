@@ -43,8 +43,6 @@ internal static class CastTable
     [ThreadStatic]
     private static IReadOnlySet<(uint Source, uint Target)>? s_defined;
 
-    public static IEnumerable<SqlCast> All => s_casts.Values;
-
     public static bool TryFind(SqlType source, SqlType target, CastContext context, [NotNullWhen(true)] out SqlCast? cast)
     {
         cast = source == target

@@ -80,7 +80,6 @@ internal abstract record TsNode
 /// <summary>A lexeme to look for. <paramref name="Weights"/> is a set of <see cref="TsWeights"/>.</summary>
 internal sealed record TsOperand(byte[] Lexeme, byte Weights, bool IsPrefix) : TsNode(1, 1, Lexeme.Length)
 {
-    public bool Names(ReadOnlySpan<byte> lexeme) => IsPrefix ? lexeme.StartsWith(Lexeme) : lexeme.SequenceEqual(Lexeme);
 }
 
 internal sealed record TsNot(TsNode Operand) : TsNode(Operand.Size + 1, Operand.OperandCount, Operand.LexemeBytes);

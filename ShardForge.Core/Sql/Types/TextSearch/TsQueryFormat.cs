@@ -125,12 +125,7 @@ internal sealed class TsQueryFormat : TypeFormat, IKeyedFormat
 
     public override int Compare(SqlValue left, SqlValue right) => KeyOf(left).AsSpan().SequenceCompareTo(KeyOf(right));
 
-    public override int Hash(SqlValue value)
-    {
-        HashCode hash = default;
-        hash.AddBytes(KeyOf(value));
-        return hash.ToHashCode();
-    }
+    public override int Hash(SqlValue value) => ByteOrder.Instance.GetHashCode(KeyOf(value));
 
     /// <summary>Orders as PostgreSQL does, which compares sizes first, and ignores weights and prefix marks.</summary>
     public byte[] KeyOf(SqlValue value)

@@ -111,12 +111,7 @@ internal sealed class TsVectorFormat : TypeFormat, IKeyedFormat
     public override int Compare(SqlValue left, SqlValue right) =>
         left.Bytes.AsSpan().SequenceEqual(right.Bytes) ? 0 : KeyOf(left).AsSpan().SequenceCompareTo(KeyOf(right));
 
-    public override int Hash(SqlValue value)
-    {
-        HashCode hash = default;
-        hash.AddBytes(value.Bytes);
-        return hash.ToHashCode();
-    }
+    public override int Hash(SqlValue value) => ByteOrder.Instance.GetHashCode(value.Bytes);
 
     /// <summary>Orders as PostgreSQL does: by size, then by entries, of which those with more and later positions come first.</summary>
     public byte[] KeyOf(SqlValue value)

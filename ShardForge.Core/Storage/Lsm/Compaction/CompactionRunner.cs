@@ -203,7 +203,7 @@ internal sealed class CompactionRunner(
         if (environment.Context.CompactionFilter is not { } source)
             return null;
         DurableReader reader = new(version);
-        ICompactionFilter? filter = source.Begin(new CompactionScope(pick.Range, contents.SuffixBytes, reader.TryGet));
+        ICompactionFilter? filter = source.Begin(new CompactionScope(reader.TryGet));
         sequence = reader.NewestSequence;
         return filter;
     }

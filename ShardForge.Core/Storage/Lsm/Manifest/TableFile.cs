@@ -42,8 +42,6 @@ internal sealed class TableFile
     /// <summary>Whether the SSTable cannot be moved to the object store, because it is too small for a stub or is corrupt.</summary>
     public bool StaysLocal { get; set; }
 
-    public bool IsRemoved => _removed;
-
     public TableSummary Summary { get; }
 
     public long Bytes => Summary.Bytes;
@@ -66,8 +64,6 @@ internal sealed class TableFile
     public TableReader? OpenedReader => Volatile.Read(ref _reader);
 
     public bool HasTombstones => Summary.Tombstones > 0;
-
-    public bool Contains(ReadOnlySpan<byte> key) => key.SequenceCompareTo(Smallest) >= 0 && key.SequenceCompareTo(End) < 0;
 
     /// <summary>Whether the SSTable and the range may share a key group.</summary>
     public bool OverlapsGroups(ReadOnlySpan<byte> start, ReadOnlySpan<byte> end) =>

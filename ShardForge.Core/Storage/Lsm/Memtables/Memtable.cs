@@ -103,19 +103,7 @@ internal sealed unsafe class Memtable
     /// <summary>Creates a cursor over the entries. The caller must hold a reference to the memtable while it uses the cursor.</summary>
     public MemtableCursor NewCursor() => new(_entries);
 
-    public bool TryAddReference()
-    {
-        int references = Volatile.Read(ref _references);
-        while (references > 0)
-        {
-            int seen = Interlocked.CompareExchange(ref _references, references + 1, references);
-            if (seen == references)
-                return true;
-            references = seen;
-        }
-
-        return false;
-    }
+    public bool TryAddReference() => ReferenceCount.TryAdd(ref _references);
 
     public void Release()
     {

@@ -46,8 +46,6 @@ internal sealed unsafe class SkipList(Arena arena)
     private byte* _foundLeaf, _runLeaf;    // where the last search ended; the same if the search before ended there too, else null
     private int _skip;    // common prefix length of the root and of the blocks at both ends of each level
 
-    public bool IsEmpty => Volatile.Read(ref _root) == 0;
-
     /// <summary>Inserts an entry. The pair (key, trailer) must not exist yet.</summary>
     public void Insert(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value)
     {

@@ -5,8 +5,6 @@ internal readonly unsafe struct BlockPin(BlockCache cache, CachedBlock* block)
 {
     public CachedBlock* Block => block;
 
-    public bool IsNone => block == null;
-
     public void Release()
     {
         if (block != null)

@@ -41,9 +41,6 @@ internal readonly unsafe struct BlockView
     /// <summary>Where the entries start.</summary>
     public byte* Start => _start;
 
-    /// <summary>Where the entries end.</summary>
-    public byte* End => _trailers;
-
     /// <summary>Creates a view. Returns false if the block's tail is malformed.</summary>
     public static bool TryOpen(byte* block, int bytes, out BlockView view)
     {

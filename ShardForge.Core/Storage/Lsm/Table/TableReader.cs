@@ -223,28 +223,6 @@ internal sealed unsafe class TableReader : IDisposable
     /// <summary>Finds the block for (key, trailer) when it is known to lie between two blocks, inclusive.</summary>
     public int FindBlockAmong(ReadOnlySpan<byte> key, ulong trailer, int first, int last) => _index!.Find(key, trailer, first, last);
 
-    /// <summary>Reads every block of the file and checks it.</summary>
-    public void Verify()
-    {
-        using ReadBuffer buffer = new();
-        BlockCursor data = new();
-        for (int number = 0; number < BlockCount; number++)
-        {
-            CachedBlock* block = Read(number, fillCache: false, buffer, out _);
-            try
-            {
-                data.Open(BlockView.Of(block));
-                for (data.SeekFirst(); data.IsValid; data.MoveNext())
-                    Invariant.Check(
-                        EntryTrailer.Compare(data.Key, data.Trailer, _index!.Separator(number), _index.SeparatorTrailer(number)) <= 0);
-            }
-            finally
-            {
-                _cache.Free(block);
-            }
-        }
-    }
-
     /// <summary>Verifies the checksum of every data block, without the block cache.</summary>
     public void VerifyChecksums(CancellationToken cancellationToken)
     {

@@ -185,18 +185,11 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         }
     }
 
-    /// <summary>Returns what a savepoint has to remember for <see cref="ReleaseSinceAsync"/>.</summary>
+    /// <summary>Returns what a savepoint has to remember for <see cref="ReleaseSince"/>.</summary>
     public int Mark() => _ofTransaction.Count;
 
-    /// <summary>Releases the transaction-level locks that were first taken after the mark.</summary>
-    public ValueTask ReleaseSinceAsync(int mark)
-    {
-        ReleaseSince(mark);
-        return new(Released);
-    }
-
     /// <summary>
-    /// Like <see cref="ReleaseSinceAsync"/>, for a caller that cannot wait. <see cref="Released"/> completes when the locks are free.
+    /// Releases the transaction-level locks that were first taken after the mark. <see cref="Released"/> completes when they are free.
     /// </summary>
     public void ReleaseSince(int mark)
     {
