@@ -116,6 +116,9 @@ internal sealed class NodeInstruments : IDisposable
 
     public void LeaderChanged() => _instruments?.NewLeaders.Add(1, Tag);
 
+    /// <summary>The names of the fast paths that a commit takes.</summary>
+    public const string EarlyRelease = "early_release", LateRelease = "late_release";
+
     public void TookFastPath(string name)
     {
         if (_instruments is { FastPaths.Enabled: true } all)

@@ -44,6 +44,9 @@ internal static class FeatureLevels
     /// <summary>Read barriers that bring their timestamp (R125), and commits that validate each read from its own (R62).</summary>
     public const int CombinedRequests = Release04;
 
+    /// <summary>Prewrites that do not release row locks (R95).</summary>
+    public const int KeptRowLocks = Release04;
+
     /// <summary>The messages in which nodes tell each other how much of a table has changed.</summary>
     public const int AutoAnalyze = Release04;
 

@@ -143,6 +143,9 @@ internal sealed class ClientTransaction
     /// <summary>Whether rows are written without their locks (R52), so that the lock level of a staged write is not known.</summary>
     public bool SkipsRowLocks { get; set; }
 
+    /// <summary>Whether row locks may be released before the commit is decided (R95), and after it has returned (R98).</summary>
+    public (bool Early, bool Late) Releases { get; set; }
+
     /// <summary>Moves the buffered rows to the shards. Valid only after <see cref="AllowStaging"/>.</summary>
     public WriteStaging Staging => _staging ??= new WriteStaging(_context, this, _age);
 
@@ -506,7 +509,7 @@ internal sealed class ClientTransaction
             calls = await EnterAsync(bytes, deadline).ConfigureAwait(false);
             commit = new ShardCommit(_context, spec)
             {
-                OnValidated = _rows is null || !spec.HasReads || _staging is { HasSent: true } ? null : _rows.End,
+                OnValidated = _rows is null || !Releases.Early || !spec.HasReads || _staging is { HasSent: true } ? null : _rows.End,
             };
             Committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
             committed = spec.Writes;
@@ -622,6 +625,7 @@ internal sealed class ClientTransaction
             MayUseReserve = (MayUseReserve || _options.MayUseReserve) && _context.Features.AreKnown(FeatureLevels.Locks),
             Writes = writes,
             LockedAt = lockedAt,
+            KeepsRowLocks = !Releases.Early && _rows is { IsEmpty: false } && _context.Features.AreKnown(FeatureLevels.KeptRowLocks),
             LockLease = Lease.Number,
             Fence = Fence,
             ReadKeys = readKeys,

@@ -24,7 +24,7 @@ namespace ShardForge.Replication.Protocol;
 ///     flags bit 0 IsRetry, bit 1 HasCondition, bit 2 locked at, bit 3 lives, bit 4 MayUseReserve, bit 6 read since,
 ///           bit 7 lock lease; others 0
 ///     order     bit 0 reverse, bits 1-2 ScanContent, bit 3 has after, bit 4 has a pushdown; bits 5-7 must be 0
-///     prewrite  | primary | others | explicit 1 |
+///     prewrite  | primary | others | bit 0 explicit, bit 1 keeps row locks |
 ///     locked at for each write, the timestamp (8) at which its pessimistic lock was taken; only if flag bit 2 is set
 ///     read since  a list of timestamps (8) for the first read keys, after locked at; only if flag bit 6 is set
 ///     lives     for each write, its time to live (TTL) in milliseconds (8); only if flag bit 3 is set
@@ -372,7 +372,7 @@ internal static class ShardCodec
             writer.Count(prewrite.SecondaryKeys.Count);
             foreach (byte[] other in prewrite.SecondaryKeys)
                 writer.Bytes(other);
-            writer.Byte(prewrite.IsExplicit ? (byte)1 : (byte)0);
+            writer.Byte((byte)((prewrite.IsExplicit ? 1 : 0) | (prewrite.KeepsRowLocks ? 2 : 0)));
         }
 
         writer.Count(write.Writes.Length);
@@ -453,7 +453,9 @@ internal static class ShardCodec
             byte[][] others = new byte[reader.Count(elementBytesMin: 1)][];
             for (int i = 0; i < others.Length; i++)
                 others[i] = reader.Bytes();
-            prewrite = new PrewriteSpec { Primary = primary, SecondaryKeys = others, IsExplicit = reader.Boolean() };
+            prewrite = reader.Byte() is <= 3 and var bits
+                ? new() { Primary = primary, SecondaryKeys = others, IsExplicit = (bits & 1) != 0, KeepsRowLocks = (bits & 2) != 0 }
+                : throw new InvalidDataException("A prewrite has an unknown flag.");
         }
 
         if (step > WriteStep.Stage || (step == WriteStep.Prewrite) != (prewrite is not null))

@@ -385,6 +385,9 @@ internal sealed record PrewriteSpec
 
     /// <summary>Whether only a written decision commits the transaction. Recovery never infers a commit from its locks (R16).</summary>
     public bool IsExplicit { get; init; }
+
+    /// <summary>Whether the leader leaves the release of all row locks to the sender (R95).</summary>
+    public bool KeepsRowLocks { get; init; }
 }
 
 /// <summary>

@@ -258,7 +258,8 @@ internal sealed class ShardWrites(
         {
             CommandOutcome.Applied when write.ChangedValue is not null =>
                 Responses.Value(write.ChangedValue, write.CommitTimestamp, shape.Epoch),
-            CommandOutcome.Applied when write.Request.Step == WriteStep.Prewrite && write.Leader.RowLocks?.TryEnd(write.Request) == true =>
+            CommandOutcome.Applied when write.Request is { Step: WriteStep.Prewrite, Prewrite.KeepsRowLocks: false }
+                && write.Leader.RowLocks?.TryEnd(write.Request) == true =>
                 Responses.Written(Timestamp.Later(write.CommitTimestamp, write.EarlierTimestamp), shape.Epoch) with
                 {
                     HasReleasedRowLocks = true,

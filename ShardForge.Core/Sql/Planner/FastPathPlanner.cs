@@ -20,8 +20,9 @@ internal static class FastPathPlanner
 {
     public static FastPaths Choose(StatementPlan plan, PlanContext context)
     {
-        // Whether these two apply shows only in the rows. The classes with their names explain them, and RowGuesses the guessed row.
-        FastPaths paths = FastPaths.LocalLookups | FastPaths.LocksAhead;
+        // Whether the first two apply shows only in the rows. Classes with their names explain them, and RowGuesses the guessed row.
+        // The two releases show only at the commit, which follows the last plan of its transaction (R95, R98).
+        FastPaths paths = FastPaths.LocalLookups | FastPaths.LocksAhead | FastPaths.EarlyRelease | FastPaths.LateRelease;
         if (CanBeLeased(plan, context))
             paths |= FastPaths.TableLease;
         if (FindPureScan(plan) is { } scan)

@@ -17,13 +17,16 @@ internal enum FastPaths
     GuessedRow = 256,
     LocksAhead = 512,
     LocalLookups = 1_024,
+    EarlyRelease = 2_048,
+    LateRelease = 4_096,
 }
 
 /// <summary>The names by which users know the fast paths: in <c>EXPLAIN</c>, in the counter's tag and in the session settings.</summary>
 internal static class FastPathNames
 {
     /// <summary>The paths that depend on the traffic and on the node rather than on the plan, so that EXPLAIN omits them.</summary>
-    public const FastPaths Unexplained = FastPaths.TableLease | FastPaths.GuessedRow | FastPaths.LocksAhead | FastPaths.LocalLookups;
+    public const FastPaths Unexplained = FastPaths.TableLease | FastPaths.GuessedRow | FastPaths.LocksAhead | FastPaths.LocalLookups
+        | FastPaths.EarlyRelease | FastPaths.LateRelease;
 
     public static IReadOnlyList<FastPaths> All { get; } = Enum.GetValues<FastPaths>()[1..];
 
@@ -40,6 +43,8 @@ internal static class FastPathNames
         FastPaths.GuessedRow => "guessed_row",
         FastPaths.LocksAhead => "locks_ahead",
         FastPaths.LocalLookups => "local_lookups",
+        FastPaths.EarlyRelease => Common.NodeInstruments.EarlyRelease,
+        FastPaths.LateRelease => Common.NodeInstruments.LateRelease,
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 

@@ -46,7 +46,7 @@ internal sealed class CommitPlan
                 others.Add(write.KeyArray());
         }
 
-        _prewrite = new PrewriteSpec { Primary = Primary, SecondaryKeys = others, IsExplicit = spec.HasReads };
+        _prewrite = new() { Primary = Primary, SecondaryKeys = others, IsExplicit = spec.HasReads, KeepsRowLocks = spec.KeepsRowLocks };
         _prewriteOfOthers = _prewrite with { SecondaryKeys = [] };
     }
 

@@ -17,6 +17,9 @@ internal sealed record CommitSpec
     /// <summary>A timestamp from before this attempt began, for the horizon check (R18). Not above <see cref="Start"/>.</summary>
     public required Timestamp Known { get; init; }
 
+    /// <inheritdoc cref="PrewriteSpec.KeepsRowLocks"/>
+    public bool KeepsRowLocks { get; init; }
+
     /// <summary>The writes in key order, with each key once. There is at least one.</summary>
     public required KeyWrite[] Writes { get; init; }
 

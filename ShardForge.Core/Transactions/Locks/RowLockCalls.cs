@@ -21,7 +21,9 @@ internal sealed class RowLockCalls(
     private volatile SlotRange[] _asked = [];
     private long _recoveriesAtFirst;
     private int _number;
-    private bool _mayBeOvertaken, _hasEnded;
+    private bool _mayBeOvertaken;
+
+    public bool HasEnded { get; private set; }
 
     public int LocksSeen { get; private set; }
 
@@ -137,7 +139,7 @@ internal sealed class RowLockCalls(
 
     public void Lower(RowLockItem[] items, bool mayBeOvertaken)
     {
-        if (_asked.Length == 0 || _hasEnded)
+        if (_asked.Length == 0 || HasEnded)
             return;
         _mayBeOvertaken |= mayBeOvertaken;
         RowLockRequest request = NewRelease(RowLockStep.Lower, mayBeOvertaken) with { Items = items };
@@ -148,9 +150,9 @@ internal sealed class RowLockCalls(
 
     public void End(IReadOnlyList<ShardId>? releasedIn, bool leadersWait)
     {
-        if (_hasEnded)
+        if (HasEnded)
             return;
-        _hasEnded = true;
+        HasEnded = true;
         context.RowLocks.Remove(transaction.Id);
         if (_asked.Length == 0)
             return;
@@ -169,6 +171,7 @@ internal sealed class RowLockCalls(
     private async Task TellUnawaitedAsync(RowLockRequest request, IReadOnlyList<ShardId>? except)
     {
         RoundTripCounter.Leave();
+        context.Instruments.TookFastPath(NodeInstruments.LateRelease);
         await RunQuietlyAsync(Released, deadline => TellAllAsync(request, except, deadline)).ConfigureAwait(false);
     }
 

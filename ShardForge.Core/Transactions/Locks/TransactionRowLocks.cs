@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
@@ -292,22 +293,22 @@ internal sealed class TransactionRowLocks
     {
         ShardMap map = _context.Router.Maps.Current!;
         HashSet<ShardId>? unwritten = null;
+        (bool wasEarly, bool isLate) = (_calls.HasEnded && !IsEmpty, _transaction.Releases.Late);
         foreach ((byte[] key, KeyClaim claim) in _claims)
         {
-            if (claim.Level.IsNone || (map.Find(key).Shard is var shard && releasedIn?.Contains(shard) == true))
+            if (claim.Level.IsNone)
                 continue;
-            if (!claim.Level.IsWeak)
-            {
-                End(releasedIn);
-                return;
-            }
-
-            (unwritten ??= []).Add(shard);
+            if (map.Find(key).Shard is var shard && releasedIn?.Contains(shard) == true)
+                wasEarly = true;
+            else if (isLate &= claim.Level.IsWeak)
+                (unwritten ??= []).Add(shard);
         }
 
-        for (int i = 0; i < writes.Length && unwritten is { Count: > 0 }; i++)
+        if (wasEarly)
+            _context.Instruments.TookFastPath(NodeInstruments.EarlyRelease);
+        for (int i = 0; i < writes.Length && isLate && unwritten is { Count: > 0 }; i++)
             unwritten.Remove(map.Find(writes[i].Key.Span).Shard);
-        _calls.End(releasedIn, leadersWait: unwritten is { Count: 0 });
+        _calls.End(releasedIn, leadersWait: isLate && unwritten is { Count: 0 });
     }
 
     // ---- staged writes, which stand for their keys' locks (R85)

@@ -265,7 +265,11 @@ internal sealed class TransactionStore : StoreView
         ChooseReading(plan);
     }
 
-    public void ChooseReading(IStatementAccess plan) => (_slots, Mode) = (plan.Slots ?? _slots, Mode with { Paths = plan.FastPaths });
+    public void ChooseReading(IStatementAccess plan)
+    {
+        (_slots, Mode) = (plan.Slots ?? _slots, Mode with { Paths = plan.FastPaths });
+        Transaction.Releases = (plan.FastPaths.HasAny(FastPaths.EarlyRelease), plan.FastPaths.HasAny(FastPaths.LateRelease));
+    }
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>
     public async ValueTask<StoreView> LatestAsync(CancellationToken cancellationToken) =>
