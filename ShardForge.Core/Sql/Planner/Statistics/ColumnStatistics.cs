@@ -55,15 +55,24 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
         runs.RemoveAll(static run => run.Value.HeapBytes > ValueBytesMax);
         int[] common = [.. Enumerable.Range(0, runs.Count).Where(i => runs[i].Count >= least)
             .OrderByDescending(i => runs[i].Count).Take(ValuesMax)];
-        SqlValue[] others =
-            [.. runs.Where((_, i) => !common.Contains(i)).SelectMany(static run => Enumerable.Repeat(run.Value, run.Count))];
+
+        // The array is reused for the values that are not common, in order.
+        int otherCount = 0;
+        for (int i = 0; i < runs.Count; i++)
+        {
+            if (runs[i].Count >= least && common.Contains(i))
+                continue;
+            values.AsSpan(otherCount, runs[i].Count).Fill(runs[i].Value);
+            otherCount += runs[i].Count;
+        }
+
         int buckets = Math.Min(runs.Count - common.Length - 1, ValuesMax);
         return plain with
         {
             Distinct = distinct > rows / 10 ? -distinct / rows : Math.Round(distinct),
             CommonValues = [.. common.Select(i => runs[i].Value)],
             CommonFractions = [.. common.Select(i => (double)runs[i].Count / sample.Count)],
-            Bounds = buckets < 1 ? [] : [.. Enumerable.Range(0, buckets + 1).Select(i => others[i * (others.Length - 1) / buckets])],
+            Bounds = buckets < 1 ? [] : [.. Enumerable.Range(0, buckets + 1).Select(i => values[i * (otherCount - 1) / buckets])],
         };
     }
 
@@ -89,7 +98,7 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
     {
         SqlValue[] values = [.. sample.Where(static value => !value.IsNull)];
         return (new(type, 1 - ((double)values.Length / sample.Count), WidthOf(type, values), Distinct: 0),
-            Array.FindAll(values, static value => !UnreadValue.Is(value)));
+            !Array.Exists(values, UnreadValue.Is) ? values : Array.FindAll(values, static value => !UnreadValue.Is(value)));
     }
 
     private static bool IsComparable(SqlType type) => type.Format.HasOrder && type.Element?.Format.HasOrder != false;

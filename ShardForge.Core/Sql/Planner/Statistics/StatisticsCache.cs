@@ -77,15 +77,18 @@ internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges change
             // Mark the entry as fresh first, so that other sessions keep using the old statistics in the meantime.
             Volatile.Write(ref _readAt, now);
             TableSampler sampler = new(table, scan, cancellationToken);
-            TableStatistics found = await sampler.SampleAsync().ConfigureAwait(false);
-            if (found.Rows >= TableSampler.QuickRowsMax)
-                found = Combine(table, found, await StoredStatistics.ReadAsync(table, scan, cancellationToken).ConfigureAwait(false));
+            (double rows, Func<TableStatistics> describe) = await sampler.SampleAsync().ConfigureAwait(false);
+            TableStatistics? found = rows < TableSampler.QuickRowsMax ? null
+                : Combine(table, rows, await StoredStatistics.ReadAsync(table, scan, cancellationToken).ConfigureAwait(false));
 
             // Replacing the statistics invalidates every plan that used them, so small changes are ignored.
-            double growth = (found.Rows + 1) / (Current.Rows + 1);
-            bool replaces = growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found.AnalyzedAt > Current.AnalyzedAt
+            double growth = ((found?.Rows ?? rows) + 1) / (Current.Rows + 1);
+            bool replaces = growth is > ToleratedGrowth or < 1 / ToleratedGrowth || found?.AnalyzedAt > Current.AnalyzedAt
                 || ReferenceEquals(Current, TableStatistics.Unknown) || LacksTokens(table, Current);
-            if ((replaces || _retriesTokens) && LacksTokens(table, found))
+            if (!replaces && !_retriesTokens)
+                return;
+            found ??= describe();
+            if (LacksTokens(table, found))
                 found = found with { Tokens = await SampleTokensAsync(table, sampler).ConfigureAwait(false) };
             if (replaces || CountSamples(found) > CountSamples(Current))
                 Current = found;
@@ -95,15 +98,15 @@ internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges change
 
         /// <summary>Scales the stored statistics to a quick sample, and asks for new ones if they are missing or far off.</summary>
         /// <remarks>The counts of changed rows would miss a table that was filled before a restart, restored or rewritten.</remarks>
-        private TableStatistics Combine(Table table, TableStatistics quick, TableStatistics? stored)
+        private TableStatistics? Combine(Table table, double sampledRows, TableStatistics? stored)
         {
-            double growth = quick.Rows / stored?.SampledRows ?? double.PositiveInfinity;
+            double growth = sampledRows / stored?.SampledRows ?? double.PositiveInfinity;
             int lacking = TableStatistics.ExpressionsOf(table).Where(each => stored?.Columns.ContainsKey(each.Id) != true)
                 .Select(static each => each.Id).DefaultIfEmpty().Min();
             if (growth is > ToleratedGrowth or < 1 / ToleratedGrowth || stored!.Columns.Count == 0 || lacking < _lastAskedId)
                 cache._changes.AskForAnalysis(table);
             _lastAskedId = Math.Min(lacking, _lastAskedId);
-            return stored is not { SampledRows: >= TableSampler.QuickRowsMax } ? quick
+            return stored is not { SampledRows: >= TableSampler.QuickRowsMax } ? null
                 : stored with { Rows = stored.Rows * growth, Growth = Math.Max(1 - (1 / growth), 0) };
         }
 

@@ -64,14 +64,16 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     /// <summary>
     /// Takes a quick sample: reads the first rows and the last row, and estimates the row count by assuming evenly dense keys.
     /// </summary>
-    public async Task<TableStatistics> SampleAsync()
+    /// <remarks>Most samples only show that the table has about as many rows as before, so their columns are described on demand.</remarks>
+    public async Task<(double Rows, Func<TableStatistics> Describe)> SampleAsync()
     {
         List<KeyValuePair<byte[], byte[]>> first = await ReadAsync(new ScanOptions { Limit = QuickRowsMax }).ConfigureAwait(false);
         if ((first.Count < QuickRowsMax && first.Sum(SizeOf) < QuickBytesMax)
             || await ReadAsync(new ScanOptions { Limit = 1, Reverse = true }).ConfigureAwait(false) is not [var last, ..])
-            return Describe(first, first.Count, isUniform: true);
+            return (first.Count, () => Describe(first, first.Count, isUniform: true));
         double growth = Math.Clamp(EstimateGrowth(Decode(first[0]), Decode(first[^1]), Decode(last)), 1, GrowthMax);
-        return Describe(first, Math.Round(first.Count * growth), isUniform: false);
+        double rows = Math.Round(first.Count * growth);
+        return (rows, () => Describe(first, rows, isUniform: false));
     }
 
     /// <summary>Samples the tokens of each inverted index, in the first rows and in the last.</summary>
@@ -191,20 +193,30 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     private TableStatistics Describe(
         List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform, bool withExpressions = false)
     {
-        List<SqlValue[]> rows = sample.ConvertAll(Decode);
+        // Decoded rows take several times the sample's memory, so only one column is decoded at a time.
+        SqlValue[] decoded = new SqlValue[sample.Count];
+        List<SqlValue[]>? rows = null;
         Dictionary<int, ColumnStatistics> columns = [];
         foreach ((int ordinal, Column column) in table.Columns.Index())
         {
-            if (column.IsHidden || column.IsVirtual || rows.Count == 0)
+            if (column.IsHidden || column.IsVirtual || sample.Count == 0)
                 continue;
-            List<SqlValue> values = rows.ConvertAll(row => row[ordinal]);
+            cancellationToken.ThrowIfCancellationRequested();
+            int[] places = new int[table.Columns.Count];
+            Array.Fill(places, -1);
+            places[ordinal] = 0;
+            RowDecoder decoder = table.Storage.CreateDecoder(places) with { KeepsPointers = true };
+            Array.Clear(decoded);
+            for (int i = 0; i < decoded.Length; i++)
+                decoder.Read(sample[i].Key, sample[i].Value, decoded.AsSpan(i, 1));
             columns[column.Id] = isUniform
-                ? ColumnStatistics.Compute(column.Type, values, count, cancellationToken)
-                : ColumnStatistics.Extrapolate(column.Type, values, count);
+                ? ColumnStatistics.Compute(column.Type, decoded, count, cancellationToken)
+                : ColumnStatistics.Extrapolate(column.Type, decoded, count);
         }
 
         foreach ((int id, IndexLayout layout, int position) in withExpressions ? TableStatistics.ExpressionsOf(table) : [])
         {
+            rows ??= sample.ConvertAll(Decode);
             if (TryEvaluate(layout, position, rows.FindAll(row => !layout.DependsOnUnread(row))) is [_, ..] values)
                 columns[id] = ColumnStatistics.Compute(layout.Columns[position].Type, values, count, cancellationToken);
         }
