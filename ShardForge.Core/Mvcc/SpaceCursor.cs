@@ -13,10 +13,8 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
     private static readonly byte[] s_others = [(byte)KeySpace.Namespace];
     private static readonly StorageScanOptions s_uncached = new() { BypassesCache = true };
 
-    private readonly IStorageEngine _engine = engine;
-    private readonly KeySpace _space = space;
     private IStorageIterator _iterator = engine.Scan(KeyRange.Prefix(new[] { (byte)space }), s_uncached);
-    private bool _isInOthers;
+    private KeyNamespace _namespace = KeyNamespace.User;
 
     /// <summary>Whether an engine holds any key outside the user's namespace.</summary>
     public static bool HasOthers(IStorageEngine engine)
@@ -31,47 +29,35 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
     /// <summary>The current value, valid until the next move.</summary>
     public ReadOnlySpan<byte> Value => _iterator.Value;
 
-    public bool MoveNext() => _isInOthers ? _iterator.MoveNext() && FindSpace() : _iterator.MoveNext() || EnterOthers(s_others);
+    public bool MoveNext()
+    {
+        while (!_iterator.MoveNext())
+        {
+            if (!TryEnter(_namespace + 1))
+                return false;
+        }
+
+        return true;
+    }
 
     /// <summary>Moves to the first entry at or after an engine key. The cursor cannot seek back to an earlier namespace.</summary>
     public bool Seek(ReadOnlySpan<byte> engineKey)
     {
-        if (_isInOthers)
-            return _iterator.Seek(engineKey) && FindSpace();
-        return engineKey[0] == (byte)KeySpace.Namespace ? EnterOthers(engineKey) : _iterator.Seek(engineKey) || EnterOthers(s_others);
+        if (engineKey is [(byte)KeySpace.Namespace, byte its, ..] && its > (byte)_namespace && !TryEnter((KeyNamespace)its))
+            return false;
+        return _iterator.Seek(engineKey) || (TryEnter(_namespace + 1) && MoveNext());
     }
 
     public void Dispose() => _iterator.Dispose();
 
-    private bool EnterOthers(ReadOnlySpan<byte> from)
+    // Each namespace gets an iterator with its own bounds. A seek past the space would walk the deleted keys of the next one.
+    private bool TryEnter(KeyNamespace next)
     {
-        IStorageIterator others = _engine.Scan(KeyRange.Prefix(s_others), s_uncached);
+        if (!Enum.IsDefined(next))
+            return false;
+        IStorageIterator entered = engine.Scan(KeyRange.Prefix(new[] { (byte)KeySpace.Namespace, (byte)next, (byte)space }), s_uncached);
         _iterator.Dispose();
-        _iterator = others;
-        _isInOthers = true;
-        return _iterator.Seek(from) && FindSpace();
-    }
-
-    // Skips forward to the next entry of the wanted space, in the current namespace or a later one.
-    private bool FindSpace()
-    {
-        while (true)
-        {
-            ReadOnlySpan<byte> key = _iterator.Key;
-            KeySpace found = MvccKey.SpaceOf(key);
-            if (found == _space)
-                return true;
-            if (found == KeySpace.None)
-                throw new InvalidDataException($"The replica's data is corrupt. Invalid namespace key: {Convert.ToHexString(key)}.");
-
-            // Seek to the wanted space in this namespace if it is still ahead, and otherwise in the next namespace.
-            byte its = key[1];
-            bool isHere = found < _space;
-            if (!isHere && its == byte.MaxValue)
-                return false;
-            ReadOnlySpan<byte> next = [(byte)KeySpace.Namespace, isHere ? its : (byte)(its + 1), (byte)_space];
-            if (!_iterator.Seek(next))
-                return false;
-        }
+        (_iterator, _namespace) = (entered, next);
+        return true;
     }
 }
