@@ -32,6 +32,25 @@ public sealed class StagingRuleTests
     }
 
     [Test]
+    public async Task R84_A_conflict_in_any_key_range_of_a_round_fails_the_whole_transaction([Values(1, 2_000)] int id)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        cluster[0].Staging().BufferBytes = long.MaxValue;
+        await cluster[0].RunAsync("create table s (id int primary key, v int) with (colocation = true)");
+        const string Fill = "begin; insert into s select i, 1 from generate_series(1, 2000) i on conflict do nothing";
+        await using ShardForgeConnection large = await cluster[0].OpenAsync(Fill);
+        await large.LoseLocksAsync();
+        await cluster[0].RunAsync($"insert into s values ({id}, 0)");
+        await Assert.ThatAsync(large.StageAsync, Throws.TypeOf<TransactionConflictException>());
+
+        await large.RunAsync($"rollback; {Fill}");
+        await large.StageAsync();
+        await large.RunAsync("commit");
+        await cluster[0].UntilPublishedAsync();
+        Assert.That((await cluster[0].RunAsync("select count(*), sum(v) from s"), cluster[0].CountStaged()), Is.EqualTo(("2000|1999", 0)));
+    }
+
+    [Test]
     public async Task R89_Sizes_include_committed_writes_that_are_not_published_yet([Values] bool isLsm)
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1, isLsm ? null : StorageEngines.Sqlite());

@@ -23,7 +23,7 @@ internal sealed class KeyLatches
             if (there == write)
                 continue;
             if (there is not KeyQueue queue)
-                there = queue = new KeyQueue((RegisteredWrite)there!);
+                there = queue = new KeyQueue(write.KeyHashes[i], (RegisteredWrite)there!);
             queue.Add(write);
         }
     }

@@ -4,16 +4,19 @@ namespace ShardForge.Replication.Leaders;
 /// <remarks>
 /// Invariant: the first <see cref="_grantedCount"/> writes hold the latch, and are either one exclusive write or all shared. Of shared
 /// writes, all but the last have their commit timestamp, so they commit in the order of their arrival (R114). The queue exists as long as
-/// it has a write.
+/// it has a write. The requests of one round of staged writes share the latch of their anchor too.
 /// </remarks>
 internal sealed class KeyQueue
 {
     private readonly List<RegisteredWrite> _writes = [];
+    private readonly ulong _hash;
     private int _grantedCount;
 
+    /// <param name="hash">The hash of the key.</param>
     /// <param name="holder">The write that was alone on the key until now.</param>
-    public KeyQueue(RegisteredWrite holder)
+    public KeyQueue(ulong hash, RegisteredWrite holder)
     {
+        _hash = hash;
         Add(holder);
         HighestFixed = holder.CommitTimestamp;
     }
@@ -66,6 +69,6 @@ internal sealed class KeyQueue
         }
     }
 
-    private bool CanGrantNext() => _grantedCount == 0
+    private bool CanGrantNext() => _grantedCount == 0 || _writes[_grantedCount].SharesAnchorWith(_writes[_grantedCount - 1], _hash)
         || (_writes[_grantedCount].IsShared && _writes[_grantedCount - 1] is { IsShared: true, CommitTimestamp.IsZero: false });
 }

@@ -149,6 +149,11 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     /// <summary>The hashes of the write's keys, in request order.</summary>
     public ulong[] KeyHashes { get; } = HashesOf(request);
 
+    /// <summary>Whether a key is the anchor of two requests that stage writes with the same record, so that their order is free.</summary>
+    public bool SharesAnchorWith(RegisteredWrite other, ulong hash) =>
+        Request is { Step: WriteStep.Stage, Writes: [{ Value: { } record }, _, ..] } && KeyHashes[0] == hash
+        && other.Request is { Step: WriteStep.Stage, Writes: [{ Value: { } same }, _, ..] } && record.Span.SequenceEqual(same.Span);
+
     /// <summary>A bit mask of the <see cref="IndexBuckets"/> that the write touches.</summary>
     public ulong Indexes { get; } = request.Packed is { } packed ? IndexBuckets.Of(packed) : IndexBuckets.Of(request.Writes);
 

@@ -13,7 +13,7 @@ internal sealed record StagedUpTo(OperationId Transaction, ulong Sequence);
 /// other writes   Stage: a key    ─►  | keeps its row lock 1 | the key's writes in their sent form, oldest first |
 ///                Publish: a key  ─►  its value
 /// </code>
-/// The anchor is never stored. Its latch makes the requests of one transaction take turns in a shard.
+/// The anchor is never stored. Its latch makes the rounds of one transaction take turns in a shard.
 /// </remarks>
 internal static class StagingRequests
 {

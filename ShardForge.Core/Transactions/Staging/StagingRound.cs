@@ -20,6 +20,9 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
     // These keep a request out of the large object heap, and its latches short.
     private const int RequestKeysMax = 1_500, RequestBytesMax = 512 * 1024;
 
+    // A round for fewer shards than this is divided by key range too, so that its validation and replication run in parallel.
+    private const int PartsMin = 3, PartKeysMin = 500;
+
     /// <summary>The slots whose shards have confirmed an earlier round, and so must not begin a record again (R90).</summary>
     public SlotRange? Begun { get; init; }
 
@@ -34,10 +37,21 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
         List<int>[] shares = [.. Enumerable.Range(first, map.IndexOf(slots.Last) - first + 1).Select(static _ => new List<int>())];
         for (int i = 0; i < keys.Count; i++)
             shares[shares.Length == 1 ? 0 : map.IndexOf(keys[i].Write.Key.Span) - first].Add(i);
-        return Task.WhenAll(shares.Select((share, i) => SendShareAsync(map.Shards[first + i], keys, share)));
+        List<Task> sent = [];
+        foreach ((int i, List<int> share) in shares.Index())
+        {
+            int parts = Math.Clamp(share.Count / PartKeysMin, 1, (PartsMin + shares.Length - 1) / shares.Length);
+            for (int part = 0; part < parts; part++)
+            {
+                List<int> range = share[(share.Count * part / parts)..(share.Count * (part + 1) / parts)];
+                sent.Add(SendShareAsync(map.Shards[first + i], keys, range, RequestBytesMax / parts));
+            }
+        }
+
+        return Task.WhenAll(sent);
     }
 
-    private async Task SendShareAsync(ShardRoute route, List<KeyToStage> keys, List<int> share)
+    private async Task SendShareAsync(ShardRoute route, List<KeyToStage> keys, List<int> share, int bytesMax)
     {
         // A local leader evaluates on the caller's thread, and the shards should work in parallel.
         await ThreadPoolYield.Wait();
@@ -46,7 +60,7 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
         {
             do
             {
-                WriteRequest request = CreateRequest(route, keys, share, next);
+                WriteRequest request = CreateRequest(route, keys, share, next, bytesMax);
                 using Deadline deadline = startDeadline();
                 await context.Router.WriteAsync(request, (_, map) => map.Find(route.Shard, route.Epoch), deadline).ConfigureAwait(false);
                 next += request.Writes.Length - 1;
@@ -64,10 +78,10 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
         }
     }
 
-    private WriteRequest CreateRequest(ShardRoute route, List<KeyToStage> keys, List<int> share, int first)
+    private WriteRequest CreateRequest(ShardRoute route, List<KeyToStage> keys, List<int> share, int first, int bytesMax)
     {
         int count = 0;
-        for (long bytes = 0; first + count < share.Count && count < RequestKeysMax && bytes < RequestBytesMax; count++)
+        for (long bytes = 0; first + count < share.Count && count < RequestKeysMax && bytes < bytesMax; count++)
             bytes += keys[share[first + count]].Write.Key.Length + keys[share[first + count]].Write.Value!.Value.Length;
 
         KeyWrite[] writes = new KeyWrite[1 + count];
