@@ -365,6 +365,7 @@ internal sealed class NodeRuntime
                     HasRoomFor = bytes => _core.Directory.HasRoom && _core.Directory.HasRoomFor(bytes),
                 },
         };
+        _replicas.Sequences = Sql.Sequences.Server;
         _clients = new ClientMembership(_core, Transactions, broadcast);
         Sql.Monitor.Logger = _core.Loggers.CreateLogger("ShardForge.Sql");
         EventWatch events = new(Client.Events, Config.NodeId);

@@ -11,6 +11,7 @@ using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Node;
@@ -32,6 +33,9 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
 
     /// <summary>Set before a replica serves its first request.</summary>
     public RowLockRecovery? RowLockRecovery { get; set; }
+
+    /// <summary>Null until the SQL engine has started.</summary>
+    public SequenceServer? Sequences { get; set; }
 
     /// <summary>See <see cref="ShardReplicaOptions.IsLeadershipMoving"/>. Set before a replica is opened.</summary>
     public Func<ShardId, bool>? IsLeadershipMoving { get; set; }
@@ -88,6 +92,8 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
             FindRowLocks = slots => RowLockRecovery!.RecoverAsync(slots),
             LockHolders = RowLockRecovery,
             ListRowLocks = (slots, holders) => RowLockRecovery!.CollectAsync(slots, holders),
+            DrawKeys = (draws, slots, cancellation) =>
+                Sequences is null ? default : KeyDraws.ServeAsync(Sequences, draws, slots, cancellation),
             IsOpenHere = transaction => RowLockRecovery!.IsOpenHere(transaction),
             FindOutcome = FindOutcome,
             KeyLeaseHolders = CatalogLeases,

@@ -76,6 +76,9 @@ internal sealed record ShardReplicaOptions
     /// <remarks>It waits for no further node once the given transactions have been reported.</remarks>
     public Func<SlotRange, IReadOnlyList<OperationId>, Task<IReadOnlyList<ReportedRowLock>>>? ListRowLocks { get; init; }
 
+    /// <summary>Serves <see cref="RowLockRequest.Draws"/> for a shard's slots. The result is null if it cannot.</summary>
+    public Func<byte[], SlotRange, CancellationToken, ValueTask<DrawnKeys?>>? DrawKeys { get; init; }
+
     /// <summary>
     /// How long a request that meets a prewrite lock waits at the leader before its sender is told to ask the lock's primary.
     /// </summary>

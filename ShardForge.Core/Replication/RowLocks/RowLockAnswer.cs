@@ -36,17 +36,39 @@ internal readonly record struct RowLockResult(RowLockOutcome Outcome, byte[]? Va
 
     /// <summary>Whether the row that the snapshot had is still at this key.</summary>
     public bool IsPresent => Outcome == RowLockOutcome.Present && EndedAt.IsZero;
+
+    /// <summary>Whether a request has got all its locks, and has found no duplicate and no missing row.</summary>
+    public static bool AreKept(IReadOnlyList<RowLockItem> items, RowLockResult[] results)
+    {
+        for (int i = 0; i < items.Count; i++)
+        {
+            if (results[i].IsBlocked || !items[i].IsKeptFor(results[i].IsPresent))
+                return false;
+        }
+
+        return true;
+    }
+}
+
+/// <summary>The sequence numbers that <see cref="RowLockRequest.Draws"/> has asked for, encoded, and the keys made of them.</summary>
+internal sealed record DrawnKeys(byte[] Numbers, ReadOnlyMemory<byte>[] Keys)
+{
+    public RowLockItem[] ToItems(Func<byte[], RowLockLevel> findHeld) => [.. Keys.Select(static key => key.ToArray())
+        .Select(key => new RowLockItem(key, RowLockLevel.Writer, RowLockKeep.IfAbsent) { Held = findHeld(key) })];
 }
 
 /// <summary>The answer to a <see cref="RowLockRequest"/>.</summary>
 /// <remarks><code>
-/// | locks in the shard 4 | results | blockers, 16 each | locked keys? |
+/// | locks in the shard 4 | results | blockers, 16 each | locked keys? | drawn numbers and keys, if any |
 /// result  | outcome 1 | value? | written 8 | ended at 8 | moved to? |
 /// </code></remarks>
 internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Blockers, int LockCount)
 {
     /// <summary>The list that <see cref="RowLockRequest.ListedPrefix"/> has asked for, or null if the leader has made none.</summary>
     public ReadOnlyMemory<byte>[]? LockedKeys { get; init; }
+
+    /// <summary>Null if nothing was drawn. The results for these keys follow those for the request's own.</summary>
+    public DrawnKeys? Drawn { get; init; }
 
     public static RowLockAnswer Of(ShardResponse response) => response.RowLocks ?? Decode(response.Value);
 
@@ -71,6 +93,12 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
         writer.Byte(LockedKeys is null ? (byte)0 : (byte)1);
         if (LockedKeys is not null)
             writer.Keys(LockedKeys);
+        if (Drawn is not null)
+        {
+            writer.Bytes(Drawn.Numbers);
+            writer.Keys(Drawn.Keys);
+        }
+
         return bytes.WrittenSpan.ToArray();
     }
 
@@ -92,7 +120,8 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
         for (int i = 0; i < blockers.Length; i++)
             blockers[i] = reader.Id();
         ReadOnlyMemory<byte>[]? lockedKeys = reader.Boolean() ? reader.Keys() : null;
+        DrawnKeys? drawn = reader.IsAtEnd ? null : new(reader.Bytes(), reader.Keys());
         reader.End();
-        return new RowLockAnswer(results, blockers, lockCount) { LockedKeys = lockedKeys };
+        return new RowLockAnswer(results, blockers, lockCount) { LockedKeys = lockedKeys, Drawn = drawn };
     }
 }

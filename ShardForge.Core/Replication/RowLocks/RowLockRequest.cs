@@ -61,8 +61,12 @@ internal sealed record RowLockRequest : ReadRequest
     /// <summary>For SKIP LOCKED: if a key is blocked, the response lists all keys with this prefix that would be blocked too.</summary>
     public byte[]? ListedPrefix { get; init; }
 
+    /// <summary>From feature level 5: the new keys that the leader's node makes from sequence numbers, and locks too (R125).</summary>
+    public byte[]? Draws { get; init; }
+
     /// <remarks><code>
     /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | prefix? | items | decided |
+    /// | draws, if any |
     /// item    | key | level 1 | keep 1 | held 1 | reports newer 1 |
     /// </code></remarks>
     public void Write(ref ShardWriter writer)
@@ -87,6 +91,8 @@ internal sealed record RowLockRequest : ReadRequest
         }
 
         writer.Decided(Decided);
+        if (Draws is not null)
+            writer.Bytes(Draws);
     }
 
     public static RowLockRequest Read(ref ShardReader reader)
@@ -104,8 +110,10 @@ internal sealed record RowLockRequest : ReadRequest
             ListedPrefix = reader.OptionalBytes(),
             Items = ReadItems(ref reader),
             Decided = reader.Decided(),
+            Draws = reader.IsAtEnd ? null : reader.Bytes(),
         };
         return request.Step > RowLockStep.Inspect || (request.Step == RowLockStep.Wait && request.Items.Count != 1)
+            || (request.Draws is not null && request.Step != RowLockStep.Try)
             ? throw new InvalidDataException($"A row lock request has step {(byte)request.Step} and {request.Items.Count} keys.")
             : request;
     }

@@ -163,6 +163,19 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             LockedKeys = request.ListedPrefix is not null && Array.Exists(results, static result => result.IsBlocked)
                 ? table.ListBlocked(request) : null,
         };
+        if (refusal is null && request.Draws is not null && RowLockResult.AreKept(request.Items, results) && Options.DrawKeys is { } draw
+            && await draw(request.Draws, table.Shape.Slots, cancellationToken).ConfigureAwait(false) is { } drawn)
+        {
+            request = request with { Items = drawn.ToItems(key => table.LevelOf(request.Transaction, key)) };
+            RowLockResult[] more = new RowLockResult[drawn.Keys.Length];
+            table.TryLock(request, more);
+
+            // After a refusal the sender would draw other numbers, so it is left to ask for these keys again.
+            if (await ReadAllAsync(leader, table, request, more, cancellationToken).ConfigureAwait(false) is not null)
+                Array.Fill(more, new RowLockResult(RowLockOutcome.Postponed));
+            answer = answer with { Results = [.. results, .. more], Drawn = drawn };
+        }
+
         return refusal ?? await ConfirmAsync(leader, table, answer, cancellationToken).ConfigureAwait(false);
     }
 

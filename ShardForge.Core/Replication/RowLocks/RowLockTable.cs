@@ -384,6 +384,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             return _owners.ContainsKey(transaction);
     }
 
+    public RowLockLevel LevelOf(OperationId transaction, byte[] key)
+    {
+        lock (_gate)
+            return _keys.GetValueOrDefault(key)?.FindGrant(transaction)?.Level ?? default;
+    }
+
     /// <summary>
     /// Returns the transaction whose row lock blocks a commit's write of the key, or null. A commit that has locked the key for writing is
     /// never blocked, and its lock is marked as ending with a new version.

@@ -29,8 +29,8 @@ internal sealed class RowLockCalls(
 
     public Task Released { get; private set; } = Task.CompletedTask;
 
-    /// <returns>A result for each requested lock. No result is postponed.</returns>
-    public async ValueTask<RowLockResult[]> LockAsync(RowLockRequest request, CancellationToken cancellationToken)
+    /// <returns>A result for each requested lock, and then for each drawn key. No result is postponed.</returns>
+    public async ValueTask<RowLockResult[]> LockAsync(RowLockRequest request, KeyDraw? draw, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
         await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -47,14 +47,30 @@ internal sealed class RowLockCalls(
 
         RowLockResult[] results = new RowLockResult[request.Items.Count];
         Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
-        await SendAllAsync(request with { Number = ++_number }, results, deadline).ConfigureAwait(false);
+        request = request with { Number = ++_number };
+        if (draw is not null)
+        {
+            ShardRoute route = context.Router.Maps.Current!.Find(draw.Slot);
+            int[] places = [.. Enumerable.Range(0, results.Length)
+                .Where(i => route.Slots.Contains(NamespaceKey.SlotOf(request.Items[i].Key)))];
+            if (await SendAsync(request with { Draws = draw.Request }, route, places, results, deadline).ConfigureAwait(false)
+                is { Drawn: { } drawn } answer)
+            {
+                (draw.Numbers, draw.Items) = (drawn.Numbers, drawn.ToItems(key => owner.Find(key).Level));
+                draw.Before = owner.FindAll(draw.Items);
+                request = request with { Items = [.. request.Items, .. draw.Items] };
+                results = [.. results, .. answer.Results.AsSpan(places.Length)];
+            }
+        }
+
+        await SendAllAsync(request, results, deadline).ConfigureAwait(false);
         return results;
     }
 
     /// <summary>Sends the lock requests whose results are postponed, in parallel by shard, until none is left.</summary>
     private async ValueTask SendAllAsync(RowLockRequest request, RowLockResult[] results, Deadline deadline)
     {
-        do
+        while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed))
         {
             ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
             if (FindShardOfAll(map, request, results) is { } route)
@@ -73,7 +89,6 @@ internal sealed class RowLockCalls(
 
             await Task.WhenAll(sent).ConfigureAwait(false);
         }
-        while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed));
     }
 
     /// <returns>Null unless all keys are still to be sent, and are in one shard.</returns>
@@ -90,19 +105,21 @@ internal sealed class RowLockCalls(
         return route;
     }
 
-    private async ValueTask SendAsync(RowLockRequest request, ShardRoute route, int[]? places, RowLockResult[] results, Deadline deadline)
+    private async ValueTask<RowLockAnswer?> SendAsync(
+        RowLockRequest request, ShardRoute route, int[]? places, RowLockResult[] results, Deadline deadline)
     {
         if (request.Step is RowLockStep.Try or RowLockStep.Wait && Array.IndexOf(_asked, route.Slots) < 0)
             _asked = [.. _asked, route.Slots];
         RowLockRequest part = places is null || places.Length == results.Length
             ? request : request with { Items = Array.ConvertAll(places, place => request.Items[place]) };
         if (await TrySendAsync(part, route, deadline).ConfigureAwait(false) is not { } answer)
-            return;
+            return null;
         LocksSeen = answer.LockCount;
         if (answer.LockedKeys is { } locked)
             owner.Listing?.Add(route.Slots, locked);
         for (int i = 0; i < part.Items.Count; i++)
             results[places?[i] ?? i] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
+        return answer;
     }
 
     /// <returns>Null if the shard was split, so that the caller has to use the newer map.</returns>

@@ -69,6 +69,8 @@ internal sealed class TransactionRowLocks
 
     public KeyClaim Find(byte[] key) => _claims.GetValueOrDefault(key);
 
+    public (byte[] Key, KeyClaim Claim)[] FindAll(RowLockItem[] items) => Array.ConvertAll(items, item => (item.Key, Find(item.Key)));
+
     /// <summary>Records the timestamp at which a key was read without a lock. The first timestamp recorded for a key stays.</summary>
     public void ValidateFrom(byte[] key, Timestamp moment, bool evenUnwritten)
     {
@@ -98,6 +100,10 @@ internal sealed class TransactionRowLocks
     public ValueTask<RowLockResult[]> TryLockAsync(
         RowLockItem[] items, Timestamp snapshot, bool knowsValues, CancellationToken cancellationToken) =>
         LockAsync(RowLockStep.Try, items, snapshot, knowsValues, TimeSpan.Zero, cancellationToken);
+
+    /// <summary>Locks and reads the keys that are free, and then those of a draw.</summary>
+    public ValueTask<RowLockResult[]> TryLockAsync(RowLockItem[] items, KeyDraw? draw, CancellationToken cancellationToken) =>
+        LockAsync(RowLockStep.Try, items, Timestamp.Max, knowsValues: false, TimeSpan.Zero, cancellationToken, draw);
 
     /// <summary>Records a write of a row that has been locked exclusively since a timestamp. Its leader is not told (R94).</summary>
     public bool TryBecomeWriter(RowLockItem item, Timestamp moment)
@@ -135,7 +141,7 @@ internal sealed class TransactionRowLocks
     public ValueTask<OperationId[]> FindBlockersAsync(byte[] key) => _calls.InspectAsync(key);
 
     private async ValueTask<RowLockResult[]> LockAsync(RowLockStep step, RowLockItem[] items, Timestamp snapshot, bool knowsValues,
-        TimeSpan patience, CancellationToken cancellationToken)
+        TimeSpan patience, CancellationToken cancellationToken, KeyDraw? draw = null)
     {
         _transaction.CheckWritable();
         long bytes = _lockedBytes;
@@ -173,7 +179,9 @@ internal sealed class TransactionRowLocks
             while (true)
             {
                 long recoveries = _context.RowLocks.Recoveries;
-                RowLockResult[] results = await _calls.LockAsync(request, cancellationToken).ConfigureAwait(false);
+                RowLockResult[] results = await _calls.LockAsync(request, draw, cancellationToken).ConfigureAwait(false);
+                if (draw is not null)
+                    (request, draw) = (request with { Items = items = [.. items, .. draw.Items] }, null);
                 if (step == RowLockStep.Peek || TryRecord(items, results, recoveries))
                     return results;
             }
@@ -182,7 +190,7 @@ internal sealed class TransactionRowLocks
         {
             lock (_gate)
                 _waiting = null;
-            _calls.Lower(items, mayBeOvertaken: true);
+            _calls.Lower([.. items, .. draw?.Items ?? []], mayBeOvertaken: true);
             throw;
         }
     }

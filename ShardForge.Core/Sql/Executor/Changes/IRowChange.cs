@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
@@ -19,6 +20,9 @@ internal interface IRowChange
 
     /// <summary>The sequences whose next numbers <see cref="TryListLocks"/> needs, or null if it can never list the locks.</summary>
     IReadOnlyList<Sequence>? NumbersToList => [];
+
+    /// <summary>The row's key, if it is the only one of <see cref="NumbersToList"/> and the lock request can draw it.</summary>
+    NumberedKey? NumberedKey => null;
 
     /// <summary>Lists the locks that the change will take, without running it. Requires <see cref="NeedsNoSnapshot"/>.</summary>
     /// <returns>False if the change may go on to wait for something that is not listed.</returns>

@@ -10,6 +10,7 @@ using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -22,6 +23,7 @@ namespace ShardForge.Sql.Executor.Changes;
 internal sealed class InsertNode : PlanNode, IRowChange
 {
     private bool? _canListLocks;
+    private System.Runtime.CompilerServices.StrongBox<NumberedKey?>? _numberedKey;
 
     public required PlanNode Source { get; init; }
 
@@ -82,6 +84,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public IReadOnlyList<Sequence>? NumbersToList => CanListLocks ? Drawn : null;
 
+    public NumberedKey? NumberedKey => (_numberedKey ??=
+        new(NumbersToList is [var only] ? NumberedKey.Of(Table, Array.IndexOf(Sequences, only), only) : null)).Value;
+
     // The row is computed for the list and again when the statement runs, so it must be the same both times.
     private bool CanListLocks => _canListLocks ??= IsPlain
         && PureExpressions.AreStable(((ValuesNode)Source).Rows[0].Concat(Values.OfType<BoundExpression>()));
@@ -111,12 +116,15 @@ internal sealed class InsertNode : PlanNode, IRowChange
         if (!CanListLocks)
             return false;
         SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = new SqlValue[Values.Length];
+        NumberedKey? undrawn = null;
         for (int i = 0; i < row.Length; i++)
         {
             if (Values[i] is not null || Table.Columns[i].IsHidden)
                 row[i] = Values[i]?.Evaluate(shown, run) ?? SqlValue.From(Guid.Empty);
             else if (locks.PeekNumber(Sequences[i]!) is { } number)
                 row[i] = Casts.ToInteger(number, Table.Columns[i].Type);
+            else if (locks.CanDraw(undrawn = NumberedKey))
+                row[i] = Casts.ToInteger(Sequences[i]!.Start, Table.Columns[i].Type);       // stands in for the number in the checks
             else
                 return false;
         }
@@ -124,7 +132,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
         Rules.Generate(row, shown, run);
         Rules.CopyToSlots(row, shown);
         Rules.Check(row, shown, run);
-        return TryListLocksOf(locks, row, run);
+        if (undrawn is not null)
+            locks.Add(undrawn);
+        return TryListOwnLocks(locks, row, run, undrawn is null ? null : Table.Storage.UniqueIndexes)
+            && ParentRows.TryListLocks(locks, Table, row, run.Context);
     }
 
     public bool TryListLocksOf(LocksAhead locks, SqlValue[] row, StatementRun run) =>
@@ -182,10 +193,11 @@ internal sealed class InsertNode : PlanNode, IRowChange
             await references.CompleteAsync(run).ConfigureAwait(false);
     }
 
-    private bool TryListOwnLocks(LocksAhead locks, SqlValue[] row, StatementRun run)
+    private bool TryListOwnLocks(LocksAhead locks, SqlValue[] row, StatementRun run, TableIndex[]? among = null)
     {
         UniqueKeys keys = new(Table, run);
-        return keys.KeysOfNew(Table.Storage.KeyOf(row), row).All(key => locks.TryAdd(Table, keys.ToLock(key, RowLockKeep.IfAbsent).Item));
+        return keys.KeysOfNew(Table.Storage.KeyOf(row), row, among)
+            .All(key => locks.TryAdd(Table, keys.ToLock(key, RowLockKeep.IfAbsent).Item));
     }
 
     /// <summary>Locks a single new row and its parents together.</summary>

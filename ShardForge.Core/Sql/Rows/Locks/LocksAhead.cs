@@ -1,8 +1,10 @@
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Locks;
 
@@ -17,11 +19,12 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
     private readonly List<RowLockItem> _items = [];
     private readonly Action _releaseTables = store.Tables!.SetSavepoint();
     private Dictionary<long, int>? _draws;
+    private KeyDraws? _numbered;
 
     public TransactionStore Store => store;
 
     /// <summary>The number of row locks listed so far.</summary>
-    public int Count => _items.Count;
+    public int Count => _items.Count + (_numbered?.Count ?? 0);
 
     /// <summary>Takes a table lock at once. Returns false if it would have to wait, which ends the list.</summary>
     public bool TryAdd(TableLock wanted) => store.Tables!.TryTakeAhead(wanted);
@@ -33,6 +36,14 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
         _draws[sequence.StateId] = earlier + 1;
         return sequences?.PeekAhead(sequence, earlier);
     }
+
+    /// <summary>Whether the lock request can itself draw the number for such a key. This takes the lock on the sequence.</summary>
+    public bool CanDraw([NotNullWhen(true)] NumberedKey? key) =>
+        key is not null && sequences?.IsServedWithLocks(key, store) == true && (_numbered?.Home ?? key.Table.Home) == key.Table.Home
+        && TryAdd(new TableLock(key.Sequence.Id, TableLockMode.RowExclusive));
+
+    /// <summary>Lists the lock on a key for which <see cref="CanDraw"/> holds.</summary>
+    public void Add(NumberedKey key) => (_numbered ??= new KeyDraws(key.Table.Home)).Add(key);
 
     /// <summary>Lists a row lock. Returns false for an upgrade of a listed lock, which could wait and so ends the list.</summary>
     public bool TryAdd(Table table, RowLockItem item)
@@ -52,12 +63,17 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
 
     /// <summary>Takes the listed locks beside other work of the statement, which must lock no row. The table locks stay.</summary>
     public Task StartAsync(CancellationToken cancellationToken) =>
-        Count == 0 ? Task.CompletedTask : store.Rows.TryLockAheadAsync([.. _items], cancellationToken).AsTask();
+        Count == 0 ? Task.CompletedTask : store.Rows.TryLockAheadAsync([.. _items], draw: null, cancellationToken).AsTask();
 
     /// <summary>Takes the listed locks if there are more than the caller's next request would take anyway.</summary>
     public async ValueTask TakeAsync(int nextCount, CancellationToken cancellationToken)
     {
-        if (Count <= nextCount || !await store.Rows.TryLockAheadAsync([.. _items], cancellationToken).ConfigureAwait(false))
+        KeyDraw? draw = _numbered?.ToRequest();
+        bool isTaken = (draw is not null || Count > nextCount)
+            && await store.Rows.TryLockAheadAsync([.. _items], draw, cancellationToken).ConfigureAwait(false);
+        if (draw?.Numbers is { } numbers)
+            _numbered!.Deliver(numbers, sequences!);
+        if (!isTaken)
             _releaseTables();
     }
 }

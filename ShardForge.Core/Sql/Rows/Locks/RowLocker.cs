@@ -56,15 +56,16 @@ internal sealed class RowLocker(TransactionStore store)
         store.Mode is { HasNoSnapshot: true, SkipsLocks: false } && store.Mode.Paths.HasAny(FastPaths.LocksAhead) && !_hasFailedAhead;
 
     /// <summary>Locks all the keys without waiting, or none of them. Later calls of <see cref="LockAsync"/> use the results.</summary>
-    public async ValueTask<bool> TryLockAheadAsync(RowLockItem[] items, CancellationToken cancellationToken)
+    public async ValueTask<bool> TryLockAheadAsync(RowLockItem[] items, KeyDraw? draw, CancellationToken cancellationToken)
     {
         // A round in flight may still release the lock of one of the keys (R155).
         if (store.Transaction.Writes.Staged is not null)
             await store.Transaction.Staging.SettleAsync(cancellationToken).ConfigureAwait(false);
-        (byte[] Key, KeyClaim Claim)[] before = Array.ConvertAll(items, item => (item.Key, Locks.Find(item.Key)));
-        RowLockResult[] results = await Locks.TryLockAsync(items, Timestamp.Max, knowsValues: false, cancellationToken)
-            .ConfigureAwait(false);
-        _hasFailedAhead = items.Where((item, i) => results[i].IsBlocked || !item.IsKeptFor(results[i].IsPresent)).Any();
+        (byte[] Key, KeyClaim Claim)[] before = Locks.FindAll(items);
+        RowLockResult[] results = await Locks.TryLockAsync(items, draw, cancellationToken).ConfigureAwait(false);
+        if (draw is not null)
+            (items, before) = ([.. items, .. draw.Items], [.. before, .. draw.Before]);
+        _hasFailedAhead = draw is { Items: [] } || !RowLockResult.AreKept(items, results);
         if (_hasFailedAhead)
         {
             Locks.Restore(before);

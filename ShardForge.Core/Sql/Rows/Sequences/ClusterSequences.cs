@@ -81,6 +81,11 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         return new(answer.Task.WaitAsync(cancellationToken));
     }
 
+    /// <summary>Whether a sequence and all of a home are in one shard, which another node leads.</summary>
+    public bool IsServedBeside(long stateId, SlotRange home) =>
+        FindOtherLeader(stateId) is not null && _client.Context.Features.AreKnown(FeatureLevels.CombinedRequests)
+        && _client.Context.Router.Maps.Current!.Find(SequenceState.SlotOf(stateId)).Slots is var shard && shard.Union(home) == shard;
+
     /// <summary>Offers unused numbers to the node that gave them out. They leave a gap if it cannot take them back.</summary>
     public Task GiveBackAsync(long stateId, NumberRun numbers) =>
         Server.TryTakeBack(stateId, numbers) || FindOtherLeader(stateId) is not { } leader ? Task.CompletedTask

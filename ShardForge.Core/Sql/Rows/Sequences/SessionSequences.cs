@@ -59,11 +59,23 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         foreach (IGrouping<long, Sequence> same in calls.GroupBy(static sequence => sequence.StateId))
         {
             int missing = same.Count() - _ahead.Count(each => each.StateId == same.Key);
-            NumberRun numbers = missing <= 0 ? default : await TakeAsync(same.First(), missing, cancellationToken).ConfigureAwait(false);
-            for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
-                _ahead.Add((same.Key, numbers.First));
+            if (missing > 0)
+                KeepAhead(same.First(), await AskAsync(same.First(), missing, cancellationToken).ConfigureAwait(false));
         }
     }
+
+    /// <summary>Keeps numbers that were just drawn for the next calls.</summary>
+    public void KeepAhead(Sequence sequence, NumberRun numbers)
+    {
+        TakenOf(sequence).NoteTaken(sequence, numbers);
+        for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
+            _ahead.Add((sequence.StateId, numbers.First));
+    }
+
+    /// <summary>Whether another node serves both the number and the lock of a new key, so that one request does (R125).</summary>
+    public bool IsServedWithLocks(NumberedKey key, TransactionStore store) =>
+        key.Sequence.Cache <= 1 && _givingBack.IsCompleted && Cluster.IsServedBeside(key.Sequence.StateId, key.Table.Home)
+        && ScopeOf(key.Sequence) == SequenceScope.Committed && store.Transaction.Writes.Staged is null;
 
     /// <summary>Returns the number that a coming call will get, or null if it has not been drawn.</summary>
     public long? PeekAhead(Sequence sequence, int skipped)
@@ -114,12 +126,10 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
     private TakenNumbers TakenOf(Sequence sequence) =>
         CollectionsMarshal.GetValueRefOrAddDefault(_taken, Oids.Of(sequence.Id), out _) ??= new TakenNumbers();
 
-    private async ValueTask<NumberRun> TakeAsync(Sequence sequence, long count, CancellationToken cancellationToken)
+    private async ValueTask<NumberRun> AskAsync(Sequence sequence, long count, CancellationToken cancellationToken)
     {
         await _givingBack.ConfigureAwait(false);
-        NumberRun numbers = await Cluster.TakeAsync(sequence, ScopeOf(sequence), count, cancellationToken).ConfigureAwait(false);
-        TakenOf(sequence).NoteTaken(sequence, numbers);
-        return numbers;
+        return await Cluster.TakeAsync(sequence, ScopeOf(sequence), count, cancellationToken).ConfigureAwait(false);
     }
 
     public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
@@ -129,7 +139,10 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         if (numbers.Count == 0)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            numbers = TakeAhead(sequence) ?? await TakeAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+            NumberRun? ahead = TakeAhead(sequence);
+            numbers = ahead ?? await AskAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+            if (ahead is null)
+                TakenOf(sequence).NoteTaken(sequence, numbers);
         }
 
         if (numbers.Count == 0)

@@ -93,8 +93,9 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         StatementResult? result = null;
         try
         {
-            if (script.Following is { } following && store.Rows.MayLockAhead)
-                await LockAheadAsync(session, script, following, store).ConfigureAwait(false);
+            if (store.Rows.MayLockAhead
+                && (script.Following is not null || (_change.NumberedKey is { } key && session.Sequences.IsServedWithLocks(key, store))))
+                await LockAheadAsync(session, script, script.Following ?? [], store).ConfigureAwait(false);
             result = await ChangeAsync(session, script, store, unconfirmed is null && !store.Mode.HasNoSnapshot).ConfigureAwait(false);
         }
         catch (StatementOutdatedException)
@@ -126,7 +127,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         IEnumerable<(PreparedText Text, StatementParameter[] Parameters)> following, TransactionStore store)
     {
         LocksAhead locks = new(store, session.Sequences);
-        if (_change.NumbersToList is [{ } first, ..] && session.Sequences.PeekAhead(first, skipped: 0) is null)
+        if (_change.NumbersToList is [{ } first, ..] && session.Sequences.PeekAhead(first, skipped: 0) is null
+            && !locks.CanDraw(_change.NumberedKey))
         {
             await session.Sequences.DrawAheadAsync(ListDraws(session, following.Prepend((script.Text, script.Parameters)), locks),
                 script.Cancellation).ConfigureAwait(false);
