@@ -51,6 +51,23 @@ public sealed class FastPathTests
         }
     }
 
+    [Test]
+    [Platform("Linux")]
+    public async Task The_event_loop_is_counted_and_can_be_switched_off()
+    {
+        await using MatrixDatabase database = await MatrixDatabase.OpenAsync(nodes: 1, listens: true);
+        await using Npgsql.NpgsqlConnection connection = await database.Clients.OpenConnectionAsync();
+        await using Npgsql.NpgsqlCommand query = new("select 1", connection), off = new("set enable_event_loop = off", connection);
+        await SchemaChanges.SqlCalls.UntilAsync(
+            async () => await query.ExecuteScalarAsync() is 1 && database.Uses.ContainsKey("event_loop"), "a statement on the loop");
+
+        await off.ExecuteNonQueryAsync();
+        long uses = database.Uses["event_loop"];
+        for (int i = 0; i < 20; i++)
+            Assert.That(await query.ExecuteScalarAsync(), Is.EqualTo(1));
+        Assert.That(database.Uses["event_loop"], Is.EqualTo(uses));
+    }
+
     [Spread]
     [TestCase("table_lease", "select count(*) from t where id between $1 and $1 + 3", 4)]
     [TestCase("guessed_row", "update t set a = 9 where id = $1 returning a", 9)]

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.PgWire.Queries;
@@ -6,6 +7,7 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgWire;
 
@@ -76,6 +78,14 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (_hasEndedBatch)
                     await _batch.BeginAsync().ConfigureAwait(false);
                 _hasEndedBatch = _skipsToSync = false;
+                if (type is 'Q' or 'E' && EventLoop.Current is not null)
+                {
+                    if (session.Settings.View.DisabledFastPaths.HasAny(FastPaths.EventLoop))
+                        await ThreadPoolYield.Wait();
+                    else
+                        session.Engine.Client.Context.Instruments.Count(FastPaths.EventLoop);
+                }
+
                 try
                 {
                     await HandleAsync(type, _reader.Body, connection.Aborted).ConfigureAwait(false);

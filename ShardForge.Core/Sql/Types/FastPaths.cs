@@ -19,6 +19,7 @@ internal enum FastPaths
     LocalLookups = 1_024,
     EarlyRelease = 2_048,
     LateRelease = 4_096,
+    EventLoop = 8_192,
 }
 
 /// <summary>The names by which users know the fast paths: in <c>EXPLAIN</c>, in the counter's tag and in the session settings.</summary>
@@ -26,7 +27,7 @@ internal static class FastPathNames
 {
     /// <summary>The paths that depend on the traffic and on the node rather than on the plan, so that EXPLAIN omits them.</summary>
     public const FastPaths Unexplained = FastPaths.TableLease | FastPaths.GuessedRow | FastPaths.LocksAhead | FastPaths.LocalLookups
-        | FastPaths.EarlyRelease | FastPaths.LateRelease;
+        | FastPaths.EarlyRelease | FastPaths.LateRelease | FastPaths.EventLoop;
 
     public static IReadOnlyList<FastPaths> All { get; } = Enum.GetValues<FastPaths>()[1..];
 
@@ -45,6 +46,7 @@ internal static class FastPathNames
         FastPaths.LocalLookups => "local_lookups",
         FastPaths.EarlyRelease => Common.NodeInstruments.EarlyRelease,
         FastPaths.LateRelease => Common.NodeInstruments.LateRelease,
+        FastPaths.EventLoop => "event_loop",
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 
