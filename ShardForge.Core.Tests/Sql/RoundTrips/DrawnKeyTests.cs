@@ -83,6 +83,18 @@ public sealed class DrawnKeyTests
         Assert.That(await _session.RunAsync(Insert), Is.EqualTo("12"));
     }
 
+    [Test]
+    public async Task R125_A_list_of_rows_that_waits_for_a_key_holds_no_parent()
+    {
+        await using ShardForgeConnection other = await _cluster[2].OpenAsync("begin; insert into child values (12, null)");
+        (int holder, int waiter) = (await other.PidAsync(), await _session.PidAsync());
+        Task waiting = _session.RunAsync("insert into child (parent) values (1), (2), (3)");
+        await _cluster[0].UntilBlockedAsync(waiter, holder);
+        await other.RunAsync("select from parent for update nowait; rollback");
+        await waiting;
+        Assert.That(await _session.RunAsync("select count(*) from child where id = parent + 10"), Is.EqualTo("3"));
+    }
+
     [TestCase(10, 4, "23503")]
     [TestCase(9_998, 3, "2200H")]
     public async Task R125_A_batch_fails_at_a_missing_parent_and_at_the_end_of_the_sequence(int last, int parent, string state)

@@ -69,6 +69,7 @@ public sealed class HomeMessageTests
     [TestCase("begin; select count(*) from item; select count(*) from stock; commit", 2)]
     [TestCase("begin; select id from stock order by id limit 1 for update skip locked; update stock set n = 1 where id = 1; commit", 3)]
     [TestCase("begin; insert into note (customer) values (3) returning id; insert into note values (default, null); commit", 3)]
+    [TestCase("begin; insert into note (customer) values (1), (2), (3) returning id; commit", 3)]
     [TestCase(NewOrder, 10, TestName = "R125_New_order_sends_at_most_one_request_for_a_statement")]
     [TestCase(Payment, 4, TestName = "R125_Payment_sends_at_most_one_request_for_a_statement")]
     public async Task R125_A_follower_sends_few_requests_and_the_leader_none(string statements, int requests)

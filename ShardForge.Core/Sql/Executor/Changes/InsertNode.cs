@@ -111,11 +111,12 @@ internal sealed class InsertNode : PlanNode, IRowChange
         await WriteAsync([((ValuesNode)Source).RowOf(0, run, seed)], CreateUpsert(run), run).ConfigureAwait(false) is [var row]
             ? row : null;
 
-    public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed)
+    public bool TryListLocks(LocksAhead locks, StatementRun run, SqlValue[] seed) =>
+        CanListLocks && TryListLocksOfSource(locks, ((ValuesNode)Source).RowOf(0, run, seed), run);
+
+    private bool TryListLocksOfSource(LocksAhead locks, SqlValue[] shown, StatementRun run)
     {
-        if (!CanListLocks)
-            return false;
-        SqlValue[] shown = ((ValuesNode)Source).RowOf(0, run, seed), row = new SqlValue[Values.Length];
+        SqlValue[] row = new SqlValue[Values.Length];
         NumberedKey? undrawn = null;
         for (int i = 0; i < row.Length; i++)
         {
@@ -209,6 +210,31 @@ internal sealed class InsertNode : PlanNode, IRowChange
         if (isListed)
             ParentRows.TryListLocks(locks, Table, row, run.Context);
         return locks.TakeAsync(Math.Max(ownCount, 1), run.Cancellation);
+    }
+
+    /// <summary>Whether some rows are the whole statement, and one request could bring all their numbers and locks (R125).</summary>
+    private bool MayDrawWithLocks(List<SqlValue[]> rows, StatementRun run) =>
+        rows.Count is > 1 and <= LocksAhead.RowsMax && Source is ValuesNode values && values.Rows.Count == rows.Count
+        && run is { Access: IRunnablePlan plan, Transaction: { HasCommittedCatalog: true, Mode.SkipsLocks: false } }
+        && plan.Node == this && run.FastPaths.HasAny(FastPaths.LocksAhead) && !run.Session.Settings.View.IsReplica
+        && NumberedKey is { } key && run.Sequences is SessionSequences { IsInBatch: false } sequences
+        && sequences.IsServedWithLocks(key, run.Transaction);
+
+    private ValueTask DrawWithLocksAsync(List<SqlValue[]> rows, SessionSequences sequences, StatementRun run)
+    {
+        LocksAhead locks = new(run.Transaction, sequences);
+        try
+        {
+            if (rows.TrueForAll(row => TryListLocksOfSource(locks, Copy(row), run)))
+                return locks.TakeAsync(nextCount: 0, run.Cancellation);
+        }
+        catch (SqlException)
+        {
+            // The error is raised when the row is built.
+        }
+
+        locks.Discard();
+        return default;
     }
 
     /// <summary>Starts to lock the parents of a row that takes no other locks, while the row gets its numbers (R83).</summary>
@@ -309,6 +335,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
+        SessionSequences? ahead = MayDrawWithLocks(shown, run) ? (SessionSequences?)run.Sequences : null;
+        if (ahead is not null)
+            await DrawWithLocksAsync(shown, ahead, run).ConfigureAwait(false);
         Task parents = run.Transaction.Mode.SkipsLocks && Table.ForeignKeys.Count > 0 && run.FastPaths.HasAny(FastPaths.LocksAhead)
             ? StartLockingParents(shown[0], run) : Task.CompletedTask;
         try
@@ -340,6 +369,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
         finally
         {
+            ahead?.DropAhead();
             await parents.ConfigureAwait(false);
         }
 

@@ -15,6 +15,9 @@ namespace ShardForge.Sql.Rows.Locks;
 /// </remarks>
 internal sealed class LocksAhead(TransactionStore store, SessionSequences? sequences = null)
 {
+    /// <summary>The most rows whose locks are taken together.</summary>
+    public const int RowsMax = 128;
+
     private readonly Dictionary<byte[], RowLockLevel> _levels = new(KeyComparer.Instance);
     private readonly List<RowLockItem> _items = [];
     private readonly Action _releaseTables = store.Tables!.SetSavepoint();
@@ -74,6 +77,9 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
         if (draw?.Numbers is { } numbers)
             _numbered!.Deliver(numbers, sequences!);
         if (!isTaken)
-            _releaseTables();
+            Discard();
     }
+
+    /// <summary>Releases the table locks of a list that is not taken.</summary>
+    public void Discard() => _releaseTables();
 }

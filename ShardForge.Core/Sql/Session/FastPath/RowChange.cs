@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Session.FastPath;
 internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string settings)
 {
     // The limits on the statements of a batch, and on their keys, whose locks are taken together.
-    private const int StatementsAheadMax = 128, KeysAheadMax = 512;
+    private const int StatementsAheadMax = LocksAhead.RowsMax, KeysAheadMax = 512;
 
     private readonly IRowChange _change = (IRowChange)plan.Rows.Node;
 
