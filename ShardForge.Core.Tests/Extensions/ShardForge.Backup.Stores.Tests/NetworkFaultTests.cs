@@ -25,11 +25,11 @@ public sealed class NetworkFaultTests(StoreKind kind)
     [SetUp]
     public async Task CreateAsync()
     {
-        // A server that has just started takes longer for its first write than these tests wait.
+        // A server that has just started takes longer for its first write than the tests of silence wait.
         using StoreUnderTest patient = await StoreUnderTest.CreateAsync(kind);
         using MemoryStream content = new(new byte[1000]);
         await patient.Store.PutAsync("first", content, onlyIfAbsent: true);
-        _test = await StoreUnderTest.CreateAsync(kind, timesOutSoon: true);
+        _test = await StoreUnderTest.CreateAsync(kind, timesOutSoon: TestContext.CurrentContext.Test.Arguments.Contains(Fault.Silence));
     }
 
     [TearDown]

@@ -182,6 +182,7 @@ public sealed class ConsoleTourTests
     {
         await _browser.GoAsync("Shards");
         Assert.That((await _browser.ActAsync("Move the leader of shard 1")).Result, Does.EndWith("leads shard 1."));
+        await _browser.SeeAsync("[aria-label=Databases] tr", "Colocated");
         Assert.That((await _browser.ActAsync("Split shard 2")).Preview, Does.StartWith("Shard 2 would keep the slots"));
         await _browser.SeeAsync("tbody tr:nth-child(4)");
         await Page.Locator(".switch").GetByText("Load").ClickAsync();
@@ -220,7 +221,7 @@ public sealed class ConsoleTourTests
     {
         await Page.SetViewportSizeAsync(1280, 800);
         await _browser.GoAsync("Nodes");
-        Assert.That((await _browser.ActAsync("Remove node node-3")).Preview, Does.Contain("cannot come back"));
+        Assert.That((await _browser.ActAsync("Remove node node-3")).Preview, Does.Contain("can return only as a new node"));
         await _browser.MissAsync("tr[data-key=node-3]");
         await _browser.GoAsync("Tasks and backups", "Events");
         await Page.GetByRole(AriaRole.Button, new() { Name = "Kind" }).ClickAsync();
