@@ -47,8 +47,8 @@ internal sealed class DdlLocks(DdlContext context)
             await TakeAsync(new TableLock(0, ofCatalog, LockTargetKind.Catalog)).ConfigureAwait(false);
 
             // A database gets another home only when no open transaction is creating a table in the old one.
-            // An operator or a cast must see every definition that it could take over, and no name tells which those are.
-            bool runsAlone = statement is AlterDatabase { IsStep: true } or CreateRoutine { Kind: ObjectKind.Operator or ObjectKind.Cast };
+            // An operator or a cast must see the definitions that it could take over. Without a user's type, any could be one.
+            bool runsAlone = statement is AlterDatabase { IsStep: true } || context.ObjectLocks.FindOperandTypes(statement) is [];
             await TakeAsync(OfAllDdl(context.Store.Database, runsAlone)).ConfigureAwait(false);
         }
 

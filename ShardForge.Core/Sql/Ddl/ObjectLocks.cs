@@ -22,10 +22,18 @@ internal sealed class ObjectLocks(DdlContext context)
     public static IEnumerable<string> RolesOf(Statement statement) =>
         statement is Drop { Kind: ObjectKind.Role } drop ? drop.Names.Select(static name => name.Name) : [];
 
+    /// <summary>Returns the user-defined types of a new operator or cast, or null for any other statement.</summary>
+    public UserType[]? FindOperandTypes(Statement statement) =>
+        statement is not CreateRoutine { Kind: ObjectKind.Operator or ObjectKind.Cast } create ? null : [.. create.Parameters
+            .Select(each => Catalog.Defined.Find(CatalogTypes.SourceOf(context.CreatePlan().Types.Resolve(each.Type).Oid)))
+            .OfType<UserType>()];
+
     /// <summary>Locks the schemas and roles that a statement drops, or the schema of a new relation, before it looks at them.</summary>
     public async ValueTask TakeBeforeAsync(Statement statement)
     {
         await TakeRolesAsync(RolesOf(statement)).ConfigureAwait(false);
+        foreach (UserType type in FindOperandTypes(statement) ?? [])
+            await TakeAsync(type, TableLockMode.AccessExclusive).ConfigureAwait(false);
         ObjectName? created = statement switch
         {
             CreateTable { Persistence: not TablePersistence.Temporary } create => create.Name,

@@ -98,7 +98,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         CastValue { Operand: ConstantValue { Modifier: < 0 } constant, Modifier: >= 0 } cast when constant.Type == cast.Type =>
             PrintConstant(new ConstantValue(cast.Type, constant.Value, cast.Modifier)),
         CastValue cast => PrintCast(cast.Operand, NameOf(cast.Type, cast.Modifier)),
-        FunctionValue call when SymbolOf(call) is not null => PrintOperator(NameOf(call.Function), call.Operands),
+        FunctionValue call when SymbolOf(call) is not null => PrintOperator(NameOf(call), call.Operands),
         FunctionValue call when FormFunctions.Has(call.Function) => throw SqlException.NotSupported("The text of SQL/JSON"),
         FunctionValue { Function.Name: "extract", Operands: [ConstantValue part, var time] } =>
             $"EXTRACT({part.Value.Text} FROM {Print(time)})",
@@ -280,6 +280,13 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         && context.Server?.Catalog.Defined
             .FindRoutines(name, [.. context.SearchPath.TakeWhile(static schema => schema != SystemRelation.PgCatalog)]).Any() == true
         ? $"{SystemRelation.PgCatalog}.{Identifiers.Quote(name)}" : Identifiers.Quote(name);
+
+    // A restored definition sees all extensions, so a built-in operator needs its schema if one of theirs fits its operands exactly.
+    private string NameOf(FunctionValue call) =>
+        call.Function.Schema is null && context.Server?.Catalog is { Defined.Extensions.Count: > 0 } catalog
+        && catalog.Extensions.GetOperators(call.Function.Name, schemas: null)
+            .Any(other => other.Arguments.SequenceEqual(call.Operands.Select(static operand => operand.Type)))
+        ? $"OPERATOR({SystemRelation.PgCatalog}.{call.Function.Name})" : NameOf(call.Function);
 
     private string NameOf(SqlFunction @operator) => @operator.Schema is { } schema && !context.SearchPath.Contains(schema)
         ? $"OPERATOR({Identifiers.Quote(schema)}.{@operator.Name})" : @operator.Name;
