@@ -125,7 +125,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
             else if (locks.PeekNumber(Sequences[i]!) is { } number)
                 row[i] = Casts.ToInteger(number, Table.Columns[i].Type);
             else if (locks.CanDraw(undrawn = NumberedKey))
-                row[i] = Casts.ToInteger(Sequences[i]!.Start, Table.Columns[i].Type);       // stands in for the number in the checks
+                row[i] = Casts.ToInteger(Sequences[i]!.Start, Table.Columns[i].Type);       // any number passes NOT NULL
             else
                 return false;
         }

@@ -10,7 +10,7 @@ using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Sequences;
 
-/// <summary>A primary key that is just the next number of a sequence. No other lock of the new row depends on that number.</summary>
+/// <summary>A primary key that is just the next number of a sequence. No check or other lock of the row depends on it.</summary>
 internal sealed record NumberedKey(Table Table, Sequence Sequence)
 {
     /// <summary>Returns null unless the column is such a key.</summary>
@@ -19,6 +19,7 @@ internal sealed record NumberedKey(Table Table, Sequence Sequence)
         Column column = table.Columns[ordinal];
         return table.PrimaryKey.Columns is [{ IsDescending: false } only] && only.ColumnId == column.Id
             && table.Columns.All(static each => each.Generated is null) && !table.ForeignKeys.Any(key => key.Columns.Contains(column.Id))
+            && !table.Checks.Any(check => ExpressionColumns.Mentions(check.Condition, column.Name))
             && !table.Storage.UniqueIndexes.Any(index => index.DependsOn(column)) ? new(table, sequence) : null;
     }
 }

@@ -127,13 +127,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         IEnumerable<(PreparedText Text, StatementParameter[] Parameters)> following, TransactionStore store)
     {
         LocksAhead locks = new(store, session.Sequences);
-        if (_change.NumbersToList is [{ } first, ..] && session.Sequences.PeekAhead(first, skipped: 0) is null
-            && !locks.CanDraw(_change.NumberedKey))
-        {
-            await session.Sequences.DrawAheadAsync(ListDraws(session, following.Prepend((script.Text, script.Parameters)), locks),
-                script.Cancellation).ConfigureAwait(false);
-        }
-
+        if (!locks.CanDraw(_change.NumberedKey))
+            await DrawAsync().ConfigureAwait(false);
         int ownCount = int.MaxValue;
         try
         {
@@ -154,6 +149,18 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         }
 
         await locks.TakeAsync(ownCount, script.Cancellation).ConfigureAwait(false);
+
+        // A request whose locks were refused has drawn nothing, and the statements should not draw one by one.
+        if (!store.Rows.MayLockAhead)
+        {
+            await DrawAsync().ConfigureAwait(false);
+            locks.Discard();
+        }
+
+        ValueTask DrawAsync() => _change.NumbersToList is [{ } first, ..] && session.Sequences.PeekAhead(first, skipped: 0) is null
+            ? session.Sequences.DrawAheadAsync(
+                ListDraws(session, following.Prepend((script.Text, script.Parameters)), locks), script.Cancellation)
+            : default;
     }
 
     /// <summary>Lists the calls of sequences by the identity columns of the statements whose locks may be taken together.</summary>
