@@ -65,6 +65,15 @@ public sealed partial class PlanTests
         Assert.That(plan, Does.Contain("actual").And.Not.Match(@"Seq Scan on.*actual|actual.* rows=\d{3}"));
     }
 
+    [Test]
+    public async Task A_prefix_that_a_hundredth_of_the_texts_share_is_not_taken_for_a_rare_one()
+    {
+        string plan = await AskAsync(
+            "create table names as select left(md5((i % 80)::text), 8) || ' ' || i as name from generate_series(1, 2000) i",
+            "analyze names", "explain select * from names where name like 'c4ca4238%'");
+        Assert.That(plan, Does.Match(@"rows=[1-4]\d\b"));
+    }
+
     [TestCase("select * from a where $1 is null or s = $1")]
     [TestCase("select * from a where (id = $2 or $2 is null) and ($1 = '' or s = $1) order by k limit 5")]
     [TestCase("select count(*) from a where s = coalesce($1, s)")]

@@ -78,8 +78,7 @@ internal static class ValueSelectivity
         BoundExpression[] ends =
             [new PatternBound(match.Symbol, match.Value, isEnd: false), new PatternBound(match.Symbol, match.Value, isEnd: true)];
         return known.Estimate((column, match.Symbol), ends, values => column.TableRows * (values[0].IsNull ? otherwise
-            : statistics.Distribution.Between(new(values[0], IsInclusive: true), new(values[1], IsInclusive: false), unseen: 0)))
-            / column.TableRows;
+            : statistics.Distribution.OfPrefix(values[0], values[1]))) / column.TableRows;
     }
 
     private static double CountRows(ColumnEstimate column, SqlType type, ReadOnlySpan<SqlValue> values)

@@ -70,6 +70,17 @@ internal sealed class Distribution
         return seen + (width is >= 0 and double share ? Math.Min(share, unseen) : unseen);
     }
 
+    /// <summary>Returns the fraction of the rows from a prefix up to the first text without it.</summary>
+    /// <remarks>Texts cluster at words, which interpolation misses. So each inner bound with the prefix stands for a bucket.</remarks>
+    public double OfPrefix(SqlValue prefix, SqlValue end)
+    {
+        SqlValue[] bounds = _statistics.Bounds;
+        int inside = end.IsNull ? 0 : Math.Min(CountBelow(bounds, end, orEqual: false), bounds.Length - 1)
+            - Math.Max(CountBelow(bounds, prefix, orEqual: false), 1);
+        return Math.Max(Between(new(prefix, IsInclusive: true), new(end, IsInclusive: false), unseen: 0),
+            inside > 0 ? _other * inside / (bounds.Length - 1) : 0);
+    }
+
     private bool IsAboveSample(SqlValue value) => MayGrow && _format.Compare(value, _greatest) > 0;
 
     private double Below(SqlValue value, bool orEqual)
