@@ -14,7 +14,7 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
     private static readonly StorageScanOptions s_uncached = new() { BypassesCache = true };
 
     private IStorageIterator _iterator = engine.Scan(KeyRange.Prefix(new[] { (byte)space }), s_uncached);
-    private KeyNamespace _namespace = KeyNamespace.User;
+    private int _namespace;
 
     /// <summary>Whether an engine holds any key outside the user's namespace.</summary>
     public static bool HasOthers(IStorageEngine engine)
@@ -43,7 +43,7 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
     /// <summary>Moves to the first entry at or after an engine key. The cursor cannot seek back to an earlier namespace.</summary>
     public bool Seek(ReadOnlySpan<byte> engineKey)
     {
-        if (engineKey is [(byte)KeySpace.Namespace, byte its, ..] && its > (byte)_namespace && !TryEnter((KeyNamespace)its))
+        if (engineKey is [(byte)KeySpace.Namespace, byte its, ..] && its > _namespace && !TryEnter(its))
             return false;
         return _iterator.Seek(engineKey) || (TryEnter(_namespace + 1) && MoveNext());
     }
@@ -51,10 +51,18 @@ internal sealed class SpaceCursor(IStorageEngine engine, KeySpace space) : IDisp
     public void Dispose() => _iterator.Dispose();
 
     // Each namespace gets an iterator with its own bounds. A seek past the space would walk the deleted keys of the next one.
-    private bool TryEnter(KeyNamespace next)
+    private bool TryEnter(int next)
     {
-        if (!Enum.IsDefined(next))
+        if (next > byte.MaxValue)
             return false;
+        if (!Enum.IsDefined((KeyNamespace)next))
+        {
+            using IStorageIterator later = engine.Scan(KeyRange.Prefix(s_others), s_uncached);
+            if (!later.Seek([(byte)KeySpace.Namespace, (byte)next]))
+                return false;
+            next = later.Key[1];
+        }
+
         IStorageIterator entered = engine.Scan(KeyRange.Prefix(new[] { (byte)KeySpace.Namespace, (byte)next, (byte)space }), s_uncached);
         _iterator.Dispose();
         (_iterator, _namespace) = (entered, next);
