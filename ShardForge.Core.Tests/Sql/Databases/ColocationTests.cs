@@ -233,6 +233,18 @@ public sealed class ColocationTests
         Assert.That(await late.RunAsync("table t").StateAsync(), Is.EqualTo("40001"));
     }
 
+    [TestCase("alter table parent set (colocation = false)")]
+    [TestCase("reindex table parent")]
+    public async Task An_older_snapshot_never_misses_a_moved_parent(string move)
+    {
+        await using ShardForgeCluster node = await OpenAsync();
+        await node.RunAsync("create table parent (id int primary key); create table child (id int references parent)");
+        await node.RunAsync("insert into parent values (1)");
+        await using ShardForgeConnection late = await node.OpenAsync("begin isolation level repeatable read; select 1");
+        await node.RunAsync(move);
+        Assert.That(await late.RunAsync("insert into child values (1)").StateAsync(), Is.AnyOf("done", "40001"));
+    }
+
     [Test]
     public async Task An_interrupted_move_is_continued_by_the_same_statement()
     {

@@ -131,17 +131,21 @@ internal sealed class SnapshotCatalog(TransactionStore store, Timestamp? ofState
                 (_relations ??= new ReadRelations(_first)).Note(each.Id, plan.Catalog, store.Schema is null ? plan.Catalog : _committed!);
             if (plan.Catalog.FindTable(each.Id) is not { } table)
                 continue;
-            bool isOwn = store.Schema?.IsPrivate(table) == true;
-            if (isOwn ? _aheadOfSnapshot?.Contains(table.StorageId) == true
-                : _first?.FindTable(table.Id) is { } old && HasOtherKey(old, table))
-            {
-                throw new TransactionConflictException(
-                    $"The primary key or the storage of table \"{table.Name}\" has changed since the transaction's snapshot. "
-                    + "Nothing was written.");
-            }
-
-            if (!isOwn && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
+            RequireRowsKept(table);
+            if (store.Schema?.IsPrivate(table) != true && !_read.TryAdd(table.Id, table) && WasRewritten(_read[table.Id], table))
                 throw Changed(table);
+        }
+    }
+
+    /// <exception cref="TransactionConflictException">A rewrite that PostgreSQL does not make hides the snapshot's rows.</exception>
+    public void RequireRowsKept(Table table)
+    {
+        if (store.Schema?.IsPrivate(table) == true ? _aheadOfSnapshot?.Contains(table.StorageId) == true
+            : _first?.FindTable(table.Id) is { } old && HasOtherKey(old, table))
+        {
+            throw new TransactionConflictException(
+                $"The primary key or the storage of table \"{table.Name}\" has changed since the transaction's snapshot. "
+                + "Nothing was written.");
         }
     }
 

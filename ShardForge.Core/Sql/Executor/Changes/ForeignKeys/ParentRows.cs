@@ -120,6 +120,8 @@ internal static class ParentRows
                     .ConfigureAwait(false);
             }
 
+            if (missing.Count > 0 && !store.Snapshot.IsZero)
+                store.SnapshotCatalog.RequireRowsKept(link.Target);
             if (missing.Count > 0)
                 throw link.Missing(missing[0].Child, run.Context);
         }
