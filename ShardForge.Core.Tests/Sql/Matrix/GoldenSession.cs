@@ -29,8 +29,10 @@ internal sealed class GoldenSession(ShardForgeConnection connection, Sending sen
             return await answerAsync(text);
         }
 
+        // A statement that lists the prepared ones would list itself.
+        bool staysAsItIs = parsed.ParameterCount > 0 || text.Contains("pg_prepared_statements", StringComparison.Ordinal);
         if (sending == Sending.Prepared)
-            return parsed.ParameterCount > 0 ? await answerAsync(text) : await ExecutePreparedAsync(text);
+            return staysAsItIs ? await answerAsync(text) : await ExecutePreparedAsync(text);
         bool isAutocommit = connection.Session.Transaction.Status == TransactionStatus.Idle && !connection.Session.Settings.View.HasModes;
         FastPaths paths = await CachePlanAsync(parsed);
         string answer = await answerAsync(text);
@@ -61,7 +63,11 @@ internal sealed class GoldenSession(ShardForgeConnection connection, Sending sen
     private async Task<string> ExecutePreparedAsync(string text)
     {
         string name = $"matrix_{++_preparedCount}", prepared = await answerAsync($"prepare {name} as {text}");
-        return IsError(prepared) ? prepared : await answerAsync($"execute {name}");
+        if (IsError(prepared))
+            return prepared;
+        string answer = await answerAsync($"execute {name}");
+        await answerAsync($"deallocate {name}");
+        return answer;
     }
 
     private async Task<FastPaths> CachePlanAsync(PreparedText text)

@@ -159,7 +159,7 @@ public sealed class HistoryTests
             node.Changes().SmallTableRowsMax = random.Next(3) == 0 ? 1_000 : 0;
             string change = _movesTables && i % 2 == 0
                 ? $"alter table {s_tables[random.Next(s_tables.Length)]} set (colocation = {random.Next(2)})"
-                : SqlWorkloads.ChooseChange(random);
+                : workloads.ChooseChange(random);
             string outcome = await SqlWorkloads.AttemptAsync(node, session => session.RunAsync(change));
             _events.Enqueue($"{change}: {outcome}");
             Interlocked.Add(ref _changed, outcome == "done" ? 1 : 0);

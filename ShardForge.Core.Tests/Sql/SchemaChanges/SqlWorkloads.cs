@@ -43,7 +43,16 @@ internal sealed class SqlWorkloads(string level)
     private readonly History _lists = new();
     private readonly ConcurrentDictionary<string, bool> _transfers = new(StringComparer.Ordinal);
 
-    public static string ChooseChange(Random random) => s_changes[random.Next(s_changes.Length)];
+    /// <remarks>
+    /// After a change of type, an older snapshot finds the table empty, as in PostgreSQL. Transfers and lists cannot be checked then, so
+    /// their tables are rewritten by REINDEX at those levels.
+    /// </remarks>
+    public string ChooseChange(Random random)
+    {
+        string change = s_changes[random.Next(s_changes.Length)];
+        return level != "read committed" && change.Split(' ') is [_, _, not "parents" and var table, "alter", _, "type", ..]
+            ? $"reindex table {table}" : change;
+    }
 
     /// <returns>The SQLSTATE, or "done". If the node stops, the outcome counts as unknown.</returns>
     public static async Task<string> AttemptAsync(ShardForgeCluster node, Func<ShardForgeConnection, Task> work)
