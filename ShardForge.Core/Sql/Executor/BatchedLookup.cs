@@ -330,11 +330,19 @@ internal sealed class BatchedLookup(TableScanNode scan, StatementRun run) : IRan
             Ask(position);
         for (int next = asked[0]; next < _expected.Count && asked.Count < _rowCount; next++)
             Ask(next);
+
+        // The marks have kept duplicates out. They must not outlast a failed read, or the keys would count as absent.
+        foreach (int position in asked)
+            CollectionsMarshal.AsSpan(_expected)[position].IsRead = false;
         byte[]?[] values = await run.Store
             .GetManyAsync(asked.ConvertAll(at => (ReadOnlyMemory<byte>)_expected[at].Key), run.Cancellation).ConfigureAwait(false);
         long bytes = 0;
         for (int i = 0; i < values.Length; i++)
-            bytes += (CollectionsMarshal.AsSpan(_expected)[asked[i]].Value = values[i])?.Length ?? 0;
+        {
+            _expected[asked[i]] = (_expected[asked[i]].Key, values[i], true);
+            bytes += values[i]?.Length ?? 0;
+        }
+
         _rowBytes += bytes;
         _rowCount = (int)Math.Clamp((long)BytesMax * asked.Count / (bytes + 1), 1, 4 * PlanNode.BatchRowsMax);
 
