@@ -316,10 +316,10 @@ internal sealed class MetadataService : IAsyncDisposable
         _membership.Reject(rejection);
     }
 
-    /// <summary>Handles <c>IPeerNetwork.PeerRefused</c>: a handshake with a peer was refused.</summary>
+    /// <summary>Handles <c>PeerNetwork.PeerRefused</c>: a handshake with a peer was refused.</summary>
     public void OnPeerRefused(PeerRefusal refusal) => _membership.OnPeerRefused(refusal);
 
-    /// <summary>Handles <c>IPeerNetwork.PeerStateChanged</c>: a link to a peer was opened or lost.</summary>
+    /// <summary>Handles <c>PeerNetwork.PeerStateChanged</c>: a link to a peer was opened or lost.</summary>
     public void OnPeerStateChanged(string peer, bool isConnected)
     {
         if (isConnected)

@@ -32,7 +32,7 @@ internal sealed class ClientLinks(PeerNetwork network) : IPeerRequestHandler
     /// <summary>The open connection from a client node, or null.</summary>
     public PeerConnection? Find(string nodeId) => _links.GetValueOrDefault(nodeId)?.Connection is { IsClosed: false } open ? open : null;
 
-    /// <inheritdoc cref="IPeerNetwork.LastHeard"/>
+    /// <inheritdoc cref="PeerNetwork.LastHeard"/>
     public long LastHeard(string nodeId) => _links.GetValueOrDefault(nodeId)?.LastHeard ?? 0;
 
     public bool WasAnyHeardWithin(TimeSpan time) => _links.Any(link => Stopwatch.GetElapsedTime(link.Value.LastHeard) < time);
@@ -50,7 +50,7 @@ internal sealed class ClientLinks(PeerNetwork network) : IPeerRequestHandler
     /// <summary>Whether a request could be sent to a client node, or to a node that may relay it.</summary>
     public bool MayReach(string nodeId) => Find(nodeId) is not null || (IsMember(nodeId) && network.ConnectedNodes.Any());
 
-    /// <inheritdoc cref="IPeerNetwork.TrySend"/>
+    /// <inheritdoc cref="PeerNetwork.TrySend"/>
     public bool TrySend(string nodeId, PeerService service, PeerBuffer payload, PeerPriority priority)
     {
         if (Find(nodeId) is { } connection)

@@ -51,3 +51,22 @@ internal sealed class PeerCounters
         QueuedBytes = queuedBytes,
     };
 }
+
+/// <summary>Counters of the link to one peer, over all its connections since the address was set.</summary>
+internal readonly record struct PeerLinkStatistics
+{
+    /// <summary>The smoothed round-trip time of pings, or zero before the first pong.</summary>
+    public TimeSpan RoundTrip { get; init; }
+
+    public long BytesSent { get; init; }
+
+    public long FramesReceived { get; init; }
+
+    public long DuplicatesDropped { get; init; }
+
+    public long Connects { get; init; }
+
+    public int RequestsPending { get; init; }
+
+    public long QueuedBytes { get; init; }
+}

@@ -89,7 +89,7 @@ internal sealed class PeerLink
         delay?.TrySetResult();
     }
 
-    /// <inheritdoc cref="IPeerNetwork.SendAsync(string, PeerService, PeerBuffer, PeerPriority, TimeSpan, CancellationToken)"/>
+    /// <inheritdoc cref="PeerNetwork.SendAsync(string, PeerService, PeerBuffer, PeerPriority, TimeSpan, CancellationToken)"/>
     public ValueTask<PeerBuffer> CallAsync(
         PeerService service, PeerBuffer payload, PeerPriority priority, long deadline, CancellationToken cancellationToken)
     {

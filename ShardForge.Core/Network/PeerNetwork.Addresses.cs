@@ -20,12 +20,18 @@ internal sealed partial class PeerNetwork
             link.TryNow();
     }
 
+    /// <summary>Sets an alternative address for a peer, which is tried periodically while the main address is unreachable.</summary>
     public void Suggest(string nodeId, EndPoint endPoint) => _otherAddresses[nodeId] = endPoint;
 
+    /// <summary>
+    /// Returns the local IP address from which this machine reaches a peer, or null if it is unknown or there is no route. Sends nothing
+    /// except a DNS query.
+    /// </summary>
     public ValueTask<IPAddress?> FindLocalAddressAsync(
         EndPoint peer, AddressFamily family, CancellationToken cancellationToken = default) =>
         Options.Transport.FindLocalAddressAsync(peer, family, cancellationToken);
 
+    /// <summary>Whether the peer has an open link to this node.</summary>
     public bool IsReachedBy(string nodeId) => _counters.TryGetValue(nodeId, out PeerCounters? counters) && counters.IsLinkedBack;
 
     /// <summary>Returns the address to try while a peer is unreachable at its main address, or null if there is none.</summary>

@@ -11,9 +11,10 @@ namespace ShardForge.Network;
 /// <see cref="FrameReader"/> → <see cref="MessageAssembler"/> → <see cref="RequestDispatcher"/> → <see cref="PeerHandlers"/>.
 /// <para>Lifecycle: <c>Open</c> binds the address, <c>Register</c> sets the handlers, <c>Start</c> accepts connections, <c>SetAddress</c>
 /// opens links, and <c>DisposeAsync</c> or <c>Kill</c> stops everything.</para>
-/// No lock is held while another is taken.
+/// Each node opens its own link to every peer that it sends requests to, so two nodes that call each other have two connections. A request
+/// is delivered at most once (R22); the link never resends it. Thread-safe. No lock is held while another is taken.
 /// </remarks>
-internal sealed partial class PeerNetwork : IPeerNetwork
+internal sealed partial class PeerNetwork : IAsyncDisposable
 {
     /// <summary>The close cause of a connection that is no longer needed.</summary>
     public static readonly CloseCause Removed = new(RefusalCode.Closing, "The connection is no longer needed.", CloseKind.Removed);
@@ -42,14 +43,22 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         Register(PeerService.Relay, Clients);
     }
 
+    /// <summary>
+    /// Raised when this node's link to a peer opens (true) or is lost (false). Raised outside all locks; handlers must not block.
+    /// </summary>
     public event Action<string, bool>? PeerStateChanged;
 
+    /// <summary>
+    /// Raised when either side refuses a handshake, or a link is closed for a protocol violation. Raised outside all locks; handlers must
+    /// not block.
+    /// </summary>
     public event Action<PeerRefusal>? PeerRefused;
 
     public PeerNetworkOptions Options { get; }
 
     public string NodeId { get; }
 
+    /// <summary>The bound address with its actual port, or null if the node does not listen.</summary>
     public EndPoint? ListenEndPoint => _listener?.EndPoint;
 
     public PeerDialer Dialer { get; }
@@ -89,8 +98,10 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         _accepting = AcceptAsync(_listener);
     }
 
+    /// <summary>Sets or replaces the handler of a service.</summary>
     public void Register(PeerService service, IPeerRequestHandler handler) => _handlers.Set(service, handler);
 
+    /// <summary>Sets a peer's address and starts maintaining a link to it. A different address replaces the existing link.</summary>
     public void SetAddress(string nodeId, EndPoint endPoint)
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
@@ -111,6 +122,7 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         link.Start();
     }
 
+    /// <summary>Closes the link to a peer and forgets its address. Pending requests fail.</summary>
     public void Remove(string nodeId)
     {
         PeerLink? removed;
@@ -126,6 +138,17 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         _connections.Close(nodeId, Removed);
     }
 
+    /// <summary>Sends a request and waits for the reply, which the caller must dispose.</summary>
+    /// <param name="nodeId">A peer whose address was set.</param>
+    /// <param name="service">The service that handles the request.</param>
+    /// <param name="payload">The request. The network takes ownership, even if the call fails.</param>
+    /// <param name="priority">The request's priority on the link.</param>
+    /// <param name="timeout">The limit for the whole call, including any wait for the link to open. Must be positive.</param>
+    /// <param name="cancellationToken">Stops the wait, not the request.</param>
+    /// <exception cref="PeerUnavailableException">There was no reply. The exception says whether the request may have reached the
+    /// handler.</exception>
+    /// <exception cref="OverloadedException">This node's queue or the peer's is full. The handler does not see the request.</exception>
+    /// <exception cref="LimitExceededException">The payload exceeds the message size limit, and was not sent.</exception>
     public ValueTask<PeerBuffer> SendAsync(
         string nodeId, PeerService service, PeerBuffer payload, PeerPriority priority, TimeSpan timeout,
         CancellationToken cancellationToken = default)
@@ -153,6 +176,20 @@ internal sealed partial class PeerNetwork : IPeerNetwork
             PeerFailure.UnknownNode, mayHaveLeft: false, $"No address of {nodeId} is known to {NodeId}. The request was not sent."));
     }
 
+    /// <summary>Sends a copy of the bytes as a request and waits for the reply, which the caller must dispose.</summary>
+    public ValueTask<PeerBuffer> SendAsync(
+        string nodeId, PeerService service, ReadOnlyMemory<byte> payload, PeerPriority priority, TimeSpan timeout,
+        CancellationToken cancellationToken = default) =>
+        SendAsync(nodeId, service, PeerBuffer.Copy(payload.Span), priority, timeout, cancellationToken);
+
+    /// <summary>
+    /// Sends a one-way message, which is delivered at most once. Returns false if it was dropped because there is no link or the queue is
+    /// full.
+    /// </summary>
+    /// <param name="nodeId">A peer whose address was set.</param>
+    /// <param name="service">The service that handles the message.</param>
+    /// <param name="payload">The message. The network takes ownership, even if it is dropped.</param>
+    /// <param name="priority">The message's priority on the link.</param>
     public bool TrySend(string nodeId, PeerService service, PeerBuffer payload, PeerPriority priority)
     {
         if (payload.Length <= Options.MessageBytesMax && _links.TryGetValue(nodeId, out PeerLink? link)
@@ -164,6 +201,10 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         return false;
     }
 
+    /// <summary>
+    /// Sends one request to an address over a temporary connection, for forming or joining a cluster. Throws the same errors as SendAsync;
+    /// a refusal by either side gives <see cref="PeerFailure.Refused"/> with an inner <see cref="PeerRefusedException"/>.
+    /// </summary>
     public async ValueTask<PeerBuffer> SendToAddressAsync(
         EndPoint endPoint, PeerService service, PeerBuffer payload, TimeSpan timeout, CancellationToken cancellationToken = default)
     {
@@ -198,6 +239,9 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         }
     }
 
+    /// <summary>Connects to an address, exchanges hellos, disconnects, and returns the peer's hello.</summary>
+    /// <exception cref="PeerUnavailableException">The address is unreachable, or either side refused (with an inner
+    /// <see cref="PeerRefusedException"/>).</exception>
     public async ValueTask<HandshakeHello> ProbeAsync(EndPoint endPoint, TimeSpan timeout, CancellationToken cancellationToken = default)
     {
         _activity.Enter();
@@ -214,20 +258,28 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         }
     }
 
+    /// <summary>Whether this node's own link to the peer is open. For a client node, a link to a relay is enough.</summary>
     public bool IsConnected(string nodeId) =>
         _links.TryGetValue(nodeId, out PeerLink? link) ? link.Connection is not null : Clients.MayReach(nodeId);
 
+    /// <summary>Whether the latest attempt to connect to the peer failed. Until an attempt succeeds, requests fail at once.</summary>
     public bool IsDown(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.IsDown;
 
     /// <summary>Whether the link to a peer is open, and not on probation (<see cref="LinkProbation"/>).</summary>
     public bool IsSound(string nodeId) => _links.TryGetValue(nodeId, out PeerLink? link) && link.Connection is not null
         && link.Counters.Probation.IsSound(Stopwatch.GetElapsedTime(0));
 
+    /// <summary>
+    /// The <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/> of the last valid frame from the peer on any connection. Returns 0 if
+    /// there was none since its address was set, or the peer is unknown.
+    /// </summary>
     public long LastHeard(string nodeId) =>
         _counters.TryGetValue(nodeId, out PeerCounters? counters) ? counters.LastHeard : Clients.LastHeard(nodeId);
 
+    /// <summary>Returns the peer's hello from every open connection with it, in both directions.</summary>
     public IReadOnlyList<HandshakeHello> ConnectedHellos(string nodeId) => _connections.Hellos(nodeId);
 
+    /// <summary>Returns the counters of the link to a peer, or null if its address is not set.</summary>
     public PeerLinkStatistics? GetStatistics(string nodeId)
     {
         if (!_links.TryGetValue(nodeId, out PeerLink? link))
@@ -236,6 +288,9 @@ internal sealed partial class PeerNetwork : IPeerNetwork
         return link.Counters.ToStatistics(connection?.RequestsPending ?? 0, connection?.QueuedBytes ?? 0);
     }
 
+    /// <summary>
+    /// Simulates kill -9: sends no goodbyes, fails all pending requests and frees the address. The network must still be disposed.
+    /// </summary>
     public void Kill() => Stop(new CloseCause(RefusalCode.Closing, $"{NodeId} was killed.", CloseKind.Killed));
 
     public ValueTask DisposeAsync()

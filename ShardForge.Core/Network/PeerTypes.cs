@@ -1,3 +1,5 @@
+using System.Net;
+
 namespace ShardForge.Network;
 
 /// <summary>The service that a request is addressed to. The numeric values are sent on the wire and must never be reused.</summary>
@@ -204,3 +206,9 @@ internal enum RefusalCode : ushort
     /// <summary>No valid frame arrived within the silence timeout.</summary>
     Silent = 37,
 }
+
+/// <summary>A refused handshake or protocol violation, as reported to event handlers.</summary>
+/// <param name="NodeId">The peer's node id, or null if the handshake did not get that far.</param>
+/// <param name="Remote">The peer's address, if the transport knows it.</param>
+/// <param name="Error">Who refused, and why.</param>
+internal readonly record struct PeerRefusal(string? NodeId, EndPoint? Remote, PeerRefusedException Error);

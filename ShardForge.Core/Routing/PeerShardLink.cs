@@ -5,7 +5,7 @@ using ShardForge.Replication.Protocol;
 namespace ShardForge.Routing;
 
 /// <summary>Sends shard requests to other nodes over the peer network. <see cref="ShardService"/> receives them.</summary>
-internal sealed class PeerShardLink(IPeerNetwork network, Func<Timestamp> lastKnown) : IShardLink
+internal sealed class PeerShardLink(PeerNetwork network, Func<Timestamp> lastKnown) : IShardLink
 {
     public async ValueTask<ShardResponse> SendAsync(string nodeId, ShardCall call, bool mayRelay, TimeSpan timeout,
         CancellationToken cancellationToken)

@@ -26,7 +26,7 @@ namespace ShardForge.Routing;
 /// <param name="metadata">Knows the timestamps, the oracle and the feature level.</param>
 /// <param name="isSupported">Whether all nodes know barriers.</param>
 internal sealed class ReadBarriers(
-    Router router, IPeerNetwork network, Func<ShardId, ShardReplica?> findReplica, MetadataService metadata, Func<bool> isSupported)
+    Router router, PeerNetwork network, Func<ShardId, ShardReplica?> findReplica, MetadataService metadata, Func<bool> isSupported)
     : IPeerRequestHandler
 {
     // How long a leader waits for writes in flight, and a follower for its apply loop. A read may not even need those writes.

@@ -3,9 +3,9 @@ using ShardForge.Network;
 namespace ShardForge.Consensus.Messages;
 
 /// <summary>Carries a node's Raft messages over its peer links. Snapshots use a separate service with the lowest priority.</summary>
-internal sealed class PeerRaftLink(IPeerNetwork network) : IRaftLink
+internal sealed class PeerRaftLink(PeerNetwork network) : IRaftLink
 {
-    private readonly IPeerNetwork _network = network;
+    private readonly PeerNetwork _network = network;
 
     public void Register(IRaftLinkHandler handler)
     {

@@ -8,9 +8,9 @@ namespace ShardForge.Metadata.Messages;
 /// Carries metadata and formation requests over the node's peer network, and passes incoming ones to a <see cref="MetadataService"/>.
 /// </summary>
 /// <remarks>Call <see cref="Serve"/> before starting the network, or early requests go unanswered.</remarks>
-internal sealed class PeerMetadataLink(IPeerNetwork network) : IMetadataLink
+internal sealed class PeerMetadataLink(PeerNetwork network) : IMetadataLink
 {
-    private readonly IPeerNetwork _network = network;
+    private readonly PeerNetwork _network = network;
 
     /// <summary>Registers the handlers of incoming requests.</summary>
     public void Serve(MetadataService service)

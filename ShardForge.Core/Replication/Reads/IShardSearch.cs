@@ -37,7 +37,7 @@ internal interface IShardSearch
     /// <summary>The key at which the next page would start.</summary>
     ReadOnlySpan<byte> Position { get; }
 
-    SearchProgress Step(IShardReader shard);
+    SearchProgress Step(SearchReader shard);
 }
 
 /// <summary>The result of a scan that runs to the end of a prefix, and needs only the bytes of each key that follow it.</summary>
@@ -47,13 +47,4 @@ internal interface IPrefixResult : IScanResult
 
     /// <summary>Adds the next entry, whose key is given without the prefix. Returns false if the result is full now.</summary>
     bool AddRest(ReadOnlySpan<byte> rest, ReadOnlySpan<byte> value);
-}
-
-/// <summary>Reads one shard at a search's timestamp. A method returns false if it meets the lock of an undecided transaction.</summary>
-internal interface IShardReader
-{
-    /// <summary>Adds the entries of a range to a result, until that is full.</summary>
-    bool TryScan(KeyRange range, IScanResult result);
-
-    bool TryGet(ReadOnlySpan<byte> key, out byte[]? value);
 }

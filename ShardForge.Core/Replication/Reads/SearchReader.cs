@@ -5,9 +5,11 @@ using ShardForge.Storage;
 namespace ShardForge.Replication.Reads;
 
 /// <summary>Serves the reads of a search from one engine snapshot. It must not be held across an await.</summary>
-/// <remarks>Ranges without locks share one cursor, because a seek is much cheaper than a new iterator.</remarks>
-internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, ShardShape shape, ScanRequest request)
-    : IShardReader, IDisposable
+/// <remarks>
+/// A method returns false if it meets the lock of an undecided transaction.
+/// Ranges without locks share one cursor, because a seek is much cheaper than a new iterator.
+/// </remarks>
+internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, ShardShape shape, ScanRequest request) : IDisposable
 {
     private MvccCursor? _cursor;
     private byte[] _head = [], _rest = [];
@@ -26,6 +28,7 @@ internal sealed class SearchReader(ScanReads scans, IStorageEngine engine, Shard
 
     public byte[]? UnknownVacancy => _cursor?.UnknownVacancy;
 
+    /// <summary>Adds the entries of a range to a result, until that is full.</summary>
     public bool TryScan(KeyRange range, IScanResult result)
     {
         if (Locks.Keys.HasAny(range) || StagedIn(range).Length > 0)

@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Executor;
 /// </remarks>
 internal readonly struct SequenceBatch : IDisposable
 {
-    private readonly ISequences? _sequences;
+    private readonly SessionSequences? _sequences;
 
     /// <summary>Starts a batch in which each of the <paramref name="rows"/> calls each sequence in <paramref name="calls"/> once.</summary>
     public SequenceBatch(StatementRun run, uint[] calls, int rows)

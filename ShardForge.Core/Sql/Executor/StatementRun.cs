@@ -27,7 +27,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
 
     public required IRowStore Store { get; init; }
 
-    public ISequences? Sequences { get; init; }
+    public SessionSequences? Sequences { get; init; }
 
     /// <summary>The statement's plan, or null for work without one.</summary>
     public IStatementAccess? Access { get; init; }

@@ -5,7 +5,7 @@ using ShardForge.Network;
 namespace ShardForge.Sql.Rows;
 
 /// <summary>Sends best-effort messages and requests to all other reachable nodes.</summary>
-internal sealed class PeerBroadcast(IPeerNetwork network, string nodeId, Func<ClusterState> state, CancellationToken stopping)
+internal sealed class PeerBroadcast(PeerNetwork network, string nodeId, Func<ClusterState> state, CancellationToken stopping)
 {
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(2);
 

@@ -26,7 +26,7 @@ internal enum RollCallTopic : byte
 /// answer  | 1 | answer |        or nothing, if that process was not reached
 /// </code>
 /// </remarks>
-internal sealed class RollCall(NodeLockLease lease, IPeerNetwork network, Func<ClusterState> state, CancellationToken stopping)
+internal sealed class RollCall(NodeLockLease lease, PeerNetwork network, Func<ClusterState> state, CancellationToken stopping)
     : IPeerRequestHandler
 {
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(2), s_pause = TimeSpan.FromMilliseconds(50);

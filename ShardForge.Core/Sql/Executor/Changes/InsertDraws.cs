@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Executor.Changes;
 /// </remarks>
 internal sealed class InsertDraws
 {
-    private readonly ISequences _sequences;
+    private readonly SessionSequences _sequences;
 
     // The sequences that each row calls in the operator itself, and those that its source calls.
     private readonly uint[] _own;
@@ -20,7 +20,7 @@ internal sealed class InsertDraws
     private long[] _beforeBatch = [], _afterBatch = [];
     private List<SqlValue[]> _batch = [];
 
-    private InsertDraws(ISequences sequences, uint[] own, SourceCalls[] ofSource) =>
+    private InsertDraws(SessionSequences sequences, uint[] own, SourceCalls[] ofSource) =>
         (_sequences, _own, _ofSource) = (sequences, own, ofSource);
 
     /// <summary>The source's calls of one sequence. A row holds each result in a slot, or NULL if it has not made that call.</summary>

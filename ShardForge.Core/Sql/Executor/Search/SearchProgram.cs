@@ -127,7 +127,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
 
         public ReadOnlySpan<byte> Position => _end ?? _merge.RowKey;
 
-        public SearchProgress Step(IShardReader shard)
+        public SearchProgress Step(SearchReader shard)
         {
             _cancellation.ThrowIfCancellationRequested();
             switch (_merge.Step())
@@ -169,7 +169,7 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
             return SearchProgress.PageFull;
         }
 
-        private bool TryLoad(IShardReader shard)
+        private bool TryLoad(SearchReader shard)
         {
             foreach (PostingList list in _merge.Starved)
             {

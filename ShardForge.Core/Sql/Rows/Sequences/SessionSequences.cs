@@ -10,7 +10,8 @@ using ShardForge.Transactions;
 namespace ShardForge.Sql.Rows.Sequences;
 
 /// <summary>One session's access to sequences. It remembers the numbers that it returned, for <c>currval</c> and <c>lastval</c>.</summary>
-internal sealed class SessionSequences(IRowsSession session) : ISequences
+/// <remarks>Values that were used are never rolled back.</remarks>
+internal sealed class SessionSequences(IRowsSession session)
 {
     private const int RememberedDrawsMax = 8;
 
@@ -40,6 +41,7 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
 
     public bool IsInBatch => _expected.Count > 0;
 
+    /// <summary>Announces calls of the sequence with that OID, until <see cref="EndBatch"/>. See <c>SequenceBatch</c>.</summary>
     public void Expect(uint sequence, long calls) => _expected[sequence] = (_expected.GetValueOrDefault(sequence).Calls + calls, default);
 
     public void EndBatch() => _expected.Clear();
@@ -100,8 +102,10 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
         _givingBack = GiveBackAsync(drawn);
     }
 
+    /// <summary>Returns how often the session has called the sequence with that OID.</summary>
     public long CountCalls(uint sequence) => _taken.GetValueOrDefault(sequence)?.CallCount ?? 0;
 
+    /// <summary>Undoes a number of last calls for each sequence, whose results nothing has seen, and gives unused numbers back.</summary>
     public Task GiveBackAsync(IEnumerable<KeyValuePair<uint, long>> calls)
     {
         // A statement that has called the failed one, or follows it, may still use the numbers.
@@ -223,6 +227,9 @@ internal sealed class SessionSequences(IRowsSession session) : ISequences
 
     public static SqlException NoLastValue() => new(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
 
+    /// <summary>
+    /// Returns the session's last value from a sequence (<c>currval</c>), or from any sequence if the argument is null (<c>lastval</c>).
+    /// </summary>
     public long GetCurrent(Sequence? sequence)
     {
         if ((sequence?.Id ?? LastSequence) is { } shown)
