@@ -65,15 +65,8 @@ internal static class MvccReader
     /// <summary>Returns the encoded lock on a key, or null if the key is not locked.</summary>
     public static byte[]? ReadLock(IStorageEngine engine, ReadOnlySpan<byte> userKey, IStorageSnapshot? snapshot = null)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            return TryReadLock(engine, userKey, value, snapshot) ? value.Written.ToArray() : null;
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        return TryReadLock(engine, userKey, value, snapshot) ? value.Written.ToArray() : null;
     }
 
     /// <summary>Replaces the buffer's content with the encoded lock on a key. Returns false if the key is not locked.</summary>
@@ -136,7 +129,7 @@ internal static class MvccReader
         IStorageEngine engine, ReadOnlySpan<byte> userKey, OperationRecordKind kind, OperationId id, IStorageSnapshot? snapshot = null)
     {
         byte[] key = ArrayPool<byte>.Shared.Rent(MvccKey.OperationBytesMax(userKey.Length));
-        VersionBuffer value = VersionBuffer.Rent();
+        using VersionBuffer value = VersionBuffer.Rent();
         try
         {
             int length = MvccKey.WriteOperation(key, userKey, kind, id);
@@ -144,7 +137,6 @@ internal static class MvccReader
         }
         finally
         {
-            VersionBuffer.Return(value);
             ArrayPool<byte>.Shared.Return(key);
         }
     }
@@ -156,7 +148,7 @@ internal static class MvccReader
         int bytesMax = MvccKey.BytesMax(userKey.Length);
         byte[]? rented = null;
         Span<byte> key = bytesMax <= StackKeyBytes ? stackalloc byte[StackKeyBytes] : (rented = ArrayPool<byte>.Shared.Rent(bytesMax));
-        VersionBuffer value = VersionBuffer.Rent();
+        using VersionBuffer value = VersionBuffer.Rent();
         try
         {
             int length = MvccKey.WriteVersion(key, userKey, readAt);
@@ -171,7 +163,6 @@ internal static class MvccReader
         }
         finally
         {
-            VersionBuffer.Return(value);
             if (rented is not null)
                 ArrayPool<byte>.Shared.Return(rented);
         }

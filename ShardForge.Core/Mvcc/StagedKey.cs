@@ -65,23 +65,16 @@ internal static class StagedKey
         int bytesMax = BytesMax(userKey.Length);
         Span<byte> key = bytesMax <= StackKeyBytes ? stackalloc byte[StackKeyBytes] : new byte[bytesMax];
         Span<byte> suffix = stackalloc byte[MvccKey.SuffixBytes];
-        VersionBuffer value = VersionBuffer.Rent();
-        try
+        using VersionBuffer value = VersionBuffer.Rent();
+        while (engine.TryGetVersion(key[..Write(key, transaction.Id, userKey, upTo)], MvccKey.SuffixBytes, suffix, value, snapshot))
         {
-            while (engine.TryGetVersion(key[..Write(key, transaction.Id, userKey, upTo)], MvccKey.SuffixBytes, suffix, value, snapshot))
-            {
-                ulong found = MvccKey.ReadSuffix(suffix).Value;
-                upTo = transaction.LiveAtOrBelow(found);
-                if (upTo == found)
-                    return StagedWrite.Of(found, value.Written.ToArray());
-                value.Clear();
-            }
-            return null;
+            ulong found = MvccKey.ReadSuffix(suffix).Value;
+            upTo = transaction.LiveAtOrBelow(found);
+            if (upTo == found)
+                return StagedWrite.Of(found, value.Written.ToArray());
+            value.Clear();
         }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        return null;
     }
 
     /// <summary>Whether a committed transaction's write of a key has already become a version, and so no longer counts (R89).</summary>

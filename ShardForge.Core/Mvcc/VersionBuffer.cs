@@ -6,7 +6,7 @@ namespace ShardForge.Mvcc;
 /// <summary>
 /// A scratch buffer for one value read from an engine. Each thread reuses one, so a point read allocates only its result.
 /// </summary>
-internal sealed class VersionBuffer : IBufferWriter<byte>
+internal sealed class VersionBuffer : IBufferWriter<byte>, IDisposable
 {
     // Larger buffers are released, so that one large value does not pin memory on every thread-pool thread.
     private const int KeptBytesMax = 256 * 1024, FirstBytes = 512;
@@ -20,7 +20,7 @@ internal sealed class VersionBuffer : IBufferWriter<byte>
 
     public ReadOnlySpan<byte> Written => _buffer.AsSpan(0, _length);
 
-    /// <summary>Rents this thread's buffer. A second call before <see cref="Return"/> allocates a new one.</summary>
+    /// <summary>Rents this thread's buffer. A second call before <see cref="Dispose"/> allocates a new one.</summary>
     public static VersionBuffer Rent()
     {
         VersionBuffer buffer = t_free ?? new VersionBuffer();
@@ -29,11 +29,11 @@ internal sealed class VersionBuffer : IBufferWriter<byte>
         return buffer;
     }
 
-    public static void Return(VersionBuffer buffer)
+    public void Dispose()
     {
-        Invariant.Poison(buffer._buffer.AsSpan(0, buffer._length));
-        if (buffer._buffer.Length <= KeptBytesMax)
-            t_free = buffer;
+        Invariant.Poison(_buffer.AsSpan(0, _length));
+        if (_buffer.Length <= KeptBytesMax)
+            t_free = this;
     }
 
     public void Clear() => _length = 0;

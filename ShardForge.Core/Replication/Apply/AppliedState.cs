@@ -49,29 +49,15 @@ internal sealed class AppliedState
     /// <summary>Reads the state record from an engine. In a new engine, all its fields are zero.</summary>
     public static ReplicaStateRecord ReadRecord(IStorageEngine engine)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            return engine.TryGet(ReplicaStateRecord.Key, value) ? ReplicaStateRecord.Read(value.Written) : default;
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        return engine.TryGet(ReplicaStateRecord.Key, value) ? ReplicaStateRecord.Read(value.Written) : default;
     }
 
     /// <summary>Reads the confirmed holds on history from an engine.</summary>
     public static HeldHistory ReadHeld(IStorageEngine engine)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            return engine.TryGet(HeldHistory.Key, value) ? HeldHistory.Read(value.Written) : default;
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        return engine.TryGet(HeldHistory.Key, value) ? HeldHistory.Read(value.Written) : default;
     }
 
     /// <summary>Initializes the state from a newly opened engine. No reads may run on the replica meanwhile.</summary>

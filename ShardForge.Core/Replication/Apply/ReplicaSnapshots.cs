@@ -85,17 +85,10 @@ internal sealed class ReplicaSnapshots(
 
     private void LoadShape(IStorageEngine engine)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            if (engine.TryGet(ShardShape.RecordKey, value) && Core.AppliedShape.After(value.Written, Shard) is var recorded)
-                splits.Reshape(recorded.Epoch, recorded.Slots);
-            value.Clear();
-            remains.Load(engine.TryGet(SplitCleanup.RecordKey, value) ? value.Written : default);
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        if (engine.TryGet(ShardShape.RecordKey, value) && Core.AppliedShape.After(value.Written, Shard) is var recorded)
+            splits.Reshape(recorded.Epoch, recorded.Slots);
+        value.Clear();
+        remains.Load(engine.TryGet(SplitCleanup.RecordKey, value) ? value.Written : default);
     }
 }

@@ -57,16 +57,9 @@ internal sealed class StagedReads(ReplicaCore core) : ReplicaPart(core)
 
     private static StagedTransaction? ReadRecord(IStorageEngine engine, OperationId id, IStorageSnapshot snapshot)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            return engine.TryGet(new StagedTransaction { Id = id, Phase = StagedPhase.Open }.RecordKey(), value, snapshot)
-                ? StagedTransaction.Decode(value.Written) : null;
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        return engine.TryGet(new StagedTransaction { Id = id, Phase = StagedPhase.Open }.RecordKey(), value, snapshot)
+            ? StagedTransaction.Decode(value.Written) : null;
     }
 
     private ShardResponse ReadMany(

@@ -80,16 +80,9 @@ internal sealed class ExpiredDeletes(
     /// <summary>Loads the marker from a newly opened engine.</summary>
     public void Load(IStorageEngine engine)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            _isMarked = engine.TryGet(s_markKey, value);
-            expired.Reset(_isMarked);
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        _isMarked = engine.TryGet(s_markKey, value);
+        expired.Reset(_isMarked);
     }
 
     // An idle node learns no new timestamps, so its own clock decides when asking the oracle is worthwhile. Only the oracle's time decides

@@ -21,22 +21,15 @@ internal sealed class VersionFilter(ShardId shard, ShardShape created) : ICompac
 {
     public ICompactionFilter? Begin(CompactionScope scope)
     {
-        VersionBuffer value = VersionBuffer.Rent();
-        try
-        {
-            Timestamp limit = scope.TryGetDurable(ReplicaStateRecord.Key, value)
-                ? ReplicaStateRecord.Read(value.Written).HistoryLimit
-                : default;
-            value.Clear();
-            HeldHistory held = scope.TryGetDurable(HeldHistory.Key, value) ? HeldHistory.Read(value.Written) : default;
-            value.Clear();
-            ShardShape shape = scope.TryGetDurable(ShardShape.RecordKey, value) ? created.After(value.Written, shard) : created;
-            return limit.IsZero && !shape.MayHoldForeign ? null : new Merge(limit, held.TombstoneLimitAt(limit), shape);
-        }
-        finally
-        {
-            VersionBuffer.Return(value);
-        }
+        using VersionBuffer value = VersionBuffer.Rent();
+        Timestamp limit = scope.TryGetDurable(ReplicaStateRecord.Key, value)
+            ? ReplicaStateRecord.Read(value.Written).HistoryLimit
+            : default;
+        value.Clear();
+        HeldHistory held = scope.TryGetDurable(HeldHistory.Key, value) ? HeldHistory.Read(value.Written) : default;
+        value.Clear();
+        ShardShape shape = scope.TryGetDurable(ShardShape.RecordKey, value) ? created.After(value.Written, shard) : created;
+        return limit.IsZero && !shape.MayHoldForeign ? null : new Merge(limit, held.TombstoneLimitAt(limit), shape);
     }
 
     private sealed class Merge(Timestamp limit, Timestamp deletesLimit, ShardShape shape) : ICompactionFilter

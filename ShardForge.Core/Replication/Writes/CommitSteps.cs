@@ -167,7 +167,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     {
         WriteRequest request = write.Request;
         ByteSlab copies = default;
-        VersionBuffer stored = VersionBuffer.Rent();
+        using VersionBuffer stored = VersionBuffer.Rent();
         for (int i = 0; i < request.Writes.Length; i++)
         {
             ReadOnlySpan<byte> key = request.Writes[i].Key.Span;
@@ -180,8 +180,6 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
             Invariant.Require(request.CommitAt.IsZero || request.CommitAt >= own.MinimumCommit || !Rules.R14KeepsM);
             (write.Locks ??= new ReadOnlyMemory<byte>[request.Writes.Length])[i] = copies.Copy(stored.Written);
         }
-
-        VersionBuffer.Return(stored);
     }
 
     /// <summary>

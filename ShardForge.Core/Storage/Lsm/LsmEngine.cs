@@ -112,16 +112,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     public async ValueTask<byte[]?> GetFlushedAsync(byte[] key, CancellationToken cancellationToken)
     {
         await _flusher.WaitForImmutables().WaitAsync(cancellationToken).ConfigureAwait(false);
-        ReadState state = _contents.AcquireState();
-        try
-        {
-            ArrayBufferWriter<byte> value = new();
-            return new DurableReader(state.Version).TryGet(key, value) ? value.WrittenSpan.ToArray() : null;
-        }
-        finally
-        {
-            state.Release();
-        }
+        using ReadState state = _contents.AcquireState();
+        ArrayBufferWriter<byte> value = new();
+        return new DurableReader(state.Version).TryGet(key, value) ? value.WrittenSpan.ToArray() : null;
     }
 
     public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default)

@@ -12,30 +12,23 @@ internal static class LsmRangeEstimate
     public static RangeEstimate Of(LsmContents contents, KeyRange range)
     {
         ReadOnlySpan<byte> start = range.Start.Span, end = range.End.Span;
-        ReadState state = contents.AcquireState();
-        try
+        using ReadState state = contents.AcquireState();
+        RangeEstimate sum = default;
+        foreach (Memtable memtable in state.Memtables)
         {
-            RangeEstimate sum = default;
-            foreach (Memtable memtable in state.Memtables)
-            {
-                using MemtableCursor cursor = memtable.NewCursor();
-                sum += Count(cursor, start, end);
-            }
-
-            foreach (TableFile table in state.Version.Levels.SelectMany(static level => level))
-            {
-                if (start.SequenceCompareTo(table.Smallest) <= 0 && end.SequenceCompareTo(table.End) >= 0)
-                    sum += new RangeEstimate(table.Bytes, table.Summary.Entries - table.Summary.Deletes, EntriesRead: 0);
-                else if (start.SequenceCompareTo(table.End) < 0 && end.SequenceCompareTo(table.Smallest) > 0)
-                    sum += OfPart(table, start, end);
-            }
-
-            return sum;
+            using MemtableCursor cursor = memtable.NewCursor();
+            sum += Count(cursor, start, end);
         }
-        finally
+
+        foreach (TableFile table in state.Version.Levels.SelectMany(static level => level))
         {
-            state.Release();
+            if (start.SequenceCompareTo(table.Smallest) <= 0 && end.SequenceCompareTo(table.End) >= 0)
+                sum += new RangeEstimate(table.Bytes, table.Summary.Entries - table.Summary.Deletes, EntriesRead: 0);
+            else if (start.SequenceCompareTo(table.End) < 0 && end.SequenceCompareTo(table.Smallest) > 0)
+                sum += OfPart(table, start, end);
         }
+
+        return sum;
     }
 
     private static RangeEstimate Count(EntryCursor cursor, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)

@@ -19,31 +19,24 @@ internal sealed record SstSample(ulong Number, KeyRange Range, long Bytes, long 
     /// <returns>Null if there is no such SSTable.</returns>
     public static SstSample? Take(LsmContents contents, ulong numberMax, int count, Func<double> random, EntryTest test)
     {
-        ReadState state = contents.AcquireState();
-        try
+        using ReadState state = contents.AcquireState();
+        TableFile[] all = [.. state.Version.Levels.SelectMany(static level => level)];
+        if (all.Where(each => each.Number <= numberMax && each.Stub is null).MaxBy(static each => each.Number) is not { } table)
+            return null;
+        TableReader reader = table.Reader;
+        using LevelCursor cursor = new(new TableRun([table]), fillCache: false);
+        int passed = 0;
+        for (int i = 0, block = 0; i < count && reader.BlockCount > 0; i++)
         {
-            TableFile[] all = [.. state.Version.Levels.SelectMany(static level => level)];
-            if (all.Where(each => each.Number <= numberMax && each.Stub is null).MaxBy(static each => each.Number) is not { } table)
-                return null;
-            TableReader reader = table.Reader;
-            using LevelCursor cursor = new(new TableRun([table]), fillCache: false);
-            int passed = 0;
-            for (int i = 0, block = 0; i < count && reader.BlockCount > 0; i++)
-            {
-                double offset = (i + random()) / count * reader.OffsetOf(reader.BlockCount);
-                while (block + 1 < reader.BlockCount && reader.OffsetOf(block + 1) <= offset)
-                    block++;
-                MoveInto(cursor, reader, block, (long)(random() * MoveInto(cursor, reader, block, long.MaxValue)));
-                passed += cursor.IsValid && EntryTrailer.Kind(cursor.Trailer) == EntryKind.Put && test(cursor.Key, cursor.Value) ? 1 : 0;
-            }
+            double offset = (i + random()) / count * reader.OffsetOf(reader.BlockCount);
+            while (block + 1 < reader.BlockCount && reader.OffsetOf(block + 1) <= offset)
+                block++;
+            MoveInto(cursor, reader, block, (long)(random() * MoveInto(cursor, reader, block, long.MaxValue)));
+            passed += cursor.IsValid && EntryTrailer.Kind(cursor.Trailer) == EntryKind.Put && test(cursor.Key, cursor.Value) ? 1 : 0;
+        }
 
-            long rangeBytes = all.Where(each => each.OverlapsGroups(table.GroupStart, table.GroupEnd)).Sum(static each => each.Bytes);
-            return new(table.Number, KeyRange.Between(table.GroupStart, table.GroupEnd), table.Bytes, rangeBytes, (double)passed / count);
-        }
-        finally
-        {
-            state.Release();
-        }
+        long rangeBytes = all.Where(each => each.OverlapsGroups(table.GroupStart, table.GroupEnd)).Sum(static each => each.Bytes);
+        return new(table.Number, KeyRange.Between(table.GroupStart, table.GroupEnd), table.Bytes, rangeBytes, (double)passed / count);
     }
 
     // Moves to the entry at a position among the uncompressed bytes of a block, or past the block. Returns the bytes up to there.

@@ -65,25 +65,18 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
 
     private TableFile? Find(Func<LsmVersion, int, TableFile, bool> matches, bool addsReference = false)
     {
-        ReadState state = contents.AcquireState();
-        try
+        using ReadState state = contents.AcquireState();
+        LsmVersion version = state.Version;
+        for (int level = version.Levels.Length - 1; level >= 0; level--)
         {
-            LsmVersion version = state.Version;
-            for (int level = version.Levels.Length - 1; level >= 0; level--)
-            {
-                if (Array.Find(version.Levels[level], table => matches(version, level, table)) is not { } found)
-                    continue;
-                if (addsReference)
-                    found.AddReference();
-                return found;
-            }
+            if (Array.Find(version.Levels[level], table => matches(version, level, table)) is not { } found)
+                continue;
+            if (addsReference)
+                found.AddReference();
+            return found;
+        }
 
-            return null;
-        }
-        finally
-        {
-            state.Release();
-        }
+        return null;
     }
 
     // Only the one SSTable is held, since holding a version through an upload would keep all its obsolete files on disk.

@@ -60,23 +60,16 @@ internal sealed class DeletedRangePurge(
 
     private (RangeTombstoneSet Deleted, bool NeedsFlush) FindTombstones()
     {
-        ReadState state = contents.AcquireState();
-        try
-        {
-            if (state.TombstoneSets().Length == 0)
-                return (RangeTombstoneSet.Empty, false);
-            ulong visible = Volatile.Read(ref contents.VisibleSequence);
-            List<RangeTombstone> all = [.. state.Memtables.Where(static memtable => memtable.HasTombstones)
-                .SelectMany(static memtable => memtable.GetWholeTombstones().BySequence.ToArray())
-                .Where(tombstone => tombstone.Sequence <= visible)];
-            bool needsFlush = all.Count > 0;
-            all.AddRange(state.Version.Tombstones.BySequence);
-            return (RangeTombstoneSet.Build(all), needsFlush);
-        }
-        finally
-        {
-            state.Release();
-        }
+        using ReadState state = contents.AcquireState();
+        if (state.TombstoneSets().Length == 0)
+            return (RangeTombstoneSet.Empty, false);
+        ulong visible = Volatile.Read(ref contents.VisibleSequence);
+        List<RangeTombstone> all = [.. state.Memtables.Where(static memtable => memtable.HasTombstones)
+            .SelectMany(static memtable => memtable.GetWholeTombstones().BySequence.ToArray())
+            .Where(tombstone => tombstone.Sequence <= visible)];
+        bool needsFlush = all.Count > 0;
+        all.AddRange(state.Version.Tombstones.BySequence);
+        return (RangeTombstoneSet.Build(all), needsFlush);
     }
 
     private void Finish(RangeTombstoneSet deleted, CancellationToken stop)
@@ -122,15 +115,10 @@ internal sealed class DeletedRangePurge(
     {
         // Only the numbers are kept, because holding a version would keep the replaced files on disk.
         List<(int Level, ulong Number)> found = [];
-        ReadState state = contents.AcquireState();
-        try
+        using (ReadState state = contents.AcquireState())
         {
             foreach ((int level, TableFile[] tables) in state.Version.Levels.Index())
                 found.AddRange(tables.Where(matches).OrderBy(static table => table.Bytes).Select(table => (level, table.Number)));
-        }
-        finally
-        {
-            state.Release();
         }
 
         bool areAllReplaced = true;

@@ -19,9 +19,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     {
         ArgumentNullException.ThrowIfNull(value);
         StorageArguments.CheckKey(key);
-        using HeldState held = HoldIfCold();
+        using ReadState? held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = held.State ?? contents.CurrentState();
+        ReadState state = held ?? contents.CurrentState();
         _counters.CountRead();
         return state.TryGet(key, SequenceOf(snapshot), value);
     }
@@ -31,9 +31,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     {
         ArgumentNullException.ThrowIfNull(value);
         StorageArguments.CheckVersion(key, suffixBytes, suffix);
-        using HeldState held = HoldIfCold();
+        using ReadState? held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = held.State ?? contents.CurrentState();
+        ReadState state = held ?? contents.CurrentState();
         if (_counters.CountRead() % ReadPressure.ReadsBetweenLooks == 0)
             compactions.NoteReads();
         ulong sequence = SequenceOf(snapshot);
@@ -50,9 +50,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     /// <summary>See <see cref="IMultiVersionGet"/>.</summary>
     public void GetVersions(ByteList keys, int suffixBytes, ByteList values, Span<int> found)
     {
-        using HeldState held = HoldIfCold();
+        using ReadState? held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
-        ReadState state = held.State ?? contents.CurrentState();
+        ReadState state = held ?? contents.CurrentState();
         _counters.CountReads(keys.Count);
         if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes)
             state.GetVersions(keys, SequenceOf(snapshot: null), values, found);
@@ -112,7 +112,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
     }
 
     // A read that blocks on a cold SSTable leaves its epoch meanwhile, so it needs a reference.
-    private HeldState HoldIfCold() => new(_hasColdStorage && DeferredReads.Current is null ? contents.AcquireState() : null);
+    private ReadState? HoldIfCold() => _hasColdStorage && DeferredReads.Current is null ? contents.AcquireState() : null;
 
     private bool TryGetVersionByMerge(
         ReadOnlySpan<byte> key, int suffixBytes, IStorageSnapshot? snapshot, Span<byte> suffix, IBufferWriter<byte> value)
@@ -137,12 +137,5 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
             throw new ArgumentException("The snapshot belongs to another engine.", nameof(snapshot));
         ObjectDisposedException.ThrowIf(own.IsDisposed, typeof(IStorageSnapshot));
         return own.Sequence;
-    }
-
-    private readonly ref struct HeldState(ReadState? state)
-    {
-        public ReadState? State => state;
-
-        public void Dispose() => state?.Release();
     }
 }

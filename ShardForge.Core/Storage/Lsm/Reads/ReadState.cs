@@ -17,7 +17,7 @@ namespace ShardForge.Storage.Lsm.Reads;
 /// compaction, entries that an older sequence number needs.
 /// <para>Memtables and sorted runs are searched from newest to oldest, so the first entry found for a key is the newest.</para>
 /// </remarks>
-internal sealed class ReadState : IRetired
+internal sealed class ReadState : IRetired, IDisposable
 {
     private const int StackRunsMax = 16;
 
@@ -73,6 +73,8 @@ internal sealed class ReadState : IRetired
         if (left == 0)
             ReadEpoch.Retire(this);
     }
+
+    void IDisposable.Dispose() => Release();
 
     void IRetired.OnUnreachable()
     {

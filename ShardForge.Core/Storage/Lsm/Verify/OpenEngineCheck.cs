@@ -41,16 +41,9 @@ internal static class OpenEngineCheck
     // Returns null if a compaction has removed the SSTable meanwhile.
     private static TableFile? TryHold(LsmContents contents, ulong number)
     {
-        ReadState state = contents.AcquireState();
-        try
-        {
-            TableFile? table = state.Version.Levels.SelectMany(static level => level).FirstOrDefault(each => each.Number == number);
-            table?.AddReference();
-            return table;
-        }
-        finally
-        {
-            state.Release();
-        }
+        using ReadState state = contents.AcquireState();
+        TableFile? table = state.Version.Levels.SelectMany(static level => level).FirstOrDefault(each => each.Number == number);
+        table?.AddReference();
+        return table;
     }
 }
