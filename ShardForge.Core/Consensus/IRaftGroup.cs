@@ -192,7 +192,20 @@ internal sealed record RaftStatus
 }
 
 /// <summary>A member of a group: a replica and the node that hosts it.</summary>
-internal readonly record struct RaftMember(ReplicaId Replica, string NodeId);
+internal readonly record struct RaftMember(ReplicaId Replica, string NodeId)
+{
+    /// <summary>Returns the first member that matches, or null.</summary>
+    public static RaftMember? Find<T>(IReadOnlyList<RaftMember> members, T wanted, Func<RaftMember, T, bool> matches)
+    {
+        for (int i = 0; i < members.Count; i++)
+        {
+            if (matches(members[i], wanted))
+                return members[i];
+        }
+
+        return null;
+    }
+}
 
 /// <summary>The kind of a Raft log entry.</summary>
 internal enum RaftEntryKind : byte

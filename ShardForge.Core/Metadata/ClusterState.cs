@@ -330,16 +330,7 @@ internal sealed record GroupInfo
     /// <summary>The members, ordered by replica id.</summary>
     public required IReadOnlyList<RaftMember> Replicas { get; init; }
 
-    public RaftMember? ReplicaOn(string nodeId)
-    {
-        foreach (RaftMember replica in Replicas)
-        {
-            if (string.Equals(replica.NodeId, nodeId, StringComparison.Ordinal))
-                return replica;
-        }
-
-        return null;
-    }
+    public RaftMember? ReplicaOn(string nodeId) => RaftMember.Find(Replicas, nodeId, static (member, id) => member.NodeId == id);
 
     /// <summary>The ids of the members, and of the replica that is being added or removed.</summary>
     public IEnumerable<ReplicaId> Named
@@ -357,16 +348,7 @@ internal sealed record GroupInfo
         ReplicaOn(nodeId) is not null || string.Equals(Change?.Replica.NodeId, nodeId, StringComparison.Ordinal);
 
     /// <summary>Returns the node that hosts a member, or null if the replica is not a member of this group.</summary>
-    public string? NodeOf(ReplicaId replica)
-    {
-        foreach (RaftMember member in Replicas)
-        {
-            if (member.Replica == replica)
-                return member.NodeId;
-        }
-
-        return null;
-    }
+    public string? NodeOf(ReplicaId replica) => RaftMember.Find(Replicas, replica, static (member, id) => member.Replica == id)?.NodeId;
 }
 
 /// <summary>A replica that is being added to its group or removed from it.</summary>

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Common;
 
 namespace ShardForge.Mvcc;
 
@@ -19,20 +20,8 @@ internal sealed record VacantRange(byte[] Start, byte[] End, Timestamp Since, in
     /// <summary>
     /// Returns the index of the last range that starts at or before a key, or -1. The ranges must be disjoint and sorted.
     /// </summary>
-    public static int FindStartingBefore(ReadOnlySpan<VacantRange> ranges, ReadOnlySpan<byte> engineKey)
-    {
-        int low = 0, high = ranges.Length;
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            if (engineKey.SequenceCompareTo(ranges[middle].Start) >= 0)
-                low = middle + 1;
-            else
-                high = middle;
-        }
-
-        return low - 1;
-    }
+    public static int FindStartingBefore(ReadOnlySpan<VacantRange> ranges, ReadOnlySpan<byte> engineKey) =>
+        SortedSpan.CountBefore(ranges, engineKey, static (range, key) => key.SequenceCompareTo(range.Start) >= 0) - 1;
 
     /// <summary>Finds how far a scan may jump from an engine key: past the vacant range around it, and past all adjacent ones.</summary>
     /// <param name="ranges">The vacant ranges, disjoint and sorted.</param>

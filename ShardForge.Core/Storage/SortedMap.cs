@@ -200,7 +200,7 @@ internal sealed class SortedMapCursor(SortedMap map)
         if (!Descend(key))
             return false;
         _leaf!.TryFind(key, out _index);
-        return _index < _leaf.Count || ToNextLeaf();
+        return _index < _leaf.Count || ToNeighbourLeaf(1);
     }
 
     public bool ToLastAtOrBefore(ReadOnlySpan<byte> key)
@@ -209,7 +209,7 @@ internal sealed class SortedMapCursor(SortedMap map)
             return false;
         if (!_leaf!.TryFind(key, out _index))
             _index--;
-        return _index >= 0 || ToPreviousLeaf();
+        return _index >= 0 || ToNeighbourLeaf(-1);
     }
 
     public bool ToLastBefore(ReadOnlySpan<byte> key)
@@ -218,7 +218,7 @@ internal sealed class SortedMapCursor(SortedMap map)
             return false;
         _leaf!.TryFind(key, out _index);
         _index--;
-        return _index >= 0 || ToPreviousLeaf();
+        return _index >= 0 || ToNeighbourLeaf(-1);
     }
 
     public bool ToLast()
@@ -231,13 +231,13 @@ internal sealed class SortedMapCursor(SortedMap map)
     public bool ToNext()
     {
         Invariant.Require(_leaf is not null);
-        return ++_index < _leaf.Count || ToNextLeaf();
+        return ++_index < _leaf.Count || ToNeighbourLeaf(1);
     }
 
     public bool ToPrevious()
     {
         Invariant.Require(_leaf is not null);
-        return --_index >= 0 || ToPreviousLeaf();
+        return --_index >= 0 || ToNeighbourLeaf(-1);
     }
 
     /// <summary>Drops the references to the map, so that it can be garbage-collected.</summary>
@@ -263,33 +263,16 @@ internal sealed class SortedMapCursor(SortedMap map)
         return _leaf is not null;
     }
 
-    private bool ToNextLeaf()
+    private bool ToNeighbourLeaf(int step)
     {
         while (_depth > 0)
         {
             SortedMapInner inner = _path[--_depth];
-            int child = _children[_depth] + 1;
-            if (child < inner.Count)
+            int child = _children[_depth] + step;
+            if (child >= 0 && child < inner.Count)
             {
                 Push(inner, child);
-                return DescendToEdge(inner.Children[child], last: false);
-            }
-        }
-
-        _leaf = null;
-        return false;
-    }
-
-    private bool ToPreviousLeaf()
-    {
-        while (_depth > 0)
-        {
-            SortedMapInner inner = _path[--_depth];
-            int child = _children[_depth] - 1;
-            if (child >= 0)
-            {
-                Push(inner, child);
-                return DescendToEdge(inner.Children[child], last: true);
+                return DescendToEdge(inner.Children[child], last: step < 0);
             }
         }
 

@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Consensus.Entries;
 
 /// <summary>
@@ -31,17 +33,7 @@ internal sealed class Follower
     public bool HasNoRoom => Volatile.Read(ref _hasNoRoom);
 
     /// <summary>Records that the follower answered, in this term, a request sent at <paramref name="sentAt"/>.</summary>
-    public void OnAnswered(long sentAt)
-    {
-        long before = Volatile.Read(ref _answeredSend);
-        while (sentAt > before)
-        {
-            long found = Interlocked.CompareExchange(ref _answeredSend, sentAt, before);
-            if (found == before)
-                return;
-            before = found;
-        }
-    }
+    public void OnAnswered(long sentAt) => Atomic.Raise(ref _answeredSend, sentAt);
 
     public void SetRoom(bool hasRoom) => Volatile.Write(ref _hasNoRoom, !hasRoom);
 

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus.Entries;
@@ -29,15 +30,7 @@ internal sealed class LogRetention(RaftGroup group)
     /// <inheritdoc cref="IRaftGroup.ReleaseLog"/>
     public void Release(LogIndex index)
     {
-        long before = Volatile.Read(ref _released);
-        while (index.Value > before)
-        {
-            long found = Interlocked.CompareExchange(ref _released, index.Value, before);
-            if (found == before)
-                break;
-            before = found;
-        }
-
+        Atomic.Raise(ref _released, index.Value);
         Compact();
     }
 

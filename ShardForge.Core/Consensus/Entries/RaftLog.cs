@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus.Apply;
 using ShardForge.Consensus.NodeLog;
 
@@ -25,17 +26,7 @@ internal sealed class RaftLog(IReplicaLog stored, LogIndex recovered, Action onC
     public void Commit(LogIndex index)
     {
         Invariant.Check(index <= Stored.DurableIndex);
-        long before = Volatile.Read(ref _committed);
-        while (index.Value > before)
-        {
-            long found = Interlocked.CompareExchange(ref _committed, index.Value, before);
-            if (found == before)
-            {
-                onCommitted();
-                return;
-            }
-
-            before = found;
-        }
+        if (Atomic.Raise(ref _committed, index.Value))
+            onCommitted();
     }
 }

@@ -35,16 +35,7 @@ internal sealed class RaftMembers
     public bool Is(ReadOnlyMemory<byte> configuration) =>
         configuration.Equals(Configuration) || configuration.Span.SequenceEqual(Configuration.Span);
 
-    public RaftMember? Find(ReplicaId replica)
-    {
-        foreach (RaftMember member in _members)
-        {
-            if (member.Replica == replica)
-                return member;
-        }
-
-        return null;
-    }
+    public RaftMember? Find(ReplicaId replica) => RaftMember.Find(_members, replica, static (member, id) => member.Replica == id);
 
     public RaftPeer? FindRemote(ReplicaId replica)
     {

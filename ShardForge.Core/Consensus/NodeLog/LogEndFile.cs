@@ -28,12 +28,7 @@ internal static class LogEndFile
         BinaryPrimitives.WriteInt64LittleEndian(bytes[40..], end.Offset);
         BinaryPrimitives.WriteUInt32LittleEndian(bytes[CrcAt..], Crc(bytes));
         string newPath = Path.Combine(directory, NewName);
-        using (IFile file = files.Open(newPath, FileOpenMode.CreateOrTruncate))
-        {
-            file.Write(bytes, 0);
-            file.Flush();
-        }
-
+        DurableFile.Write(files, newPath, bytes);
         files.Rename(newPath, Path.Combine(directory, Name));
         files.FlushDirectory(directory);
     }

@@ -106,12 +106,7 @@ internal sealed record NodeIdentity
 
         BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(CrcAt), Crc(bytes));
         string newPath = Path.Combine(dataDirectory, NewName);
-        using (IFile file = files.Open(newPath, FileOpenMode.CreateOrTruncate))
-        {
-            file.Write(bytes, 0);
-            file.Flush();
-        }
-
+        DurableFile.Write(files, newPath, bytes);
         files.Rename(newPath, Path.Combine(dataDirectory, Name));
         files.FlushDirectory(dataDirectory);
     }

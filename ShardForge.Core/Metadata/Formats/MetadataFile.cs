@@ -85,11 +85,7 @@ internal static class MetadataFile
 
         string directory = Path.GetDirectoryName(path)!;
         string beside = path + ".new";
-        using (IFile file = fileSystem.Open(beside, FileOpenMode.CreateOrTruncate))
-        {
-            file.Write(bytes, 0);
-            file.Flush();
-        }
+        DurableFile.Write(fileSystem, beside, bytes);
 
         // A crash before the rename leaves the old content and a temporary file that the next save overwrites. A crash after it leaves
         // either content.

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using ShardForge.Common;
 using ShardForge.Consensus.Entries;
 using ShardForge.Network;
 
@@ -134,16 +135,6 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
 
         public ulong LogEnd => Volatile.Read(ref _logEnd);
 
-        public void Raise(ulong end)
-        {
-            ulong before = LogEnd;
-            while (end > before)
-            {
-                ulong found = Interlocked.CompareExchange(ref _logEnd, end, before);
-                if (found == before)
-                    return;
-                before = found;
-            }
-        }
+        public void Raise(ulong end) => Atomic.Raise(ref _logEnd, end);
     }
 }

@@ -85,16 +85,8 @@ internal static class PlacementPlanner
     /// <param name="group">The group to search.</param>
     /// <param name="isReachable">Tells whether a node is up.</param>
     /// <param name="besides">A replica to skip.</param>
-    public static RaftMember? FindDead(ClusterState state, GroupInfo group, Func<string, bool> isReachable, ReplicaId besides)
-    {
-        foreach (RaftMember replica in group.Replicas)
-        {
-            if (replica.Replica != besides && IsDead(state, replica, isReachable))
-                return replica;
-        }
-
-        return null;
-    }
+    public static RaftMember? FindDead(ClusterState state, GroupInfo group, Func<string, bool> isReachable, ReplicaId besides) =>
+        RaftMember.Find(group.Replicas, besides, (member, skipped) => member.Replica != skipped && IsDead(state, member, isReachable));
 
     /// <summary>Whether a replica's data is lost, or its node is leaving and unreachable.</summary>
     public static bool IsDead(ClusterState state, RaftMember replica, Func<string, bool> isReachable) =>
@@ -375,16 +367,8 @@ internal static class PlacementPlanner
             node.IsActive && node.IsReachable && node.MayVote && (isMetadata || !node.IsExcluded)
             && !replicas.Exists(replica => string.Equals(replica.NodeId, node.NodeId, StringComparison.Ordinal)));
 
-        public RaftMember? FirstUnreachableOf(List<RaftMember> replicas)
-        {
-            foreach (RaftMember replica in replicas)
-            {
-                if (!IsReachable(replica.NodeId))
-                    return replica;
-            }
-
-            return null;
-        }
+        public RaftMember? FirstUnreachableOf(List<RaftMember> replicas) =>
+            RaftMember.Find(replicas, this, static (member, nodes) => !nodes.IsReachable(member.NodeId));
 
         private void Count(RaftMember replica, ReplicaId preferredLeader)
         {

@@ -213,17 +213,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     }
 
     /// <summary>Records that the oracle has issued a timestamp, to this node or to another.</summary>
-    public void Learn(Timestamp timestamp)
-    {
-        ulong known = Volatile.Read(ref _lastKnown);
-        while (known < timestamp.Value)
-        {
-            ulong seen = Interlocked.CompareExchange(ref _lastKnown, timestamp.Value, known);
-            if (seen == known)
-                return;
-            known = seen;
-        }
-    }
+    public void Learn(Timestamp timestamp) => Atomic.Raise(ref _lastKnown, timestamp.Value);
 
     private sealed class Waiter(CancellationToken cancellationToken)
     {

@@ -132,12 +132,7 @@ internal sealed class DiskWatch(NodeCore core, OpenReplicas replicas, ReplicaFau
         string path = Path.Combine(disk.Path, ProbeName);
         try
         {
-            using (IFile file = _files.Open(path, FileOpenMode.CreateOrTruncate))
-            {
-                file.Write([0], 0);
-                file.Flush();
-            }
-
+            DurableFile.Write(_files, path, [0]);
             _files.Delete(path);
             return null;
         }

@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Locks;
 using ShardForge.Storage;
@@ -317,20 +319,8 @@ internal sealed class ChangeBuffer(long bytesMax, TimeProvider timeProvider, Tas
         }
     }
 
-    private int FirstAboveLocked(Timestamp after)
-    {
-        int low = _head, high = _events.Count;
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            if (_events[middle].Timestamp > after)
-                high = middle;
-            else
-                low = middle + 1;
-        }
-
-        return low;
-    }
+    private int FirstAboveLocked(Timestamp after) =>
+        _head + SortedSpan.CountBefore(CollectionsMarshal.AsSpan(_events)[_head..], after, static (each, after) => each.Timestamp <= after);
 
     private static void Wake(List<ChangeWaiter> woken)
     {

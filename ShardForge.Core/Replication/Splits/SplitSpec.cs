@@ -24,16 +24,7 @@ internal sealed record SplitSpec(ShardId Child, Epoch Epoch, Slot At, ReplicaId 
     private const int HeadBytes = 23;
 
     /// <summary>Returns the child's replica on a node, or null if it has none there.</summary>
-    public RaftMember? ReplicaOn(string nodeId)
-    {
-        foreach (RaftMember replica in Replicas)
-        {
-            if (string.Equals(replica.NodeId, nodeId, StringComparison.Ordinal))
-                return replica;
-        }
-
-        return null;
-    }
+    public RaftMember? ReplicaOn(string nodeId) => RaftMember.Find(Replicas, nodeId, static (member, id) => member.NodeId == id);
 
     public byte[] Encode()
     {

@@ -28,4 +28,17 @@ internal static class KeyHash
         hash = (BitOperations.RotateLeft(hash, 29) ^ (part >> LocalBits)) * Factor;
         return (int)(hash >> 32) + (int)(part & ((1 << LocalBits) - 1));
     }
+
+    /// <summary>Compares the values that <see cref="Of"/> hashes. NULLs are equal to each other.</summary>
+    public static bool AreEqual(TypeFormat[] formats, ReadOnlySpan<SqlValue> other, ReadOnlySpan<SqlValue> key)
+    {
+        for (int i = 0; i < formats.Length; i++)
+        {
+            SqlValue left = other[i], right = key[i];
+            if (!left.IsIdentical(right) && (left.IsNull || right.IsNull || formats[i].Compare(left, right) != 0))
+                return false;
+        }
+
+        return true;
+    }
 }

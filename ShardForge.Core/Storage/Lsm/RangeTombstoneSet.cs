@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Storage.Lsm.Memtables;
 
 namespace ShardForge.Storage.Lsm;
@@ -176,20 +177,8 @@ internal sealed class RangeTombstoneSet
             ? _fragments[count - 1].Sequence : 0;
 
     /// <summary>Counts the fragments that start at or before a key, by binary search.</summary>
-    private int CountStartsUpTo(ReadOnlySpan<byte> key)
-    {
-        int low = 0, high = _fragments.Length;
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            if (key.SequenceCompareTo(_fragments[middle].Start) < 0)
-                high = middle;
-            else
-                low = middle + 1;
-        }
-
-        return low;
-    }
+    private int CountStartsUpTo(ReadOnlySpan<byte> key) =>
+        SortedSpan.CountBefore(_fragments, key, static (fragment, key) => key.SequenceCompareTo(fragment.Start) >= 0);
 
     private sealed record Halves(RangeTombstoneSet Older, RangeTombstoneSet Newer);
 }

@@ -17,7 +17,7 @@ internal sealed class EngineModel(ConformanceRun run, IStorageEngine engine)
     private readonly List<IteratorModel> _iterators = [];
     private readonly List<TransactionModel> _transactions = [];
     private IStorageEngine _engine = engine;
-    private ImmutableSortedDictionary<byte[], byte[]> _state = ImmutableSortedDictionary.Create<byte[], byte[]>(KeyOrder.Instance);
+    private ImmutableSortedDictionary<byte[], byte[]> _state = ImmutableSortedDictionary.Create<byte[], byte[]>(ByteOrder.Instance);
     private int _operation;
 
     public async Task StepAsync(int operation, bool reopens)
@@ -113,7 +113,8 @@ internal sealed class EngineModel(ConformanceRun run, IStorageEngine engine)
                     batch.DeleteRange(key, end);
                     Touch(KeyRange.Between(key, end));
                     _state = _state.RemoveRange(
-                        _state.Keys.Where(k => KeyOrder.Instance.Compare(k, key) >= 0 && KeyOrder.Instance.Compare(k, end) < 0).ToArray());
+                        _state.Keys.Where(k => ByteOrder.Instance.Compare(k, key) >= 0 && ByteOrder.Instance.Compare(k, end) < 0)
+                            .ToArray());
                     break;
             }
         }
@@ -363,17 +364,9 @@ internal sealed class TransactionModel(IStorageTransaction transaction, Immutabl
 
     public ImmutableSortedDictionary<byte[], byte[]> State { get; set; } = state;
 
-    public SortedDictionary<byte[], byte[]> Written { get; } = new(KeyOrder.Instance);
+    public SortedDictionary<byte[], byte[]> Written { get; } = new(ByteOrder.Instance);
 
     public List<KeyRange> Touched { get; } = [];
-}
-
-/// <summary>The order of keys: unsigned bytes.</summary>
-internal sealed class KeyOrder : IComparer<byte[]>
-{
-    public static KeyOrder Instance { get; } = new();
-
-    public int Compare(byte[]? x, byte[]? y) => x.AsSpan().SequenceCompareTo(y);
 }
 
 /// <summary>The model of an iterator: its expected entries and its position in them.</summary>
@@ -407,5 +400,5 @@ internal sealed class IteratorModel(ConformanceRun run, IStorageIterator iterato
 
     public void Dispose() => iterator.Dispose();
 
-    private int CountBelow(byte[] key) => _entries.Count(e => KeyOrder.Instance.Compare(e.Key, key) < 0);
+    private int CountBelow(byte[] key) => _entries.Count(e => ByteOrder.Instance.Compare(e.Key, key) < 0);
 }

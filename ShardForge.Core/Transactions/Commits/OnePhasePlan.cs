@@ -1,4 +1,6 @@
 using System.Buffers;
+using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Writes;
@@ -77,16 +79,9 @@ internal static class OnePhasePlan
     /// <summary>Finds a shard's share in the sorted list, and inserts it if it is missing.</summary>
     private static Share Find(List<Share> shares, int shard)
     {
-        int low = 0, high = shares.Count;
-        while (low < high)
-        {
-            int middle = (low + high) / 2;
-            if (shares[middle].Shard == shard)
-                return shares[middle];
-            (low, high) = shares[middle].Shard < shard ? (middle + 1, high) : (low, middle);
-        }
-
-        shares.Insert(low, new Share(shard));
+        int low = SortedSpan.CountBefore(CollectionsMarshal.AsSpan(shares), shard, static (share, shard) => share.Shard < shard);
+        if (low == shares.Count || shares[low].Shard != shard)
+            shares.Insert(low, new Share(shard));
         return shares[low];
     }
 

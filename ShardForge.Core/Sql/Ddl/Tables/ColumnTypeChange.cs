@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Printing;
@@ -104,13 +105,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         async ValueTask<SqlValue[]> ConvertAsync(SqlValue[] row, StatementRun _)
         {
             SqlValue[] shown = new SqlValue[run.Width];
-            for (int i = 0; i < row.Length; i++)
-            {
-                if (names.Columns[i].UsedSlot is >= 0 and int slot)
-                    shown[slot] = row[i];
-            }
-
-            names.ComputeVirtual(shown);
+            RowConstraints.CopyToSlots(names, row, shown);
             if (calls is not null)
                 shown = (await calls.ReadAsync(run, shown).FirstAsync(run.Cancellation).ConfigureAwait(false))[0];
             foreach ((int ordinal, BoundExpression value) in values)

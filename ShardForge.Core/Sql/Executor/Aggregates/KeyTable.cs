@@ -45,7 +45,7 @@ internal sealed class KeyTable(BoundExpression[] keys)
         _hash = (int)(hash >> 32);
         for (int next = _buckets[_hash & (_buckets.Length - 1)]; next != 0; next = _links[next - 1].Next)
         {
-            if (_links[next - 1].Hash == _hash && IsKey(_values.AsSpan((next - 1) * keys.Length, keys.Length)))
+            if (_links[next - 1].Hash == _hash && KeyHash.AreEqual(_formats, key, _values.AsSpan((next - 1) * keys.Length, keys.Length)))
                 return next - 1;
         }
 
@@ -73,17 +73,5 @@ internal sealed class KeyTable(BoundExpression[] keys)
     {
         ref int bucket = ref _buckets[_links[number].Hash & (_buckets.Length - 1)];
         (_links[number].Next, bucket) = (bucket, number + 1);
-    }
-
-    private bool IsKey(ReadOnlySpan<SqlValue> other)
-    {
-        for (int i = 0; i < other.Length; i++)
-        {
-            SqlValue left = Key[i], right = other[i];
-            if (!left.IsIdentical(right) && (left.IsNull || right.IsNull || _formats[i].Compare(left, right) != 0))
-                return false;
-        }
-
-        return true;
     }
 }

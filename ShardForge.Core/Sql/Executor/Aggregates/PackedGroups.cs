@@ -78,7 +78,7 @@ internal sealed class PackedGroups(GroupLayout layout)
     {
         _hash = KeyHash.Of(layout.Formats, key);
         int next = _buckets[_hash & (_buckets.Length - 1)];
-        while (next != 0 && !(_links[next - 1].Hash == _hash && AreEqual(_groups[next - 1], key)))
+        while (next != 0 && !(_links[next - 1].Hash == _hash && KeyHash.AreEqual(layout.Formats, _groups[next - 1], key)))
             next = _links[next - 1].Next;
         return next - 1;
     }
@@ -109,18 +109,6 @@ internal sealed class PackedGroups(GroupLayout layout)
         for (int i = 0; i < key.Length; i++)
         {
             if (!group[i].IsIdentical(key[i]))
-                return false;
-        }
-
-        return true;
-    }
-
-    private bool AreEqual(ReadOnlySpan<SqlValue> group, ReadOnlySpan<SqlValue> key)
-    {
-        for (int i = 0; i < _key.Length; i++)
-        {
-            SqlValue left = group[i], right = key[i];
-            if (!left.IsIdentical(right) && (left.IsNull || right.IsNull || layout.Formats[i].Compare(left, right) != 0))
                 return false;
         }
 

@@ -30,7 +30,9 @@ internal sealed class RowConstraints(
     }
 
     /// <summary>Copies a table row's values into the slots that expressions read.</summary>
-    public void CopyToSlots(SqlValue[] values, SqlValue[] target)
+    public void CopyToSlots(SqlValue[] values, SqlValue[] target) => CopyToSlots(names, values, target);
+
+    public static void CopyToSlots(ScopeTable names, SqlValue[] values, SqlValue[] target)
     {
         for (int i = 0; i < values.Length; i++)
         {
@@ -51,7 +53,7 @@ internal sealed class RowConstraints(
     }
 
     /// <summary>
-    /// Checks the constraints. <paramref name="shown"/> must have been filled by <see cref="CopyToSlots"/>, and receives the new row's
+    /// Checks the constraints. <paramref name="shown"/> must have been filled by <c>CopyToSlots</c>, and receives the new row's
     /// <c>xmin</c>.
     /// </summary>
     /// <exception cref="SqlException">23502 for a NOT NULL violation, or 23514 for a CHECK violation.</exception>

@@ -115,14 +115,5 @@ internal sealed record ConflictAction(IReadOnlyList<TableIndex>? Indexes, ScopeT
 {
     public bool IsArbiter(TableIndex index) => Indexes is null || Indexes.Contains(index);
 
-    public void CopyExcluded(SqlValue[] row, SqlValue[] shown)
-    {
-        for (int i = 0; i < row.Length; i++)
-        {
-            if (Excluded!.Columns[i].UsedSlot is >= 0 and int slot)
-                shown[slot] = row[i];
-        }
-
-        Excluded!.ComputeVirtual(shown);
-    }
+    public void CopyExcluded(SqlValue[] row, SqlValue[] shown) => RowConstraints.CopyToSlots(Excluded!, row, shown);
 }

@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+using ShardForge.Common;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Types;
@@ -53,13 +55,7 @@ internal sealed class HashOrderedFile(StatementRun run, int width) : IDisposable
 
     public IEnumerable<SqlValue[]> Find(int hash)
     {
-        (int low, int high) = (0, _blocks.Count);
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            (low, high) = _blocks[middle].LastHash < hash ? (middle + 1, high) : (low, middle);
-        }
-
+        int low = SortedSpan.CountBefore(CollectionsMarshal.AsSpan(_blocks), hash, static (block, hash) => block.LastHash < hash);
         for (int number = low; number < _blocks.Count && _blocks[number].FirstHash <= hash; number++)
         {
             run.Cancellation.ThrowIfCancellationRequested();

@@ -236,17 +236,6 @@ internal sealed class JoinTable : IDisposable
             entry[column].CopyTo(ref row[slot]);
     }
 
-    private bool HasKey(ReadOnlySpan<SqlValue> entry, SqlValue[] key)
-    {
-        for (int i = 0; i < _formats.Length; i++)
-        {
-            if (entry[i].IsNull || (!entry[i].IsIdentical(key[i]) && _formats[i].Compare(entry[i], key[i]) != 0))
-                return false;
-        }
-
-        return true;
-    }
-
     public void Dispose()
     {
         _file?.Dispose();
@@ -303,14 +292,14 @@ internal sealed class JoinTable : IDisposable
             {
                 Number = _next - 1;
                 (int hash, _next) = _table._links[Number];
-                if (hash == _hash && _table.HasKey(_table[Number], _key))
+                if (hash == _hash && KeyHash.AreEqual(_table._formats, _table[Number], _key))
                     return true;
             }
 
             while (_stored is not null && _stored.MoveNext())
             {
                 Number = (int)_stored.Current[^1].Integer;
-                if (_table.HasKey(_stored.Current, _key))
+                if (KeyHash.AreEqual(_table._formats, _stored.Current, _key))
                     return true;
             }
 

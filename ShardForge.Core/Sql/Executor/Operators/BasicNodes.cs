@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Executor.Windows;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -199,7 +200,7 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
             if (left == 0 && tieKeys.Count > 0)
             {
                 last ??= rows[end - 1];
-                while (end < rows.Count && AreTied(last, rows[end], run))
+                while (end < rows.Count && PeerGroups.ArePeers(tieKeys, last, rows[end], run))
                     end++;
             }
 
@@ -217,17 +218,6 @@ internal sealed class LimitNode(PlanNode input, BoundExpression? limit, BoundExp
             return long.MaxValue;
         Int128 wanted = (Int128)count.Integer + (offset?.Evaluate(seed, run).Integer ?? 0);
         return (long)Int128.Clamp(wanted, 0, long.MaxValue);
-    }
-
-    private bool AreTied(SqlValue[] left, SqlValue[] right, StatementRun run)
-    {
-        foreach (SortKey key in tieKeys)
-        {
-            if (key.Compare(key.Value.Evaluate(left, run), key.Value.Evaluate(right, run)) != 0)
-                return false;
-        }
-
-        return true;
     }
 
     /// <summary>Evaluates a LIMIT or OFFSET count. NULL means the same as omitting the clause.</summary>

@@ -38,7 +38,7 @@ internal sealed class PeerGroups
     /// <summary>Returns the index of a group's first row. A group number out of range gives the start or end of the partition.</summary>
     public int FirstOfGroup(long group) => _firsts[(int)Math.Clamp(group, 0, _firsts.Count - 1)];
 
-    private static bool ArePeers(IReadOnlyList<SortKey> order, SqlValue[] left, SqlValue[] right, StatementRun run)
+    public static bool ArePeers(IReadOnlyList<SortKey> order, SqlValue[] left, SqlValue[] right, StatementRun run)
     {
         foreach (SortKey key in order)
         {

@@ -120,25 +120,19 @@ internal static class TimeTemplate
     {
         int offset = zone?.OffsetAt(timestamp) ?? 0;
         (long days, long time) = Calendar.Split(timestamp + (offset * Calendar.MicrosecondsPerSecond));
-        StringBuilder text = new(template.Length + 16);
-        foreach (Piece piece in Split(template))
-        {
-            Interrupts.Check();
-            if (piece.Name.Length == 0)
-            {
-                text.Append(piece.Literal);
-                continue;
-            }
-
-            string value = FormatDate(piece, days) ?? FormatTime(piece, time) ?? FormatZone(piece, zone?.AbbreviationAt(timestamp), offset);
-            text.Append(value).Append(piece.Ordinal.Length == 0 ? "" : OrdinalOf(value, piece.Ordinal));
-        }
-
-        return text.ToString();
+        return Format(template,
+            piece => FormatDate(piece, days) ?? FormatTime(piece, time) ?? FormatZone(piece, zone?.AbbreviationAt(timestamp), offset));
     }
 
     /// <summary>Formats an interval. Hours may exceed 24, and day and month names are not allowed.</summary>
-    public static string Format(SqlInterval interval, string template)
+    public static string Format(SqlInterval interval, string template) =>
+        Format(template, piece => FormatPart(piece, interval) ?? throw new SqlException(
+            SqlState.InvalidDateTimeFormat, "invalid format specification for an interval value")
+        {
+            Hint = "Intervals are not tied to specific calendar dates.",
+        });
+
+    private static string Format(string template, Func<Piece, string> format)
     {
         StringBuilder text = new(template.Length + 16);
         foreach (Piece piece in Split(template))
@@ -150,11 +144,7 @@ internal static class TimeTemplate
                 continue;
             }
 
-            string value = FormatPart(piece, interval) ?? throw new SqlException(
-                SqlState.InvalidDateTimeFormat, "invalid format specification for an interval value")
-            {
-                Hint = "Intervals are not tied to specific calendar dates.",
-            };
+            string value = format(piece);
             text.Append(value).Append(piece.Ordinal.Length == 0 ? "" : OrdinalOf(value, piece.Ordinal));
         }
 

@@ -1,6 +1,8 @@
 using System.Runtime.InteropServices;
 using System.Text;
+using ShardForge.Common;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Types.Indexing;
@@ -19,19 +21,7 @@ internal static class Trigrams
     public static int Normalize(int code) => Characters.IsLetterOrDigit(code) ? Characters.ToLower(code) : Space;
 
     /// <summary>Returns the distinct trigrams of a text, in ascending order.</summary>
-    public static Span<int> SetOf(string text)
-    {
-        Span<int> all = CollectionsMarshal.AsSpan(ListOf(text));
-        all.Sort();
-        int count = 0;
-        foreach (int trigram in all)
-        {
-            if (count == 0 || all[count - 1] != trigram)
-                all[count++] = trigram;
-        }
-
-        return all[..count];
-    }
+    public static Span<int> SetOf(string text) => SortedSpan.SortDistinct(CollectionsMarshal.AsSpan(ListOf(text)));
 
     /// <summary>Returns the trigrams in the order of the text.</summary>
     /// <param name="text">The text.</param>
@@ -127,19 +117,10 @@ internal static class Trigrams
     // The low three bytes of PostgreSQL's legacy CRC-32, which uses the reflected table but shifts to the left.
     private static int Hash(params ReadOnlySpan<int> characters)
     {
-        Span<byte> bytes = stackalloc byte[4];
-        uint crc = uint.MaxValue;
+        Span<byte> bytes = stackalloc byte[4 * characters.Length];
+        int length = 0;
         foreach (int character in characters)
-        {
-            foreach (byte each in bytes[..new Rune(character).EncodeToUtf8(bytes)])
-            {
-                uint entry = (crc >> 24) ^ each;
-                for (int bit = 0; bit < 8; bit++)
-                    entry = (entry >> 1) ^ ((entry & 1) * 0xEDB8_8320);
-                crc = entry ^ (crc << 8);
-            }
-        }
-
-        return (int)(System.Buffers.Binary.BinaryPrimitives.ReverseEndianness(~crc) >> 8);
+            length += new Rune(character).EncodeToUtf8(bytes[length..]);
+        return System.Buffers.Binary.BinaryPrimitives.ReverseEndianness(TsQueryFormat.ChecksumOf(bytes[..length])) >>> 8;
     }
 }

@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Sql.Types.TextSearch;
 
 /// <summary>The working memory of one match or ranking. Each thread reuses one, so that neither allocates.</summary>
@@ -38,17 +40,5 @@ internal sealed class WorkStack
     public Span<long> From(int start) => _items.AsSpan(start, Count - start);
 
     /// <summary>Sorts the items from an index on, and drops the duplicates among them.</summary>
-    public void SortDistinct(int start)
-    {
-        Span<long> items = From(start);
-        items.Sort();
-        int kept = 0;
-        foreach (long item in items)
-        {
-            if (kept == 0 || items[kept - 1] != item)
-                items[kept++] = item;
-        }
-
-        Count = start + kept;
-    }
+    public void SortDistinct(int start) => Count = start + SortedSpan.SortDistinct(From(start)).Length;
 }

@@ -118,16 +118,7 @@ internal sealed class ColdStub
     /// <returns>Its offset in the stub, or null if it is only in the object; and the SSTable offset up to which that holds.</returns>
     public (long? At, long End) Locate(long offset)
     {
-        int low = 0, high = _parts.Length;
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            if (offset < _parts[middle].End)
-                high = middle;
-            else
-                low = middle + 1;
-        }
-
+        int low = SortedSpan.CountBefore(_parts, offset, static (part, offset) => part.End <= offset);
         return low == _parts.Length ? (null, TableBytes)
             : offset < _parts[low].Offset ? (null, _parts[low].Offset)
             : (_partsAt[low] + offset - _parts[low].Offset, _parts[low].End);

@@ -26,17 +26,8 @@ internal static class CurrentFile
 
     public static void Write(IFileSystem files, string directory, ulong manifestNumber)
     {
-        byte[] bytes = new byte[CurrentBytes];
-        BinaryPrimitives.WriteUInt64LittleEndian(bytes, CurrentMagic);
-        BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(8), Version);
-        BinaryPrimitives.WriteUInt64LittleEndian(bytes.AsSpan(16), manifestNumber);
-        BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(28), Crc32C.Compute(bytes.AsSpan(0, 28)));
         string temporary = Path.Combine(directory, TemporaryName);
-        using (IFile file = files.Open(temporary, FileOpenMode.CreateOrTruncate))
-        {
-            file.Write(bytes, 0);
-            file.Flush();
-        }
+        DurableFile.Write(files, temporary, ManifestFormat.Header(CurrentMagic, Version, manifestNumber));
 
         // Make the directory entries of the manifest and SSTables durable first: a crash could keep the rename but lose an earlier entry.
         files.FlushDirectory(directory);

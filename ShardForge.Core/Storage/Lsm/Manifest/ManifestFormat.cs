@@ -28,11 +28,14 @@ internal static class ManifestFormat
 
     public static string FileName(ulong number) => $"MANIFEST-{number:D6}";
 
-    public static byte[] Header(ulong number)
+    public static byte[] Header(ulong number) => Header(Magic, Version, number);
+
+    /// <summary>Builds the header, whose layout a write-ahead log and CURRENT share.</summary>
+    public static byte[] Header(ulong magic, uint version, ulong number)
     {
         byte[] header = new byte[HeaderBytes];
-        BinaryPrimitives.WriteUInt64LittleEndian(header, Magic);
-        BinaryPrimitives.WriteUInt32LittleEndian(header.AsSpan(8), Version);
+        BinaryPrimitives.WriteUInt64LittleEndian(header, magic);
+        BinaryPrimitives.WriteUInt32LittleEndian(header.AsSpan(8), version);
         BinaryPrimitives.WriteUInt64LittleEndian(header.AsSpan(16), number);
         BinaryPrimitives.WriteUInt32LittleEndian(header.AsSpan(28), Crc32C.Compute(header.AsSpan(0, 28)));
         return header;

@@ -72,20 +72,8 @@ internal sealed class TableFile
     /// <summary>
     /// Returns the index of the first SSTable of a sorted level that ends after a key, or the length of the level if none does.
     /// </summary>
-    public static int FindEndingAfter(TableFile[] tables, ReadOnlySpan<byte> key)
-    {
-        int low = 0, high = tables.Length;
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            if (key.SequenceCompareTo(tables[middle].End) < 0)
-                high = middle;
-            else
-                low = middle + 1;
-        }
-
-        return low;
-    }
+    public static int FindEndingAfter(TableFile[] tables, ReadOnlySpan<byte> key) =>
+        SortedSpan.CountBefore(tables, key, static (table, key) => key.SequenceCompareTo(table.End) >= 0);
 
     public void AddReference() => Interlocked.Increment(ref _references);
 

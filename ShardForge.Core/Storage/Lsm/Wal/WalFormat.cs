@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using ShardForge.Common;
+using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Wal;
 
@@ -37,15 +38,7 @@ internal static class WalFormat
 
     public static string FileName(ulong number) => $"{number:D6}.log";
 
-    public static byte[] Header(ulong number)
-    {
-        byte[] header = new byte[HeaderBytes];
-        BinaryPrimitives.WriteUInt64LittleEndian(header, Magic);
-        BinaryPrimitives.WriteUInt32LittleEndian(header.AsSpan(8), Version);
-        BinaryPrimitives.WriteUInt64LittleEndian(header.AsSpan(16), number);
-        BinaryPrimitives.WriteUInt32LittleEndian(header.AsSpan(28), Crc32C.Compute(header.AsSpan(0, 28)));
-        return header;
-    }
+    public static byte[] Header(ulong number) => ManifestFormat.Header(Magic, Version, number);
 
     /// <summary>Returns false if the file has no valid header for this log number, as when it was never fsynced.</summary>
     public static bool TryReadHeader(string path, ReadOnlySpan<byte> file, ulong number)
