@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using System.IO.Pipelines;
 using System.Net;
@@ -219,13 +220,7 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
             if (result.IsCanceled)
                 throw new IOException("The connection was ended.");
             int count = (int)Math.Min(buffer.Length, result.Buffer.Length);
-            int copied = 0;
-            foreach (ReadOnlyMemory<byte> segment in result.Buffer.Slice(0, count))
-            {
-                segment.CopyTo(buffer[copied..]);
-                copied += segment.Length;
-            }
-
+            result.Buffer.Slice(0, count).CopyTo(buffer.Span);
             connection.Input.AdvanceTo(result.Buffer.GetPosition(count));
             return count;
         }

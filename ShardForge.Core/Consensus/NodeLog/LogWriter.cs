@@ -413,11 +413,5 @@ internal sealed partial class LogWriter
 
     public long CommandReserveBytes => ReserveOf(Volatile.Read(ref _current));
 
-    private long RetainedNow()
-    {
-        long bytes = 0;
-        foreach (LogSegment segment in _segments)
-            bytes += segment.Bytes;
-        return bytes;
-    }
+    private long RetainedNow() => _segments.Sum(static segment => segment.Bytes);
 }

@@ -214,13 +214,7 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
     /// <summary>Returns the sorted node list with <paramref name="node"/> inserted or replaced.</summary>
     private static List<NodeInfo> With(IReadOnlyList<NodeInfo> nodes, NodeInfo node)
     {
-        List<NodeInfo> changed = new(nodes.Count + 1);
-        foreach (NodeInfo other in nodes)
-        {
-            if (!string.Equals(other.NodeId, node.NodeId, StringComparison.Ordinal))
-                changed.Add(other);
-        }
-
+        List<NodeInfo> changed = [.. nodes.Where(other => other.NodeId != node.NodeId)];
         int at = changed.FindIndex(other => string.CompareOrdinal(other.NodeId, node.NodeId) > 0);
         changed.Insert(at < 0 ? changed.Count : at, node);
         return changed;

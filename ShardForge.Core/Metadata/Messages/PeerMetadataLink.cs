@@ -71,16 +71,8 @@ internal sealed class PeerMetadataLink(PeerNetwork network) : IMetadataLink
 
     public bool IsConnected(string nodeId) => _network.IsConnected(nodeId);
 
-    public bool IsConnected(string nodeId, Guid instanceId)
-    {
-        foreach (HandshakeHello hello in _network.ConnectedHellos(nodeId))
-        {
-            if (hello.InstanceId == instanceId)
-                return true;
-        }
-
-        return false;
-    }
+    public bool IsConnected(string nodeId, Guid instanceId) =>
+        _network.ConnectedHellos(nodeId).Any(hello => hello.InstanceId == instanceId);
 
     private sealed class Handler(Func<string, ReadOnlyMemory<byte>, CancellationToken, ValueTask<byte[]>> answer) : IPeerRequestHandler
     {

@@ -306,19 +306,9 @@ internal static class PlacementPlanner
         /// Chooses the node for a new replica: the least loaded one in the zones with the fewest. The metadata group takes the lowest id
         /// instead, as at formation.
         /// </summary>
-        public NodeLoad? BestFor(List<RaftMember> replicas, bool isMetadata, GroupInfo? anchor)
-        {
-            NodeLoad? best = null;
-            (int InZone, bool IsApart, int Replicas) fewest = default;
-            foreach (NodeLoad node in Free(replicas, isMetadata))
-            {
-                (int, bool, int) load = (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, isMetadata ? 0 : node.Replicas);
-                if (best is null || load.CompareTo(fewest) < 0)
-                    (best, fewest) = (node, load);
-            }
-
-            return best;
-        }
+        public NodeLoad? BestFor(List<RaftMember> replicas, bool isMetadata, GroupInfo? anchor) =>
+            Free(replicas, isMetadata)
+                .MinBy(node => (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, isMetadata ? 0 : node.Replicas));
 
         /// <summary>Chooses the replica to remove: the one on the most loaded node in the zones with the most.</summary>
         public RaftMember? WorstOf(List<RaftMember> replicas, GroupInfo? anchor)

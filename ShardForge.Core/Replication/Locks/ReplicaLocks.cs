@@ -172,19 +172,7 @@ internal sealed class ReplicaLocks
     }
 
     /// <summary>Returns the locks that this replica got before a time on the node's monotonic clock.</summary>
-    public IReadOnlyList<HeldLock> SeenBefore(long moment)
-    {
-        if (IsEmpty)
-            return [];
-        List<HeldLock> old = [];
-        foreach (HeldLock held in _byKey.All())
-        {
-            if (held.Seen < moment)
-                old.Add(held);
-        }
-
-        return old;
-    }
+    public IReadOnlyList<HeldLock> SeenBefore(long moment) => IsEmpty ? [] : [.. All.Where(held => held.Seen < moment)];
 
     /// <summary>All current locks, in no particular order.</summary>
     public IEnumerable<HeldLock> All => _byKey.All();

@@ -8,18 +8,7 @@ internal sealed class OpenFeeds
     private readonly ConcurrentDictionary<Reader, byte> _open = new();
 
     /// <summary>Returns the position of the slowest reader, or null if no reader has consumed anything.</summary>
-    public Timestamp? Slowest()
-    {
-        Timestamp? slowest = null;
-        foreach ((Reader reader, _) in _open)
-        {
-            Timestamp position = reader.Position;
-            if (!position.IsZero && (slowest is null || position < slowest))
-                slowest = position;
-        }
-
-        return slowest;
-    }
+    public Timestamp? Slowest() => _open.Min(static open => open.Key.Position is { IsZero: false } position ? position : (Timestamp?)null);
 
     /// <summary>Registers a reader until it is disposed.</summary>
     public Reader Open()

@@ -21,16 +21,7 @@ internal sealed record CompactionPick(CompactionInput[] Inputs, int OutputLevel,
     /// <summary>The key range of the inputs, widened to whole key groups.</summary>
     public KeyRange Range => KeyRange.Between(_bounds.Start, _bounds.End);
 
-    public long Bytes
-    {
-        get
-        {
-            long bytes = 0;
-            foreach (CompactionInput input in Inputs)
-                bytes += TableRange.Bytes(input.Tables);
-            return bytes;
-        }
-    }
+    public long Bytes => Inputs.Sum(static input => TableRange.Bytes(input.Tables));
 
     public IEnumerable<TableFile> Tables => Inputs.SelectMany(static input => input.Tables);
 

@@ -32,14 +32,5 @@ internal static class CompactionPicker
     public static int LevelZeroLength(LsmVersion version, LsmOptions options) =>
         options.CompactionStyle == LsmCompactionStyle.Leveled ? version.Levels[0].Length : SortedRun.CountLevelZero(version);
 
-    public static bool CanRun(CompactionPick pick, IReadOnlyList<CompactionPick> running)
-    {
-        for (int index = 0; index < running.Count; index++)
-        {
-            if (pick.ConflictsWith(running[index]))
-                return false;
-        }
-
-        return true;
-    }
+    public static bool CanRun(CompactionPick pick, IReadOnlyList<CompactionPick> running) => !running.Any(pick.ConflictsWith);
 }

@@ -46,13 +46,7 @@ internal sealed class LsmVersion
     /// <summary>The range tombstones of all SSTables, loaded on first use.</summary>
     public RangeTombstoneSet Tombstones => HasTombstones ? Volatile.Read(ref _tombstones) ?? LoadTombstones() : RangeTombstoneSet.Empty;
 
-    public long LevelBytes(int level)
-    {
-        long bytes = 0;
-        foreach (TableFile table in Levels[level])
-            bytes += table.Bytes;
-        return bytes;
-    }
+    public long LevelBytes(int level) => Levels[level].Sum(static table => table.Bytes);
 
     public bool TryAddReference() => ReferenceCount.TryAdd(ref _references);
 

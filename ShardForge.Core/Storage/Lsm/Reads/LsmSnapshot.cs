@@ -43,12 +43,7 @@ internal sealed class SnapshotList
         get
         {
             lock (_gate)
-            {
-                int count = 0;
-                foreach (int own in _open.Values)
-                    count += own;
-                return count;
-            }
+                return _open.Values.Sum();
         }
     }
 

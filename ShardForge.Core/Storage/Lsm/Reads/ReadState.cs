@@ -42,27 +42,9 @@ internal sealed class ReadState : IRetired, IDisposable
 
     public IReadOnlyList<Memtable> Memtables => _memtables;
 
-    public long MemtableBytes
-    {
-        get
-        {
-            long bytes = 0;
-            foreach (Memtable memtable in _memtables)
-                bytes += memtable.Bytes;
-            return bytes;
-        }
-    }
+    public long MemtableBytes => _memtables.Sum(static memtable => memtable.Bytes);
 
-    public long MemtableEntries
-    {
-        get
-        {
-            long entries = 0;
-            foreach (Memtable memtable in _memtables)
-                entries += memtable.EntryCount;
-            return entries;
-        }
-    }
+    public long MemtableEntries => _memtables.Sum(static memtable => (long)memtable.EntryCount);
 
     public bool TryAddReference() => ReferenceCount.TryAdd(ref _references);
 

@@ -49,16 +49,7 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
     public FilterCache Filters { get; }
 
     /// <summary>Bytes of blocks held now.</summary>
-    public long UsedBytes
-    {
-        get
-        {
-            long bytes = 0;
-            foreach (BlockCacheShard shard in _shards)
-                bytes += shard.UsedBytes;
-            return bytes;
-        }
-    }
+    public long UsedBytes => _shards.Sum(static shard => shard.UsedBytes);
 
     /// <summary>The memory that the cache holds from the OS, including fragmentation.</summary>
     public long HeldBytes => _memory.HeldBytes;
