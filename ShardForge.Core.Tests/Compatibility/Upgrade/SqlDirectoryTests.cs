@@ -165,6 +165,9 @@ public sealed class SqlDirectoryTests
                 create unique index on t ((array[x]));
                 create index on t (cardinality(array[x]));
                 create view v as select id, array[x] as a, (x[2:2])[1] as part from t;
+                create function pick(n int default 0) returns int language sql as 'select n';
+                create view picked as select pick();
+                create view spaced as select id, array [x] as a, ((x[2:2]))[1] as part from t;
                 create materialized view kept as select array(select x from t where id = 1) as a;
                 insert into t select i, array[i, 2] from generate_series(1, 500) i
                 """);
@@ -180,6 +183,9 @@ public sealed class SqlDirectoryTests
             ("insert into t values (0, '{7}') returning m::text || g", "{{1,2},{3,4}}7"),
             ("select count(*) from t where cardinality(array[x]) = 1", "501"),
             ("alter table t rename x to y; select a::text || part::text from v where id = 1", "{{1,2}}{}"),
+            ("select a::text || part::text from spaced where id = 1", "{{1,2}}{}"),
+            ("create or replace function pick(n int default cardinality(array['{1,2}'::list])) returns int language sql as 'select n';"
+                + "table picked", "1"),
             ("refresh materialized view kept; select a::text from kept", "{{1,2}}"),
             ("select count(*) from pg_constraint where pg_get_constraintdef(oid) like '%m[1:1][2:2]%'", "1"),
             ("select count(*) from pg_indexes where indexdef like '%ARRAY[(y)::integer[]]%'", "2"),

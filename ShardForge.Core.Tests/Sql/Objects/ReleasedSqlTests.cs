@@ -46,7 +46,7 @@ public sealed class ReleasedSqlTests
     {
         Expression check = ((SelectBody)((Query)SqlParser.Parse($"select {written}")[0].Statement).Body).Items[0].Value;
 
-        Assert.That(ExpressionText.AreSame(stored, ExpressionText.Write(check), hasArrayDomains), Is.EqualTo(expected));
+        Assert.That(StoredSpelling.AreSame(stored, ExpressionText.Write(check), hasArrayDomains), Is.EqualTo(expected));
     }
 
     [Test]

@@ -122,7 +122,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
             && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts.Select(static part => part with { Id = null }))
             && theirs.Checks.All(check => !check.IsValidated
-                || ours.Checks.Any(other => ExpressionText.AreSame(other.Condition, check.Condition, HasArrayDomainBesides(theirs)))),
+                || ours.Checks.Any(other => StoredSpelling.AreSame(other.Condition, check.Condition, HasArrayDomainBesides(theirs)))),
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
         (Routine ours, Routine theirs) => ours.Body == theirs.Body && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)

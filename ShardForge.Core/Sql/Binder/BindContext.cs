@@ -81,7 +81,7 @@ internal abstract class BindContext
     /// <summary>What the stored definition that is being bound sees, or null while any other text is bound.</summary>
     public Seal? Seal => ExpressionSeal ?? (View is { } view ? Seal.Read(view.Text) : Parameters.Variables?.Seal);
 
-    /// <summary>The same if that definition is an expression from <see cref="SqlParser.ParseExpression"/>.</summary>
+    /// <summary>The same if that definition is an expression from <see cref="StoredSpelling"/>.</summary>
     public Seal? ExpressionSeal { get; private set; }
 
     /// <summary>Whether the body of a routine is bound as its author has written it, before its names are qualified.</summary>

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -32,12 +33,9 @@ internal sealed class DomainBinder(BindContext plan)
     /// <summary>Returns the type of an array of values. Arrays are stacked, unless they have a domain.</summary>
     public static SqlType ArrayOf(SqlType value) => value.IsArray ? value : value.Array;
 
-    /// <summary>Returns whether ARRAY stacks the values of a domain too, as it does in the definitions of released versions.</summary>
-    public bool Stacks(Expression array) => array is ArrayConstructor { IsOfRelease: true } || plan.View?.IsOfRelease == true;
-
     /// <summary>Returns the type of ARRAY[…] or ARRAY(…).</summary>
-    public SqlType ConstructedFrom(SqlType value, Expression array) =>
-        value is { IsDomain: true, Base.IsArray: true } && Stacks(array) ? value.Base : Note(ArrayOf(value));
+    public SqlType ConstructedFrom(SqlType value, ArrayExpression array) =>
+        value is { IsDomain: true, Base.IsArray: true } && array.StacksDomains ? value.Base : Note(ArrayOf(value));
 
     /// <summary>Builds ARRAY[…]. Stacked values are cast to their base type, so that a dump says what is meant.</summary>
     public ArrayValue Construct(ArrayConstructor array, BoundExpression[] values)
@@ -145,7 +143,7 @@ internal sealed class DomainBinder(BindContext plan)
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable("", [new ScopeColumn(plan.Layout, "value", type, TypeModifier.None)]));
         plan.RefusesSteps = true;
-        BoundExpression bound = plan.Expressions.BindCondition(SqlParser.ParseExpression(condition), scope, "CHECK");
+        BoundExpression bound = plan.Expressions.BindCondition(StoredSpelling.Read(condition), scope, "CHECK");
         return scope.Subqueries.Count == 0
             ? bound : throw SqlException.NotSupported("A function that runs statements, in the check of a domain,");
     }

@@ -582,8 +582,8 @@ internal sealed class ExpressionBinder
             Types.Convert(value, part, fields, CastContext.Explicit, array.Position)
                 ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
 
-        // PostgreSQL has no cast from a domain over an array to a number. The released versions stack such values.
+        // PostgreSQL has no cast from a domain over an array to a number. Here such values are stacked.
         bool IsDimension(BoundExpression value) => value.Type.IsArray
-            && (value.DeclaredType.IsArray || Types.Domains.Stacks(array) || type.Element is { IsArray: false, IsString: false });
+            && (value.DeclaredType.IsArray || array.StacksDomains || type.Element is { IsArray: false, IsString: false });
     }
 }

@@ -29,9 +29,8 @@ internal sealed class SubscriptBinder(BindContext plan)
         {
             steps.Add(step);
 
-            // If the result is a scalar, PostgreSQL refuses another subscript, and the released versions take it for the next dimension.
-            // Their views always do, because the types of their columns are stored.
-            if (written.Count > 0 && step.IsClosed && plan.View?.IsOfRelease != true && whole.Type.Element is { } element
+            // If the result is a scalar, PostgreSQL refuses another subscript. Here it is the next dimension.
+            if (written.Count > 0 && step.IsClosed && whole.Type.Element is { } element
                 && (element.IsArray || element == SqlTypes.Jsonb || element == SqlTypes.Point || element == SqlTypes.Name
                     || element.Format is HstoreFormat || steps.Exists(static each => each is ArraySlice)))
             {

@@ -181,7 +181,7 @@ internal static class ExpressionText
                 AppendList(text, extreme.IsGreatest ? "GREATEST(" : "LEAST(", extreme.Arguments, ")");
                 break;
             case ArrayConstructor array:
-                AppendList(text, !array.IsOfRelease && array.Elements.Any(MayHaveDomain) ? "ARRAY [" : "ARRAY[", array.Elements, "]");
+                AppendList(text, StoredSpelling.OpeningOf(array), array.Elements, "]");
                 break;
             case RowConstructor row:
                 AppendList(text, "ROW(", row.Fields, ")");
@@ -198,21 +198,6 @@ internal static class ExpressionText
                 break;
         }
     }
-
-    private static bool MayHaveDomain(Expression element) => element is not (StringLiteral or NumberLiteral or NullLiteral)
-        && !(element is CastExpression { Type.Name: { Schema: null or "pg_catalog" } type } && SqlTypes.TryGet(type.Name, out _));
-
-    /// <summary>Returns a stored expression as ordinary SQL. Released versions have stored <c>a[1][2]</c> as <c>((a)[1])[2]</c>.</summary>
-    public static string Respell(string stored) => stored.Contains("])[", StringComparison.Ordinal)
-        && Lexer.Read(stored, null, out _) is var tokens && !tokens.Exists(static token => token.Is("select"))
-        && tokens.Zip(tokens.Skip(1), tokens.Skip(2)).Any(static each => each.First.Is("]") && each.Second.Is(")") && each.Third.Is("["))
-            ? Write(SqlParser.ParseExpression(stored)) : stored;
-
-    /// <summary>Compares stored expressions, of which a released version may have written one.</summary>
-    /// <remarks>The two spellings of ARRAY differ in meaning only where there is a domain over an array.</remarks>
-    public static bool AreSame(string left, string right, bool hasArrayDomains) => hasArrayDomains ? Respell(left) == Respell(right)
-        : Lexer.Read(Respell(left), null, out _).Select(static token => (token.Kind, token.Text))
-            .SequenceEqual(Lexer.Read(Respell(right), null, out _).Select(static token => (token.Kind, token.Text)));
 
     private static object[] BoundsOf(Subscript subscript) => subscript is ArraySlice slice
         ? ["[", slice.Lower ?? (object)"", " : ", slice.Upper ?? (object)"", "]"] : ["[", ((ArrayElement)subscript).Index, "]"];
@@ -232,9 +217,8 @@ internal static class ExpressionText
         ArrayComparison comparison =>
             [comparison.Left, $" {Symbol(comparison.Operator)} {(comparison.IsAll ? "ALL" : "ANY")} (", comparison.Array, "))"],
         FieldSelection field => [field.Operand, $").{Identifiers.Quote(field.Field)}"],
-        Subscript { Operand: Subscript { IsClosed: true } } outer => ["(", outer.Operand, "))", .. BoundsOf(outer)],
-        Subscript { Operand: Subscript inner } outer => [.. PartsOf(StackGuard.Descend(inner)), .. BoundsOf(outer)],
-        Subscript only => [only.Operand, ")", .. BoundsOf(only)],
+        Subscript { Operand: Subscript { IsClosed: false } inner } outer => [.. PartsOf(StackGuard.Descend(inner)), .. BoundsOf(outer)],
+        Subscript only => [.. StoredSpelling.OperandOf(only), ")", .. BoundsOf(only)],
         BitStringLiteral bits => [$"{(bits.IsHexadecimal ? 'X' : 'B')}'{bits.Digits}')"],
         CollateExpression collate => [collate.Operand, " COLLATE ",
             collate.Collation.Schema is { } schema ? $"{Identifiers.Quote(schema)}." : "", Identifiers.Quote(collate.Collation.Name), ")"],

@@ -128,7 +128,7 @@ internal sealed record TableIndex
         foreach (IndexColumn column in Columns.Concat(Included.Select(static id => new IndexColumn { ColumnId = id })))
         {
             string first = column.Expression is null ? table.Columns[table.IndexOfColumn(column.ColumnId)].Name
-                : ColumnNames.Of(SqlParser.ParseExpression(column.Expression)) is not ColumnNames.Unknown and var found ? found : "expr";
+                : ColumnNames.Of(StoredSpelling.Read(column.Expression)) is not ColumnNames.Unknown and var found ? found : "expr";
             string name = first;
             for (int number = 1; names.Contains(name); number++)
                 name = $"{first}{number}";

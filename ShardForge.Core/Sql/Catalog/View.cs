@@ -1,5 +1,3 @@
-using System.Runtime.CompilerServices;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using static ShardForge.Sql.Catalog.StoredLists;
@@ -12,8 +10,6 @@ namespace ShardForge.Sql.Catalog;
 /// </summary>
 internal sealed record View
 {
-    private static readonly ConditionalWeakTable<string, Query> s_parsed = [];
-
     public required long Id { get; init; }
 
     public required string Schema { get; init; }
@@ -46,16 +42,13 @@ internal sealed record View
     /// <summary>Counts the view's definitions, and so tells a new query from a renamed object in its text. It is 0 if unknown.</summary>
     public long Revision { get; init; }
 
-    /// <summary>Whether a version that did not count definitions has stored the view.</summary>
-    public bool IsOfRelease => Revision == 0 && !IsCondition;
-
     /// <summary>Whether this only stands for the condition of a policy or trigger, while that is bound.</summary>
     public bool IsCondition { get; init; }
 
     /// <summary>For such a condition, the view that names its table. The privileges of that view's owner apply.</summary>
     public View? Around { get; init; }
 
-    public Query Query => s_parsed.GetValue(Text, static text => (Query)SqlParser.Parse(text)[0].Statement);
+    public Query Query => StoredSpelling.Read(this);
 
     /// <summary>The view's CHECK OPTION: <c>local</c>, <c>cascaded</c>, or null for none.</summary>
     public string? CheckOption =>

@@ -41,8 +41,8 @@ internal sealed class BoundRowExpression : RowExpression
             _ = column.Slot;
         Scope scope = new(outer: null);
         scope.Tables.Add(new ScopeTable(table.Name, columns));
-        Value = _computed = isCondition ? plan.Expressions.BindCondition(SqlParser.ParseExpression(text), scope, "WHERE")
-            : plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+        Value = _computed = isCondition ? plan.Expressions.BindCondition(StoredSpelling.Read(text), scope, "WHERE")
+            : plan.Expressions.BindValue(StoredSpelling.Read(text), scope);
         _width = plan.Layout.Count;
         UsesRowType = plan.Names.Columns.Exists(static used => used.Column is null)
             || plan.Objects.Exists(static used => (used.Oid & CatalogTypes.RowBit) != 0);

@@ -62,7 +62,7 @@ internal static class VirtualColumns
             throw SqlException.NotSupported($"A user-defined type for the virtual generated column \"{column.Name}\"");
         using BindContext.SealScope stored = plan.Under(Seal.Read(column.Generated!));
         int routines = plan.CalledRoutines.Count;
-        BoundExpression written = plan.Expressions.Bind(SqlParser.ParseExpression(column.Generated!), scope);
+        BoundExpression written = plan.Expressions.Bind(StoredSpelling.Read(column.Generated!), scope);
         if (plan.CalledRoutines.Count > routines || Has(written, static each => each is FunctionValue { Function.Schema: not null }
             or FunctionValue { ReadsTextSearchCatalog: true }))
             throw new SqlException(SqlState.FeatureNotSupported, "generation expression uses user-defined function");

@@ -6,6 +6,9 @@ namespace ShardForge.Sql.Syntax;
 /// <summary>An infix operation, with the position of its first token and that of the token after it.</summary>
 internal sealed record WrittenOperation(Expression Operation, int Start, int Next);
 
+/// <summary>Returns the node that takes the place of an array or of a subscript in parentheses, given its tokens.</summary>
+internal delegate Expression NodeConverter(Expression node, ReadOnlySpan<Token> tokens);
+
 /// <summary>Parses SQL text into syntax trees, following PostgreSQL's grammar.</summary>
 /// <remarks>
 /// The stages are <see cref="Lexer"/> → <see cref="TokenReader"/> → <see cref="StatementParser"/> and the other parsers of
@@ -22,20 +25,22 @@ internal static class SqlParser
     /// <param name="text">The SQL text.</param>
     /// <param name="parameterNames">The names that are parameters after <c>@</c> or <c>:</c>. The wire protocol passes null, because both
     /// characters have other meanings in PostgreSQL.</param>
+    /// <param name="convert">The converter for a text that the catalog stores.</param>
     /// <exception cref="SqlException">A statement is invalid, so none is returned: 42601 for a syntax error, 54001 for too deep nesting, or
     /// 0A000 for an unsupported feature.</exception>
-    public static IReadOnlyList<ParsedStatement> Parse(string text, IReadOnlySet<string>? parameterNames = null)
+    public static IReadOnlyList<ParsedStatement> Parse(
+        string text, IReadOnlySet<string>? parameterNames = null, NodeConverter? convert = null)
     {
-        Grammar grammar = new(text, parameterNames);
+        Grammar grammar = new(text, parameterNames) { Converter = convert };
         IReadOnlyList<ParsedStatement> statements = grammar.Statements.ParseAll();
         grammar.Tokens.Close();
         return statements;
     }
 
-    /// <summary>Parses a single expression that the catalog stores, such as a default or a CHECK condition.</summary>
-    public static Expression ParseExpression(string text)
+    /// <summary>Parses a single expression. One that the catalog stores needs a converter, and is read by <c>StoredSpelling</c>.</summary>
+    public static Expression ParseExpression(string text, NodeConverter? convert = null)
     {
-        Grammar grammar = new(text, null) { IsStored = true };
+        Grammar grammar = new(text, null) { IsStored = convert is not null, Converter = convert };
         Expression expression = grammar.Expressions.Parse();
         return grammar.Tokens.Current.Kind == TokenKind.End
             ? expression with { Seal = Seal.Read(text) } : throw grammar.Tokens.Unexpected();

@@ -5,7 +5,6 @@ using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Planner.Rules;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -119,7 +118,7 @@ internal sealed record DefinitionSite(DefinitionKey Key, string Name, string Tex
                 column => new ScopeColumn(plan.Layout, column.Name, column.DeclaredType, column.Modifier) { IsHidden = column.IsHidden })];
             ScopeTable names = new(table?.Name ?? "", row) { RelationOid = table is null ? 0 : Oids.Of(table.Id) };
             using BindContext.SealScope stored = plan.Under(Seal.Read(text));
-            BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), new Scope(outer: null) { Tables = { names } });
+            BoundExpression value = plan.Expressions.Bind(StoredSpelling.Read(text), new Scope(outer: null) { Tables = { names } });
             if (type is { IsPseudo: false })
                 plan.Types.Assign(value, type.Base, TypeModifier.None, 0);
         };

@@ -111,7 +111,7 @@ internal sealed class CatalogCheck(DdlContext context)
         QueryPlan query = ViewExpander.Plan(new PlanContext(_catalog, anybody, new ParameterTable([], names: null)), view);
 
         // Some functions had other result types in the releases that did not count revisions.
-        foreach ((ViewColumn column, SqlType shown) in view.IsOfRelease ? []
+        foreach ((ViewColumn column, SqlType shown) in view.Revision == 0 ? []
             : view.Columns.Zip(query.Columns.Select(static each => each.Value.Type)))
         {
             Require(_catalog.Types.Find(column.TypeOid) is not { IsPseudo: false } type || shown.IsPseudo

@@ -89,7 +89,7 @@ internal sealed class InheritanceAlteration(DdlContext context)
         }
 
         static AlterAction Add(TableCheckConstraint check) => new AddConstraint(0,
-            new CheckConstraint(0, check.Name, SqlParser.ParseExpression(check.Condition)) { IsNotValid = !check.IsValidated });
+            new CheckConstraint(0, check.Name, StoredSpelling.Read(check.Condition)) { IsNotValid = !check.IsValidated });
     }
 
     private static Table Adopt(Table heir, AlterAction drop) => heir with

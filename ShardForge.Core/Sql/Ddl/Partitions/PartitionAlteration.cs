@@ -205,7 +205,7 @@ internal sealed class PartitionAlteration(DdlContext context)
             Type = written.Type with { Name = new ObjectName(0, SystemRelation.PgCatalog, column.Type.Name) },
             Constraints =
                 [new NullConstraint(0, Name: null, IsNullable: false),
-                    new DefaultConstraint(0, Name: null, SqlParser.ParseExpression($"nextval({name})"))],
+                    new DefaultConstraint(0, Name: null, StoredSpelling.Read($"nextval({name})"))],
         };
     }
 }

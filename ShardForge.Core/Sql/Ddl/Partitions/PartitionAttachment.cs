@@ -251,7 +251,7 @@ internal sealed class PartitionAttachment(DdlContext context)
         if (keepsBound && Catalog.LineOf(table).All(static each => each.Strategy != PartitionStrategy.Hash)
             && PartitionText.OfConstraint(Catalog, table, EvaluationContext.Default with { SearchPath = [] }) is { } text)
         {
-            string condition = ExpressionText.Write(SqlParser.ParseExpression(text));
+            string condition = ExpressionText.Write(StoredSpelling.Read(text));
             string name = context.ChooseName(table.Schema, TableBuilder.NameOfCheck(table, condition), ForeignKeyBuilder.NamesOf(table));
             if (!table.IsPartitioned
                 && !table.Checks.Any(check =>

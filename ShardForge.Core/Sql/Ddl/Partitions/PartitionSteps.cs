@@ -115,7 +115,7 @@ internal sealed class PartitionSteps(DdlContext context)
     private static ValueTask<Table> AddAsync(DdlContext step, Table parent, TableCheckConstraint check, Table table) =>
         FindCopy(parent, check, table, SqlState.DuplicateObject) is not null ? new(table)
         : new ConstraintAlterations(step, new TableChange(step)).AddAsync(
-            table, new CheckConstraint(0, check.Name, SqlParser.ParseExpression(check.Condition)) { IsNotValid = !check.IsValidated });
+            table, new CheckConstraint(0, check.Name, StoredSpelling.Read(check.Condition)) { IsNotValid = !check.IsValidated });
 
     // ---- indexes
 

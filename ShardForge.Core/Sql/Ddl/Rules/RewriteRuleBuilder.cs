@@ -1,7 +1,6 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
@@ -77,7 +76,7 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
         // A column that one of the tables gains would change the condition of such a join.
         if (Lexer.Read(written.Text, null, out _).Exists(static token => token.Is("natural")))
             throw SqlException.NotSupported("NATURAL JOIN in a rule");
-        written = written.IsAction ? written : written with { Text = ArrayTexts.Mark(written.Text, context.Catalog) };
+        written = written.IsAction ? written : written with { Text = StoredSpelling.FromSql(written.Text, context.Catalog) };
         written = RuleConditions.SpellOut(written, Bind(written), ReferenceKind.Column, ReferenceKind.Star);
         PlanContext plan = Bind(written);
         UsedColumn[] uses = [.. plan.Names!.Columns.Where(static used => used.Table.IsOfCondition)];
@@ -107,7 +106,7 @@ internal sealed class RewriteRuleBuilder(DdlContext context, RelationEntry relat
 
         Scope scope = RuleBinder.CreateScope(plan, relation, alias: "");
         scope.Tables.RemoveAll(table => table.Name == Missing);
-        plan.Expressions.BindCondition(SqlParser.ParseExpression(written.Text), scope, "WHERE");
+        plan.Expressions.BindCondition(StoredSpelling.Read(written.Text), scope, "WHERE");
     });
 
     private void CheckAction(Statement action, QueryPlan planned)

@@ -3,7 +3,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Definitions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
@@ -26,7 +25,7 @@ internal sealed class RuleConditions(DdlContext context)
             throw SqlException.NotSupported("A system column in the condition of a trigger or policy");
         }
 
-        written = written with { Text = ArrayTexts.Mark(written.Text, context.Catalog) };
+        written = written with { Text = StoredSpelling.FromSql(written.Text, context.Catalog) };
 
         // In a subquery, a column that another table gains could otherwise take over an unqualified name.
         if (RuleBinder.HasSubquery(written.Text))

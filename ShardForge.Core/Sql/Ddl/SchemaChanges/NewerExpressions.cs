@@ -13,7 +13,7 @@ using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
-/// <summary>Finds the stored expressions that a node below feature level 4 cannot evaluate, so that it could not write to a table.</summary>
+/// <summary>Finds the stored expressions that a node below feature level 4 cannot evaluate, so it could not write to a table.</summary>
 internal static class NewerExpressions
 {
     private const string What = "Such expressions";
@@ -105,7 +105,7 @@ internal static class NewerExpressions
         BoundExpression? value = null;
         try
         {
-            value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+            value = plan.Expressions.BindValue(StoredSpelling.Read(text), scope);
         }
         catch (SqlException)
         {

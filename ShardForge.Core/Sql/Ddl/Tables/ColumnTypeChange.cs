@@ -140,7 +140,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 
         if (changed.Default is not { } text || (column.Type, column.Modifier) == (changed.Type, changed.Modifier))
             return changed;
-        Expression written = SqlParser.ParseExpression(text);
+        Expression written = StoredSpelling.Read(text);
         SqlType type = written is StringLiteral ? column.Type : context.CreatePlan().Expressions.Bind(written, new Scope(outer: null)).Type;
         if (!CastTable.CanCast(type, changed.Type, CastContext.Assignment))
         {
@@ -171,8 +171,8 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         };
 
         string SpellOut(string text) => !ordinals.Any(ordinal => ExpressionColumns.Mentions(text, table.Columns[ordinal].Name)) ? text
-            : ExpressionText.Write(SqlParser.ParseExpression(
-                ArrayTexts.CloseSubscripts(StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral))));
+            : ExpressionText.Write(StoredSpelling.Read(
+                StoredSpelling.FromSql(StoredExpression.Write(text, table, context.Catalog, isPretty: false, neutral))));
     }
 
     /// <summary>Whether an expression means the same with either type.</summary>

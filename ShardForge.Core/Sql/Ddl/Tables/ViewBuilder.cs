@@ -4,7 +4,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Definitions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
@@ -37,8 +36,8 @@ internal sealed class ViewBuilder(DdlContext context)
             view = view with { Columns = [.. old!.Columns, .. view.Columns.Skip(old.Columns.Count)] };
         }
 
-        view = old is null ? view with { Id = context.Change.TakeId() }
-            : view with { Id = old.Id, Revision = old.Revision + (old.Text == view.Text && !context.Change.NestsArrays ? 0 : 1) };
+        bool isSame = old is not null && StoredSpelling.IsSameQuery(old, view.Text, context.Change.NestsArrays);
+        view = view with { Id = old?.Id ?? context.Change.TakeId(), Revision = (old?.Revision ?? 0) + (isSame ? 0 : 1) };
         context.Change.Put(view);
         context.Change.Finish();
     }

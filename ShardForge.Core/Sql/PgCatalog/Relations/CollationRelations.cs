@@ -63,7 +63,7 @@ internal static class CollationRelations
     {
         CatalogImage catalog = table.Catalog ?? CatalogImage.Empty;
         CollationDefinition? found = column.Collation != 0 ? catalog.Collations.Find(column.Collation)
-            : column.Expression is { } text && SqlParser.ParseExpression(text) is CollateExpression { Collation: var name }
+            : column.Expression is { } text && StoredSpelling.Read(text) is CollateExpression { Collation: var name }
                 ? catalog.Collations.Find(name, name.Schema is { } schema ? [schema] : []) : null;
         return found is null ? "" : $" COLLATE {NameOf(found, context)}";
     }

@@ -1,7 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.PgCatalog.Texts;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;

@@ -3,10 +3,8 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Printing;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 using static ShardForge.Sql.Types.Cell;
@@ -65,7 +63,7 @@ internal static class UserTypeRelations
                 ["typcollation"] = static entry => Number(CollationRelations.CollationOf(entry.Type, entry.Catalog)),
                 ["typacl"] = static entry => AccessList.ToValue(entry.Catalog.Security.GrantsOn(entry.Type.Oid), entry.Catalog.Security),
             }.With("typdefault", DefaultOf).With("typdefaultbin", static (entry, context) =>
-                DefaultOf(entry, context) is { IsNull: false } printed ? Text(ArrayTexts.CloseSubscripts(printed.Text)) : SqlValue.Null),
+                DefaultOf(entry, context) is { IsNull: false } printed ? Text(StoredSpelling.FromSql(printed.Text)) : SqlValue.Null),
         ["pg_range"] = new SystemRows<SqlType>(static server => SqlTypes.All
             .Concat(server.Objects.Types.Select(type => server.Catalog.Types.Get(type.Oid)))
             .Where(static type => type.RangeElement is not null))
@@ -192,7 +190,7 @@ internal static class UserTypeRelations
     {
         PlanContext plan = CreatePlan(context);
         Scope scope = new(outer: null);
-        BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(text), scope);
+        BoundExpression value = plan.Expressions.Bind(StoredSpelling.Read(text), scope);
         int fields = type.Base == SqlTypes.Interval ? type.ModifierOr(TypeModifier.None) : TypeModifier.None;
         return new ExpressionPrinter(plan.Written!, new ScopeTable("", []), isPretty: false, context) { Steps = scope.Subqueries }
             .Print(value.Type == SqlTypes.Unknown ? plan.Types.Assign(value, type.Base, fields, 0) : value, text);

@@ -61,13 +61,13 @@ internal static class DefinitionText
     public static string OfExpression(string text, RelationEntry? relation, bool isPretty, EvaluationContext context)
     {
         StackGuard.Check();
-        if (SqlParser.ParseExpression(text) is FunctionCall { Name: { Schema: null, Name: List } } list)
+        if (StoredSpelling.Read(text) is FunctionCall { Name: { Schema: null, Name: List } } list)
         {
             return string.Join(", ",
                 list.Arguments.Select(each => OfExpression(ExpressionText.Write(each.Value), relation, isPretty, context)));
         }
 
         return OperatorText.QualifyIfUnprinted(StoredExpression.Write(text, relation?.Table, context.Server!.Catalog, isPretty, context),
-            ExpressionText.Respell(text), relation?.Table, context);
+            StoredSpelling.ToSql(text), relation?.Table, context);
     }
 }

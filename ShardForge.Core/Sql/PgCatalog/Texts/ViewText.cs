@@ -3,7 +3,6 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Syntax;

@@ -269,7 +269,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         if (column.Generated is not null)
             return new ConstantValue(column.Type, SqlValue.Null);
         Expression value = (column.Default ?? column.DeclaredType.Definition?.Default) is { } text
-            ? SqlParser.ParseExpression(text) : new NullLiteral(0);
+            ? StoredSpelling.Read(text) : new NullLiteral(0);
         Scope scope = new(outer: null) { Calls = steps?.Calls ?? CallOrder.OutsideList };
         using BindContext.SealScope stored = plan.Under(value.Seal);
         BoundExpression bound = plan.BindStoredText(() => BindStored(column, plan.Expressions.Bind(value, scope), position: 0, scope));
@@ -297,7 +297,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             _ = names.Columns[ordinal].Slot;
         (int Index, BoundExpression Value)[] written = [.. table.Columns.Index().Where(static each => each.Item.Generated is not null)
             .Select(each => (each.Index, each.Item.IsVirtual ? new ConstantValue(each.Item.Type, SqlValue.Null)
-                : plan.Expressions.Bind(SqlParser.ParseExpression(each.Item.Generated!), scope)))];
+                : plan.Expressions.Bind(StoredSpelling.Read(each.Item.Generated!), scope)))];
         (int, BoundExpression)[] generated = Array.ConvertAll(written, each =>
         {
             using BindContext.SealScope stored = plan.Under(Seal.Read(table.Columns[each.Index].Generated!));
@@ -311,7 +311,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
             throw new SqlException(SqlState.InvalidObjectDefinition, "generation expression is not immutable");
         (TableCheckConstraint, BoundExpression)[] checks =
             [.. table.Checks.OrderBy(static check => check.Name, StringComparer.Ordinal).Select(check =>
-            (check, plan.Expressions.BindCondition(SqlParser.ParseExpression(check.Condition), scope, "CHECK")))];
+            (check, plan.Expressions.BindCondition(StoredSpelling.Read(check.Condition), scope, "CHECK")))];
         // DDL passes a changed copy of the table, whose rows are in the right partition already.
         PartitionConstraint? partition = table.Parent != 0 && !plan.OnlyBinds
             && ReferenceEquals(table, plan.Catalog.FindTable(table.Id))

@@ -44,7 +44,7 @@ internal static class RuleBinder
     }
 
     public static BoundExpression BindText(PlanContext plan, RuleCondition condition, Scope scope) =>
-        plan.Expressions.BindCondition(SqlParser.ParseExpression(condition.Text), scope, condition.Alias.Length > 0 ? "POLICY" : "WHEN");
+        plan.Expressions.BindCondition(StoredSpelling.Read(condition.Text), scope, condition.Alias.Length > 0 ? "POLICY" : "WHEN");
 
     public static bool HasSubquery(string text) => Lexer.Read(text, null, out _)
         .Exists(static token => token.Kind == TokenKind.Keyword && token.Text is "select" or "values" or "table");

@@ -52,7 +52,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
         }
         catch (SqlException error) when (error.SqlState == SqlState.FeatureNotSupported)
         {
-            return Enclose(Seal.Remove(ExpressionText.Respell(stored))) + Seal.Read(stored).Suffix;
+            return Enclose(Seal.Remove(StoredSpelling.ToSql(stored))) + Seal.Read(stored).Suffix;
         }
     }
 

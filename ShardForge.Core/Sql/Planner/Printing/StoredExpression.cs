@@ -31,7 +31,7 @@ internal static class StoredExpression
         BoundExpression value;
         try
         {
-            value = plan.Expressions.BindValue(SqlParser.ParseExpression(text), scope);
+            value = plan.Expressions.BindValue(StoredSpelling.Read(text), scope);
         }
         catch (SqlException error) when (error.SqlState is ['4', '2', ..] or SqlState.UndefinedSchema)
         {
@@ -52,7 +52,7 @@ internal static class StoredExpression
         StackGuard.Check();
 
         // A collation at the top belongs to the key, and not to its expression.
-        Expression parsed = SqlParser.ParseExpression(expression);
+        Expression parsed = StoredSpelling.Read(expression);
         if (parsed is CollateExpression collate)
             return WriteIndexKey(table, ExpressionText.Write(collate.Operand with { Seal = parsed.Seal }), isPretty, context);
         string text = WriteOfIndex(table, expression, isPretty, context);

@@ -77,7 +77,7 @@ internal sealed class ViewPrinter : SubqueryPrinter
         string text = base.Print(expression, isCondition);
         Plan.Written!.Folds = true;
         BoundExpression bound = Bind(expression, _written, isCondition);
-        BoundExpression again = Plan.BindAs(rule: null, () => Bind(SqlParser.ParseExpression(text), Scope, isCondition));
+        BoundExpression again = Plan.BindAs(rule: null, () => Bind(StoredSpelling.Read(text), Scope, isCondition));
         Plan.Written.Folds = false;
         return again.Matches(bound) && TypeOf(again) == TypeOf(bound) ? text : throw Unsupported();
     }

@@ -175,7 +175,7 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
         BoundExpression BindDefault(RoutineParameter parameter)
         {
             using BindContext.SealScope stored = plan.Under(Seal.Read(parameter.Default!));
-            BoundExpression value = plan.Expressions.Bind(SqlParser.ParseExpression(parameter.Default!), scope);
+            BoundExpression value = plan.Expressions.Bind(StoredSpelling.Read(parameter.Default!), scope);
             return plan.Catalog.Types.Get(parameter.Type) is { IsPseudo: false } type
                 ? plan.Types.Assign(value, type, TypeModifier.None, call.Position) : value;
         }

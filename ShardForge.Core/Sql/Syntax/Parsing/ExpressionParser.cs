@@ -387,11 +387,7 @@ internal sealed class ExpressionParser(Grammar grammar)
         _tokens.Expect("(");
         Expression first = Parse();
         if (_tokens.Accept(")"))
-        {
-            return ParseParts(start,
-                first is Subscript part ? part with { IsInBrackets = true, IsClosed = part.IsInBrackets || !_grammar.IsStored } : first);
-        }
-
+            return ParseParts(start, first is Subscript part ? Convert(start, part with { IsClosed = true }) : first);
         _tokens.Expect(",");
         return ParseOverlaps(ParseRow(position, start, [first]));
     }
@@ -481,22 +477,24 @@ internal sealed class ExpressionParser(Grammar grammar)
 
     private Expression ParseArray()
     {
-        int position = _tokens.Take().Position;
-        if (_tokens.Is("["))
-            return ParseElements(position);
-        return _tokens.IsQueryInBrackets() ? new ArrayQuery(position, _grammar.Queries.ParseInBrackets()) : throw UnexpectedInBrackets();
+        (int start, int position) = (_tokens.Index, _tokens.Take().Position);
+        return _tokens.Is("[") ? ParseElements(position, start)
+            : _tokens.IsQueryInBrackets() ? Convert(start, new ArrayQuery(position, _grammar.Queries.ParseInBrackets()))
+            : throw UnexpectedInBrackets();
     }
 
     /// <summary>Parses an array's elements. Nested arrays may omit the keyword, as in <c>array[[1, 2], [3, 4]]</c>.</summary>
-    private ArrayConstructor ParseElements(int position)
+    private Expression ParseElements(int position, int start)
     {
         int neighbours = _grammar.Height.Open(position);
-        bool isAdjacent = _tokens.Expect("[") == position + "array".Length;
+        _tokens.Expect("[");
         List<Expression> elements = [];
         if (!_tokens.Is("]"))
-            elements = _tokens.Is("[") ? _tokens.List<Expression>(() => ParseElements(_tokens.Position)) : _tokens.List(Parse);
+            elements = _tokens.Is("[") ? _tokens.List(() => ParseElements(_tokens.Position, _tokens.Index)) : _tokens.List(Parse);
         _tokens.Expect("]");
         _grammar.Height.Close(neighbours);
-        return new ArrayConstructor(position, elements) { IsOfRelease = isAdjacent && _grammar.IsStored };
+        return Convert(start, new ArrayConstructor(position, elements));
     }
+
+    private Expression Convert(int start, Expression node) => _grammar.Converter?.Invoke(node, _tokens.TakenSince(start)) ?? node;
 }

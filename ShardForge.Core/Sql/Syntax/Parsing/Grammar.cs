@@ -30,6 +30,8 @@ internal sealed class Grammar
     /// <summary>Whether the text is an expression stored in the catalog.</summary>
     public bool IsStored { get; init; }
 
+    public NodeConverter? Converter { get; init; }
+
     /// <summary>If set, it receives each infix operation, inner ones first.</summary>
     public List<WrittenOperation>? Operations { get; init; }
 

@@ -94,10 +94,7 @@ internal sealed record AllFields(int Position, Expression Operand) : Expression(
 
 internal abstract record Subscript(int Position, Expression Operand) : Expression(Position)
 {
-    internal bool IsInBrackets { get; init; }
-
     /// <summary>Whether a following subscript applies to the result, as in <c>(a[1:2])[1]</c>, and is not the next dimension.</summary>
-    /// <remarks>In a stored expression that takes two pairs of parentheses, because released versions have always written one.</remarks>
     internal bool IsClosed { get; init; }
 }
 
@@ -170,12 +167,13 @@ internal sealed record CastExpression(int Position, Expression Operand, TypeRefe
 
 internal sealed record CollateExpression(int Position, Expression Operand, ObjectName Collation) : Expression(Position);
 
-internal sealed record ArrayConstructor(int Position, IReadOnlyList<Expression> Elements) : Expression(Position)
+internal abstract record ArrayExpression(int Position) : Expression(Position)
 {
-    /// <summary>Whether a stored expression has no space before the bracket, which is how released versions have written it.</summary>
-    /// <remarks>Later versions write <c>ARRAY [</c> wherever an element may have a domain, because they do not stack such values.</remarks>
-    internal bool IsOfRelease { get; init; }
+    /// <summary>Whether values of a domain over an array become a further dimension, as plain arrays do, instead of elements.</summary>
+    internal bool StacksDomains { get; init; }
 }
+
+internal sealed record ArrayConstructor(int Position, IReadOnlyList<Expression> Elements) : ArrayExpression(Position);
 
 internal sealed record RowConstructor(int Position, IReadOnlyList<Expression> Fields) : Expression(Position)
 {
@@ -190,7 +188,7 @@ internal sealed record ScalarQuery(int Position, Query Query) : Expression(Posit
 
 internal sealed record ExistsQuery(int Position, Query Query) : Expression(Position);
 
-internal sealed record ArrayQuery(int Position, Query Query) : Expression(Position);
+internal sealed record ArrayQuery(int Position, Query Query) : ArrayExpression(Position);
 
 /// <summary><c>grouping(a, b)</c>.</summary>
 internal sealed record GroupingCall(int Position, IReadOnlyList<Expression> Arguments) : Expression(Position);

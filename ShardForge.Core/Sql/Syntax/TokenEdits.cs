@@ -1,8 +1,7 @@
 using System.Text;
-using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 
-namespace ShardForge.Sql.Ddl.Objects;
+namespace ShardForge.Sql.Syntax;
 
 /// <summary>Replaces tokens of a stored text, and keeps everything else as it was written.</summary>
 internal sealed class TokenEdits
