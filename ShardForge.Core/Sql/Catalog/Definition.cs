@@ -99,6 +99,13 @@ internal sealed record Definition(string Text, IReadOnlyList<ObjectReference> Re
         .Where(each => each is { Kind: ReferenceKind.Member, Position: > 0 }
             || (each.Kind <= ReferenceKind.Member && catalog.Defined.Routines.ContainsKey(each.Oid))).Select(static each => each.Oid);
 
+    /// <summary>Returns the user-defined types that come with the definition's columns, fields and routines.</summary>
+    public IEnumerable<uint> FindUnnamedTypes(CatalogImage catalog) => References.GroupBy(static each => each.Oid)
+        .SelectMany(uses => catalog.Defined.Find(uses.Key) is Routine routine
+            ? routine.Parameters.Select(static each => each.Type).Append(routine.Result)
+            : ColumnsOf(catalog, uses.Key).Join(uses, static each => each.Id, static each => each.Part, static (column, _) => column.Type))
+        .Select(CatalogTypes.SourceOf).Where(oid => catalog.Defined.Find(oid) is UserType);
+
     /// <summary>Returns the columns of tables and views that the definition reads or assigns.</summary>
     public IEnumerable<ColumnEntry> FindColumns(CatalogObjects objects) => References
         .Select(each => each.Kind == ReferenceKind.Column && objects.TryGetRelation(each.Oid, out RelationEntry? relation)

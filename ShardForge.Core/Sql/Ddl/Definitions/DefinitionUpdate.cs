@@ -186,8 +186,11 @@ internal sealed class DefinitionUpdate(DdlContext context)
             DefinitionSite? site = _after.Find(key);
             if (site?.Text == _before.Find(key)?.Text && !isRedefined)
                 continue;
-            byte[]? value = isStored && site is not null && _after.Resolve(site) is { Fault: null, References.Count: > 0 } resolved
-                ? DefinitionTable.ValueOf(key, resolved) : null;
+            Definition? resolved = site is null ? null : _after.Resolve(site);
+
+            // A new cast or operator of such a type could take over the text, so it must wait until it can see that.
+            context.Change.UsedObjects.UnionWith(resolved?.FindUnnamedTypes(_after.Catalog) ?? []);
+            byte[]? value = isStored && resolved is { Fault: null, References.Count: > 0 } ? DefinitionTable.ValueOf(key, resolved) : null;
             _after.Catalog.Contents.Rows.TryGet(DefinitionTable.KeyOf(key), out byte[]? old);
             if (!CatalogDifference.AreEqual(old, value))
                 context.Store.Put(DefinitionTable.KeyOf(key), value);

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Planner.Printing;
@@ -109,8 +110,18 @@ internal sealed class PartitionSteps(DdlContext context)
     }
 
     /// <summary>Prints an expression with all its casts, so that its spelling does not matter.</summary>
-    public static string? Normalize(Table table, string? text) =>
-        text is null ? null : StoredExpression.WriteOfIndex(table, text, isPretty: false, EvaluationContext.Default);
+    public static string? Normalize(Table table, string? text) => text is null ? null
+        : StoredExpression.WriteOfIndex(table, WithoutIdleSeal(table, text), isPretty: false, EvaluationContext.Default);
+
+    // A seal stays when the object that it hides is dropped.
+    private static string WithoutIdleSeal(Table table, string text)
+    {
+        return !Seal.Read(text).IsNone && table.Catalog is not null && Resolve(Seal.Remove(text)) is { Fault: null } open
+            && open.References.SequenceEqual(Resolve(text).References) ? open.Text : text;
+
+        Definition Resolve(string each) => new StoredDefinitions(table.Catalog, EvaluationContext.Default)
+            .Resolve(new DefinitionSite(default, table.Name, each, DefinitionSite.BinderOf(each, table.Columns, table: table)));
+    }
 
     private static ValueTask<Table> AddAsync(DdlContext step, Table parent, TableCheckConstraint check, Table table) =>
         FindCopy(parent, check, table, SqlState.DuplicateObject) is not null ? new(table)
