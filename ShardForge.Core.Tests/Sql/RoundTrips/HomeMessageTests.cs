@@ -52,6 +52,7 @@ public sealed class HomeMessageTests
             create table orders (id int primary key, customer int references customer);
             create table line (orders int references orders, n int, stock int references stock, primary key (orders, n));
             create table note (id bigint generated always as identity primary key, customer int references customer);
+            create table event (id int primary key, customer int references customer, place bigserial);
             create table history (customer int references customer, district int references district)
             """);
     }
@@ -69,7 +70,11 @@ public sealed class HomeMessageTests
     [TestCase("begin; select count(*) from item; select count(*) from stock; commit", 2)]
     [TestCase("begin; select id from stock order by id limit 1 for update skip locked; update stock set n = 1 where id = 1; commit", 3)]
     [TestCase("begin; insert into note (customer) values (3) returning id; insert into note values (default, null); commit", 3)]
-    [TestCase("begin; insert into note (customer) values (1), (2), (3) returning id; commit", 3)]
+    [TestCase("begin; insert into note (customer) values (1), (2), (3) returning id; commit", 2)]
+    [TestCase("insert into note (customer) values (1), (2), (3)", 2)]
+    [TestCase("begin; insert into note default values; commit", 2)]
+    [TestCase("begin; insert into orders values (1, 1), (2, 2); insert into line values (1, 1, 1), (1, 2, 2); commit", 3)]
+    [TestCase("begin; insert into event (id, customer) values (1, 1) returning place; insert into event values (2, 2), (3, 3); commit", 3)]
     [TestCase(NewOrder, 10, TestName = "R125_New_order_sends_at_most_one_request_for_a_statement")]
     [TestCase(Payment, 4, TestName = "R125_Payment_sends_at_most_one_request_for_a_statement")]
     public async Task R125_A_follower_sends_few_requests_and_the_leader_none(string statements, int requests)
@@ -145,7 +150,7 @@ public sealed class HomeMessageTests
         int fewest = int.MaxValue;
         for (int run = 0; run < 3 || (run < 100 && fewest > expected); run++)
         {
-            await connection.RunAsync("delete from line; delete from orders");
+            await connection.RunAsync("delete from line; delete from orders; delete from event");
             await node.UntilLeasedAsync();
             int count = await CountOnceAsync();
             fewest = run == 0 ? fewest : Math.Min(fewest, count);

@@ -91,8 +91,15 @@ internal static class FastPathPlanner
     /// <para>Falls back when: it would have to wait for a table lock, the catalog has changed, or the row is locked and there is
     /// neither a snapshot nor a lease. Its writes are undone first.</para>
     /// </remarks>
-    private static bool IsSingleRowWrite(StatementPlan plan) =>
-        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.AffectPlan: false, Rows.Node: IRowChange { IsSingleRow: true } };
+    private static bool IsSingleRowWrite(StatementPlan plan) => IsReusedChange(plan) && plan.Rows.Node is IRowChange { IsSingleRow: true };
+
+    /// <summary>Whether the statement's keys are known before it reads, so that it begins like a single-row write (R82).</summary>
+    public static bool KnowsItsKeys(StatementPlan plan) => plan.FastPaths.HasAny(FastPaths.SingleRowWrite)
+        || (plan.FastPaths.HasAny(FastPaths.LocksAhead) && IsReusedChange(plan) && plan.Rows.Node is InsertNode { IsShortList: true }
+            && !plan.FiresTriggers);
+
+    private static bool IsReusedChange(StatementPlan plan) =>
+        plan is { IsReusable: true, ReadsWhileWriting: false, Estimates.AffectPlan: false };
 
     /// <summary><c>batched_insert</c>: the fast path for <c>insert into audit values (...)</c> in a PL/pgSQL loop or trigger.</summary>
     /// <remarks>

@@ -428,18 +428,20 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         StatementRun run = CreateRun(plan, script, store, evaluation, cancellationToken);
         if (script.MaySuspend && onlyReads)
             run = run.With(store.Freeze());
-        IAsyncEnumerable<List<SqlValue[]>> rows = ResultRows.ReadAsync(plan, run);
-        if (onlyReads)
-            return new StatementResult { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = rows };
+        return onlyReads
+            ? new() { Tag = plan.Tag, Columns = ResultRows.Describe(plan), HasRows = true, Rows = ResultRows.ReadAsync(plan, run) }
+            : await RunToEndAsync(script, plan, run, countsRows: statement is not Query).ConfigureAwait(false);
+    }
 
+    /// <summary>Runs a writing statement to completion before any row is returned, because it may still fail or restart.</summary>
+    public static async ValueTask<StatementResult> RunToEndAsync(ScriptRun script, StatementPlan plan, StatementRun run, bool countsRows)
+    {
         // This is checked before anything is written, because drivers retry the statement after this error.
         script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
-
-        // A writing statement runs to completion before any row is returned, because it may still fail or restart.
         bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
         ReturnedRows? returned = script.Returned = hasRows ? new ReturnedRows(run) : null;
         long count = 0;
-        await foreach (List<SqlValue[]> some in rows.ConfigureAwait(false))
+        await foreach (List<SqlValue[]> some in ResultRows.ReadAsync(plan, run).ConfigureAwait(false))
         {
             count += some.Count;
             returned?.Add(some);
@@ -450,7 +452,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             Tag = plan.Tag,
             Columns = ResultRows.Describe(plan),
             HasRows = hasRows,
-            ChangedCount = statement is not Query ? count : -1,
+            ChangedCount = countsRows ? count : -1,
             Rows = returned?.Read() ?? AsyncEnumerable.Empty<List<SqlValue[]>>(),
         };
     }

@@ -6,7 +6,8 @@ namespace ShardForge.Transactions.Locks;
 /// <remarks>If an answer is lost, its numbers leave a gap, and their keys stay locked until the transaction ends.</remarks>
 /// <param name="Request">See <see cref="RowLockRequest.Draws"/>.</param>
 /// <param name="Slot">A slot of the shard that has the sequences and the keys.</param>
-internal sealed record KeyDraw(byte[] Request, Slot Slot)
+/// <param name="HasKeys">Whether any of the numbers makes a key.</param>
+internal sealed record KeyDraw(byte[] Request, Slot Slot, bool HasKeys)
 {
     /// <summary>The encoded numbers, or null if none were drawn.</summary>
     public byte[]? Numbers { get; set; }

@@ -65,6 +65,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public bool IsSingleRow => Source is ValuesNode { Rows.Count: 1 };
 
+    /// <summary>Whether the statement only writes a few listed rows, whose locks fit into one request.</summary>
+    public bool IsShortList => IsPlain && Source is ValuesNode { Rows.Count: > 1 and <= LocksAhead.RowsMax };
+
     public bool ReadsOnlyItsKeys => NeedsNoSnapshot && OnConflict is null && NextValues.Length == 0;
 
     public bool NeedsNoSnapshot => Checks is null && Triggers?.NeedsSnapshot != true && Policies?.ReadsTables != true
@@ -135,7 +138,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         Rules.Check(row, shown, run);
         if (undrawn is not null)
             locks.Add(undrawn);
-        return TryListOwnLocks(locks, row, run, undrawn is null ? null : Table.Storage.UniqueIndexes)
+        return TryListOwnLocks(locks, row, run, undrawn is { IsLocked: true } ? Table.Storage.UniqueIndexes : null)
             && ParentRows.TryListLocks(locks, Table, row, run.Context);
     }
 
@@ -201,20 +204,22 @@ internal sealed class InsertNode : PlanNode, IRowChange
             .All(key => locks.TryAdd(Table, keys.ToLock(key, RowLockKeep.IfAbsent).Item));
     }
 
-    /// <summary>Locks a single new row and its parents together.</summary>
-    private ValueTask LockWithParentsAsync(SqlValue[] row, StatementRun run)
+    /// <summary>Locks all new rows of a statement and their parents together.</summary>
+    private ValueTask LockWithParentsAsync(List<NewRow> rows, StatementRun run)
     {
         LocksAhead locks = new(run.Transaction);
-        bool isListed = TryListOwnLocks(locks, row, run);
+        bool isListed = rows.TrueForAll(row => TryListOwnLocks(locks, row.Values, run));
         int ownCount = locks.Count;
-        if (isListed)
-            ParentRows.TryListLocks(locks, Table, row, run.Context);
+        for (int i = 0; isListed && i < rows.Count; i++)
+            isListed = ParentRows.TryListLocks(locks, Table, rows[i].Values, run.Context);
         return locks.TakeAsync(Math.Max(ownCount, 1), run.Cancellation);
     }
 
+    private bool IsWhole(List<SqlValue[]> rows) => Source is ValuesNode values && values.Rows.Count == rows.Count;
+
     /// <summary>Whether some rows are the whole statement, and one request could bring all their numbers and locks (R125).</summary>
     private bool MayDrawWithLocks(List<SqlValue[]> rows, StatementRun run) =>
-        rows.Count is > 1 and <= LocksAhead.RowsMax && Source is ValuesNode values && values.Rows.Count == rows.Count
+        IsShortList && IsWhole(rows)
         && run is { Access: IRunnablePlan plan, Transaction: { HasCommittedCatalog: true, Mode.SkipsLocks: false } }
         && plan.Node == this && run.FastPaths.HasAny(FastPaths.LocksAhead) && !run.Session.Settings.View.IsReplica
         && NumberedKey is { } key && run.Sequences is SessionSequences { IsInBatch: false } sequences
@@ -376,8 +381,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         if (rows.Count < shown.Count)
             shown = rows.ConvertAll(static row => row.StatementRow);
         SqlValue[]? failed = run.InsertedRow;
-        if (upsert is null && failure is null && Table.ForeignKeys.Count > 0 && rows is [var only] && run.Transaction.Rows.MayLockAhead)
-            await LockWithParentsAsync(only.Values, run).ConfigureAwait(false);
+        if (upsert is null && failure is null && Table.ForeignKeys.Count > 0 && IsWhole(shown) && run.Transaction.Rows.MayLockAhead)
+            await LockWithParentsAsync(rows, run).ConfigureAwait(false);
         Triggers?.Watch(run);
         List<SqlValue[]> written = upsert is null ? shown : new(rows.Count);
         try

@@ -334,7 +334,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         IReadOnlyList<Column> columns, int[] ordinals, Insert insert, Scope around, BoundExpression?[] values, bool[] isGiven)
     {
         if (insert.Source is null && CopiedRows is null)
-            return new SingleRowNode();
+            return new ValuesNode([[]], []);
         QueryPlan query = CopiedRows ?? plan.Queries.Plan(insert.Source!, around, keepsLiterals: true);
         int position = insert.Source?.Position ?? 0;
         CheckCount(query.Columns.Count, ordinals, insert, position);

@@ -65,7 +65,7 @@ internal sealed class RowLocker(TransactionStore store)
         RowLockResult[] results = await Locks.TryLockAsync(items, draw, cancellationToken).ConfigureAwait(false);
         if (draw is not null)
             (items, before) = ([.. items, .. draw.Items], [.. before, .. draw.Before]);
-        _hasFailedAhead = draw is { Items: [] } || !RowLockResult.AreKept(items, results);
+        _hasFailedAhead = draw is { Numbers: null } or { HasKeys: true, Items: [] } || !RowLockResult.AreKept(items, results);
         if (_hasFailedAhead)
         {
             Locks.Restore(before);

@@ -10,23 +10,25 @@ using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Sequences;
 
-/// <summary>A primary key that is just the next number of a sequence. No check or other lock of the row depends on it.</summary>
-internal sealed record NumberedKey(Table Table, Sequence Sequence)
+/// <summary>A column that gets the next number of a sequence. No check or lock of the row depends on it, except its own.</summary>
+/// <remarks><paramref name="IsLocked"/> says that the column is the whole primary key. Otherwise it is in no unique key.</remarks>
+internal sealed record NumberedKey(Table Table, Sequence Sequence, bool IsLocked)
 {
-    /// <summary>Returns null unless the column is such a key.</summary>
+    /// <summary>Returns null unless the column is of this kind.</summary>
     public static NumberedKey? Of(Table table, int ordinal, Sequence sequence)
     {
         Column column = table.Columns[ordinal];
-        return table.PrimaryKey.Columns is [{ IsDescending: false } only] && only.ColumnId == column.Id
+        bool isLocked = table.PrimaryKey.DependsOn(column);
+        return (!isLocked || (table.PrimaryKey.Columns is [{ IsDescending: false } only] && only.ColumnId == column.Id))
             && table.Columns.All(static each => each.Generated is null) && !table.ForeignKeys.Any(key => key.Columns.Contains(column.Id))
             && !table.Checks.Any(check => ExpressionColumns.Mentions(check.Condition, column.Name))
-            && !table.Storage.UniqueIndexes.Any(index => index.DependsOn(column)) ? new(table, sequence) : null;
+            && !table.Storage.UniqueIndexes.Any(index => index.DependsOn(column)) ? new(table, sequence, isLocked) : null;
     }
 }
 
 /// <summary>The new keys in one home whose numbers a lock request draws on the leader's node (R125).</summary>
 /// <remarks><code>
-/// request   | home 4 | for each run of rows of one table: the start of its keys | for each run: a request for its numbers |
+/// request   | home 4 | for each run of rows of one table: the start of its keys, if any | for each run: a request for its numbers |
 /// answer    | for each run: its numbers |
 /// </code></remarks>
 internal sealed class KeyDraws(SlotRange home)
@@ -63,7 +65,7 @@ internal sealed class KeyDraws(SlotRange home)
             new ShardWriter(answer).Bytes(SequenceMessages.WriteRun(numbers));
             if (numbers.Count < count)
                 return new DrawnKeys(answer.WrittenSpan.ToArray(), []);
-            for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
+            for (; numbers.Count > 0 && !head.IsEmpty; numbers = numbers.Split(1).Left)
             {
                 key.ResetWrittenCount();
                 key.Write(head.Span);
@@ -79,7 +81,7 @@ internal sealed class KeyDraws(SlotRange home)
     public void Add(NumberedKey key)
     {
         Count++;
-        if (_runs is [.., var last] && ReferenceEquals(last.Key.Table, key.Table))
+        if (_runs is [.., var last] && ReferenceEquals(last.Key.Table, key.Table) && last.Key.Sequence.Id == key.Sequence.Id)
             _runs[^1] = (key, last.Count + 1);
         else
             _runs.Add((key, 1));
@@ -90,10 +92,11 @@ internal sealed class KeyDraws(SlotRange home)
         ArrayBufferWriter<byte> request = new(128);
         ShardWriter writer = new(request);
         writer.Slots(home);
-        writer.Keys([.. _runs.Select(static run => run.Key.Table.Storage.LayoutOf(run.Key.Table.PrimaryKey).RowHead.ToArray())]);
+        writer.Keys([.. _runs.Select(
+            static run => run.Key is { IsLocked: true, Table: var table } ? table.Storage.LayoutOf(table.PrimaryKey).RowHead.ToArray() : [])]);
         writer.Keys([.. _runs.Select(
             static run => SequenceMessages.WriteTake(SequenceRule.Of(run.Key.Sequence), SequenceScope.Committed, run.Count))]);
-        return new KeyDraw(request.WrittenSpan.ToArray(), new Slot(home.First));
+        return new KeyDraw(request.WrittenSpan.ToArray(), new Slot(home.First), _runs.Exists(static run => run.Key.IsLocked));
     }
 
     /// <summary>Keeps the numbers of an answer for the session's next calls.</summary>

@@ -33,10 +33,7 @@ internal static class FastPathRunner
         }
 
         if (text.RowChange?.IsOf(plan) != true)
-        {
-            text.RowChange = (plan.FastPaths & FastPaths.SingleRowWrite) == FastPaths.None ? null
-                : new RowChange(plan, TypesOf(script.Parameters), settings);
-        }
+            text.RowChange = FastPathPlanner.KnowsItsKeys(plan) ? new RowChange(plan, TypesOf(script.Parameters), settings) : null;
     }
 
     /// <summary>

@@ -14,7 +14,7 @@ using ShardForge.Transactions.Reads;
 namespace ShardForge.Sql.Session.FastPath;
 
 /// <summary>Runs the <c>single_row_write</c> fast path, which <see cref="FastPathPlanner"/> chooses and explains.</summary>
-/// <remarks>Thread-safe.</remarks>
+/// <remarks>An insert of a short list of rows begins in the same way, and then runs its operators. Thread-safe.</remarks>
 internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string settings)
 {
     // The limits on the statements of a batch, and on their keys, whose locks are taken together.
@@ -39,18 +39,21 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
 
     public bool NeedsNoSnapshot => _needsNoSnapshot;
 
+    // A list that takes no locks reads its keys together, at a snapshot.
+    private bool FitsAutocommit => _change.IsSingleRow || !plan.FastPaths.HasAny(FastPaths.OptimisticAutocommit);
+
     public bool IsOf(StatementPlan other) => ReferenceEquals(other, plan);
 
     /// <summary>
     /// Whether the cached plan is valid for this session, transaction and parameter types. If not, the general path is used.
     /// </summary>
     public bool Fits(SqlSession session, StatementParameter[] parameters, TransactionStore store) =>
-        Fits(session, parameters) && store.HasCommittedCatalog;
+        Fits(session, parameters) && store.HasCommittedCatalog && (FitsAutocommit || !store.Mode.MaySkipLocks);
 
     /// <summary>Whether an autocommit execution may begin at the last timestamp that this node knows, instead of a new one (R82).</summary>
     /// <remarks>A temporary table is read without locks, and a hidden key takes its order from the transaction's timestamp.</remarks>
-    public bool NeedsNoTimestamp(SqlSession session, StatementParameter[] parameters) =>
-        _needsNoSnapshot && session.Engine.Catalogs.IsLeased(plan.Catalog, session.Engine.Client.Context.Timestamps.LastKnown)
+    public bool NeedsNoTimestamp(SqlSession session, StatementParameter[] parameters) => _needsNoSnapshot && FitsAutocommit
+        && session.Engine.Catalogs.IsLeased(plan.Catalog, session.Engine.Client.Context.Timestamps.LastKnown)
         && Fits(session, parameters) && !_change.Table.PrimaryKey.IsHidden && !session.HasTemporarySchema && !session.Locks.HoldsAny;
 
     private bool Fits(SqlSession session, StatementParameter[] parameters) =>
@@ -87,13 +90,13 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         SqlSession session, ScriptRun script, TransactionStore store, byte[]? unconfirmed)
     {
         store.ChooseLocking(plan);
-        Action? undo = unconfirmed is not null || _hasReferences ? store.SetSavepoint() : null;
+        Action? undo = unconfirmed is not null || _hasReferences || !_change.IsSingleRow ? store.SetSavepoint() : null;
         SharedKey.Newest version = unconfirmed is null ? default : session.Engine.Catalogs.Version.AskNewest(session.Engine.Client.Context);
         RestartPoint before = new(session);
         StatementResult? result = null;
         try
         {
-            if (store.Rows.MayLockAhead
+            if (store.Rows.MayLockAhead && _change.IsSingleRow
                 && (script.Following is not null || (_change.NumberedKey is { } key && session.Sequences.IsServedWithLocks(key, store))))
                 await LockAheadAsync(session, script, script.Following ?? [], store).ConfigureAwait(false);
             result = await ChangeAsync(session, script, store, unconfirmed is null && !store.Mode.HasNoSnapshot).ConfigureAwait(false);
@@ -110,7 +113,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
 
         if (result is not null && await IsConfirmedAsync().ConfigureAwait(false))
         {
-            store.Instruments.Count(FastPaths.SingleRowWrite);
+            if (_change.IsSingleRow)
+                store.Instruments.Count(FastPaths.SingleRowWrite);
             return result;
         }
 
@@ -189,8 +193,9 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         return calls;
     }
 
-    private bool TryLockTables(SqlSession session, StatementParameter[] parameters, LocksAhead locks) => _needsNoSnapshot
-        && plan.Catalog == locks.Store.Catalog && Fits(session, parameters) && Array.TrueForAll(plan.TableLocks, locks.TryAdd);
+    private bool TryLockTables(SqlSession session, StatementParameter[] parameters, LocksAhead locks) =>
+        _needsNoSnapshot && _change.IsSingleRow && plan.Catalog == locks.Store.Catalog && Fits(session, parameters)
+        && Array.TrueForAll(plan.TableLocks, locks.TryAdd);
 
     private bool TryListLocks(SqlSession session, StatementParameter[] parameters, LocksAhead locks)
     {
@@ -205,8 +210,11 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
         ForeignKeyQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
         EvaluationContext context = session.CreateContext(plan.Catalog);
-        StatementRun run = session.CreateRun(
-            plan, script, store, _hasReferences ? context.WithCancellation(script.Cancellation) : context, references, script.Cancellation);
+        if (_hasReferences || !_change.IsSingleRow)
+            context = context.WithCancellation(script.Cancellation);
+        StatementRun run = session.CreateRun(plan, script, store, context, references, script.Cancellation);
+        if (!_change.IsSingleRow)
+            return await SqlSession.RunToEndAsync(script, plan, run, countsRows: true).ConfigureAwait(false);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         SqlValue[]? row = await _change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
         StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
