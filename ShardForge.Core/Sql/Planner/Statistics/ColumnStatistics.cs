@@ -29,86 +29,89 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
     public double CountDistinct(double rows) => Distinct < 0 ? -Distinct * rows : Distinct;
 
     /// <summary>Computes statistics from a uniform sample of a table that has <paramref name="rows"/> rows.</summary>
-    public static ColumnStatistics Compute(SqlType type, IReadOnlyList<SqlValue> sample, double rows, CancellationToken cancellationToken)
+    /// <remarks>Each value is a row of its own, as the sorter needs it. The caller reuses these rows for its next column.</remarks>
+    public static ColumnStatistics Compute(SqlType type, List<SqlValue[]> sample, double rows, CancellationToken cancellationToken)
     {
-        (ColumnStatistics plain, SqlValue[] values) = Begin(type, sample);
-        if (values.Length == 0 || !IsComparable(type))
+        (ColumnStatistics plain, List<SqlValue[]> values) = Begin(type, sample);
+        if (values.Count == 0 || !IsComparable(type))
             return plain;
-        List<SqlValue[]> sorted = [.. values.Select(static value => new[] { value })];
-        new RowSorter([SortKey.OfSlot(type, 0)], [0], cancellationToken).Sort(sorted);
-        List<(SqlValue Value, int Count)> runs = [];
-        foreach (SqlValue value in sorted.Select(static row => row[0]))
+        new RowSorter([SortKey.OfSlot(type, 0)], [0], cancellationToken).Sort(values);
+        List<(int First, int Count)> runs = [];
+        for (int i = 0; i < values.Count; i++)
         {
-            if (runs.Count > 0 && type.Format.Compare(runs[^1].Value, value) == 0)
-                runs[^1] = (value, runs[^1].Count + 1);
+            if (i > 0 && type.Format.Compare(values[i - 1][0], values[i][0]) == 0)
+                runs[^1] = (runs[^1].First, runs[^1].Count + 1);
             else
-                runs.Add((value, 1));
+                runs.Add((i, 1));
         }
 
         // The estimator Duj1 of Haas and Stokes, "Estimating the number of classes in a finite population" (1998).
         double singles = runs.Count(static run => run.Count == 1);
-        double distinct = (double)values.Length * runs.Count / (values.Length - singles + (singles * sample.Count / rows));
+        double distinct = (double)values.Count * runs.Count / (values.Count - singles + (singles * sample.Count / rows));
 
         // In a sample, a value counts as common only if its frequency is significantly above the average.
-        double average = (double)values.Length / runs.Count;
+        double average = (double)values.Count / runs.Count;
         double least = sample.Count >= rows || runs.Count <= ValuesMax ? 2 : average + (4 * Math.Sqrt(average));
-        runs.RemoveAll(static run => run.Value.HeapBytes > ValueBytesMax);
+        runs.RemoveAll(run => values[run.First][0].HeapBytes > ValueBytesMax);
         int[] common = [.. Enumerable.Range(0, runs.Count).Where(i => runs[i].Count >= least)
             .OrderByDescending(i => runs[i].Count).Take(ValuesMax)];
+        SqlValue[] commonValues = [.. common.Select(i => values[runs[i].First][0])];
 
-        // The array is reused for the values that are not common, in order.
+        // The list is reused for the values that are not common, in order.
         int otherCount = 0;
-        for (int i = 0; i < runs.Count; i++)
+        foreach ((int i, (int first, int count)) in runs.Index())
         {
-            if (runs[i].Count >= least && common.Contains(i))
+            if (count >= least && common.Contains(i))
                 continue;
-            values.AsSpan(otherCount, runs[i].Count).Fill(runs[i].Value);
-            otherCount += runs[i].Count;
+            for (int at = first; at < first + count; at++)
+                values[otherCount++] = values[at];
         }
 
         int buckets = Math.Min(runs.Count - common.Length - 1, ValuesMax);
         return plain with
         {
             Distinct = distinct > rows / 10 ? -distinct / rows : Math.Round(distinct),
-            CommonValues = [.. common.Select(i => runs[i].Value)],
+            CommonValues = commonValues,
             CommonFractions = [.. common.Select(i => (double)runs[i].Count / sample.Count)],
-            Bounds = buckets < 1 ? [] : [.. Enumerable.Range(0, buckets + 1).Select(i => values[i * (otherCount - 1) / buckets])],
+            Bounds = buckets < 1 ? [] : [.. Enumerable.Range(0, buckets + 1).Select(i => values[i * (otherCount - 1) / buckets][0])],
         };
     }
 
     /// <summary>
     /// Estimates statistics from the first rows in key order. Those say nothing about the range of values, so there is no histogram.
     /// </summary>
-    public static ColumnStatistics Extrapolate(SqlType type, IReadOnlyList<SqlValue> first, double rows)
+    public static ColumnStatistics Extrapolate(SqlType type, List<SqlValue[]> first, double rows)
     {
-        (ColumnStatistics plain, SqlValue[] values) = Begin(type, first);
-        if (values.Length < 2 || !IsComparable(type))
+        (ColumnStatistics plain, List<SqlValue[]> values) = Begin(type, first);
+        if (values.Count < 2 || !IsComparable(type))
             return plain;
 
         // Assume that the distinct count keeps growing with each doubling of the rows as it did with the last doubling.
-        HashSet<int> hashes = [.. values.Take(values.Length / 2).Select(type.Format.Hash)];
+        HashSet<int> hashes = [.. values.Take(values.Count / 2).Select(row => type.Format.Hash(row[0]))];
         double half = hashes.Count;
-        hashes.UnionWith(values.Skip(values.Length / 2).Select(type.Format.Hash));
+        hashes.UnionWith(values.Skip(values.Count / 2).Select(row => type.Format.Hash(row[0])));
         double growth = Math.Min(Math.Log2(hashes.Count / half), 1);
         return plain with { Distinct = hashes.Count * Math.Pow(rows / first.Count, growth * growth) };
     }
 
     // Large values are not read. They count only for the width, and as not being NULL.
-    private static (ColumnStatistics Plain, SqlValue[] Values) Begin(SqlType type, IReadOnlyList<SqlValue> sample)
+    private static (ColumnStatistics Plain, List<SqlValue[]> Values) Begin(SqlType type, List<SqlValue[]> sample)
     {
-        SqlValue[] values = [.. sample.Where(static value => !value.IsNull)];
-        return (new(type, 1 - ((double)values.Length / sample.Count), WidthOf(type, values), Distinct: 0),
-            !Array.Exists(values, UnreadValue.Is) ? values : Array.FindAll(values, static value => !UnreadValue.Is(value)));
+        List<SqlValue[]> values = [.. sample];
+        values.RemoveAll(static row => row[0].IsNull);
+        ColumnStatistics plain = new(type, 1 - ((double)values.Count / sample.Count), WidthOf(type, values), Distinct: 0);
+        values.RemoveAll(static row => UnreadValue.Is(row[0]));
+        return (plain, values);
     }
 
     private static bool IsComparable(SqlType type) => type.Format.HasOrder && type.Element?.Format.HasOrder != false;
 
-    private static int WidthOf(SqlType type, SqlValue[] values) => type.Length > 0 ? type.Length
-        : values.Length == 0 ? 0 : (int)values.Average(static value => value.Reference switch
+    private static int WidthOf(SqlType type, List<SqlValue[]> values) => type.Length > 0 ? type.Length
+        : values.Count == 0 ? 0 : (int)values.Average(static row => row[0].Reference switch
         {
             string text => text.Length + 1,
             byte[] bytes => bytes.Length + 1,
             UnreadValue large => large.Pointer.Length,
-            _ => value.HeapBytes / 2,
+            _ => row[0].HeapBytes / 2,
         });
 }

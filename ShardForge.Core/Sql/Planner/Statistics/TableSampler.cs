@@ -194,7 +194,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform, bool withExpressions = false)
     {
         // Decoded rows take several times the sample's memory, so only one column is decoded at a time.
-        SqlValue[] decoded = new SqlValue[sample.Count];
+        List<SqlValue[]> decoded = sample.ConvertAll(static _ => new SqlValue[1]);
         List<SqlValue[]>? rows = null;
         Dictionary<int, ColumnStatistics> columns = [];
         foreach ((int ordinal, Column column) in table.Columns.Index())
@@ -206,9 +206,9 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
             Array.Fill(places, -1);
             places[ordinal] = 0;
             RowDecoder decoder = table.Storage.CreateDecoder(places) with { KeepsPointers = true };
-            Array.Clear(decoded);
-            for (int i = 0; i < decoded.Length; i++)
-                decoder.Read(sample[i].Key, sample[i].Value, decoded.AsSpan(i, 1));
+            decoded.ForEach(Array.Clear);
+            for (int i = 0; i < decoded.Count; i++)
+                decoder.Read(sample[i].Key, sample[i].Value, decoded[i]);
             columns[column.Id] = isUniform
                 ? ColumnStatistics.Compute(column.Type, decoded, count, cancellationToken)
                 : ColumnStatistics.Extrapolate(column.Type, decoded, count);
@@ -225,18 +225,18 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     }
 
     /// <returns>The values of a key expression, or null if it fails or they take too much memory.</returns>
-    private List<SqlValue>? TryEvaluate(IndexLayout layout, int position, List<SqlValue[]> rows)
+    private List<SqlValue[]>? TryEvaluate(IndexLayout layout, int position, List<SqlValue[]> rows)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
-        List<SqlValue> values = new(rows.Count);
+        List<SqlValue[]> values = new(rows.Count);
         try
         {
-            for (long bytes = 0; values.Count < rows.Count; bytes += values[^1].HeapBytes)
+            for (long bytes = 0; values.Count < rows.Count; bytes += values[^1][0].HeapBytes)
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 if (bytes > 2 * SampleBytesMax)
                     return null;
-                values.Add(layout.ValueOf(position, rows[values.Count]));
+                values.Add([layout.ValueOf(position, rows[values.Count])]);
             }
 
             return values;
