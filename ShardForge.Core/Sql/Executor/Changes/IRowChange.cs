@@ -21,7 +21,7 @@ internal interface IRowChange
     /// <summary>The sequences whose next numbers <see cref="TryListLocks"/> needs, or null if it can never list the locks.</summary>
     IReadOnlyList<Sequence>? NumbersToList => [];
 
-    /// <summary>The row's numbered column, if it has the only one of <see cref="NumbersToList"/> and the lock request can draw it.</summary>
+    /// <summary>The column for the only one of <see cref="NumbersToList"/>, if the lock request can draw it.</summary>
     NumberedKey? NumberedKey => null;
 
     /// <summary>Lists the locks that the change will take, without running it. Requires <see cref="NeedsNoSnapshot"/>.</summary>

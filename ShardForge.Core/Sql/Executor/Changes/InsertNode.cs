@@ -222,7 +222,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         IsShortList && IsWhole(rows)
         && run is { Access: IRunnablePlan plan, Transaction: { HasCommittedCatalog: true, Mode.SkipsLocks: false } }
         && plan.Node == this && run.FastPaths.HasAny(FastPaths.LocksAhead) && !run.Session.Settings.View.IsReplica
-        && NumberedKey is { } key && run.Sequences is SessionSequences { IsInBatch: false } sequences
+        && NumberedKey is { } key && run.Sequences is { IsInBatch: false } sequences
         && sequences.IsServedWithLocks(key, run.Transaction);
 
     private ValueTask DrawWithLocksAsync(List<SqlValue[]> rows, SessionSequences sequences, StatementRun run)
@@ -340,7 +340,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
-        SessionSequences? ahead = MayDrawWithLocks(shown, run) ? (SessionSequences?)run.Sequences : null;
+        SessionSequences? ahead = MayDrawWithLocks(shown, run) ? run.Sequences : null;
         if (ahead is not null)
             await DrawWithLocksAsync(shown, ahead, run).ConfigureAwait(false);
         Task parents = run.Transaction.Mode.SkipsLocks && Table.ForeignKeys.Count > 0 && run.FastPaths.HasAny(FastPaths.LocksAhead)

@@ -92,8 +92,8 @@ internal sealed class KeyDraws(SlotRange home)
         ArrayBufferWriter<byte> request = new(128);
         ShardWriter writer = new(request);
         writer.Slots(home);
-        writer.Keys([.. _runs.Select(
-            static run => run.Key is { IsLocked: true, Table: var table } ? table.Storage.LayoutOf(table.PrimaryKey).RowHead.ToArray() : [])]);
+        writer.Keys([.. _runs.Select(static run =>
+            run.Key is { IsLocked: true, Table: var table } ? table.Storage.LayoutOf(table.PrimaryKey).RowHead.ToArray() : [])]);
         writer.Keys([.. _runs.Select(
             static run => SequenceMessages.WriteTake(SequenceRule.Of(run.Key.Sequence), SequenceScope.Committed, run.Count))]);
         return new KeyDraw(request.WrittenSpan.ToArray(), new Slot(home.First), _runs.Exists(static run => run.Key.IsLocked));
