@@ -124,6 +124,9 @@ public sealed partial class ConfigurationMatrixTests
         await using DbConnection connection =
             isPrepared ? await database.Clients.OpenConnectionAsync() : await database.Node.Sql.OpenConnectionAsync();
         Assert.That((await Outcome.OfAsync(connection, configuration.Settings)).Error, Is.Null);
+
+        // The driver's first queries, and the settings themselves, have arrived while the event loop was still allowed.
+        database.Forget(FastPathNames.NameOf(FastPaths.EventLoop));
         List<string> answers = [];
         foreach ((string text, object[] values) in s_generated.Value)
         {

@@ -75,6 +75,8 @@ internal sealed class MatrixDatabase : IAsyncDisposable
         return new MatrixDatabase(cluster, cluster[1]);
     }
 
+    public void Forget(string fastPath) => _uses.TryRemove(fastPath, out _);
+
     public async ValueTask DisposeAsync()
     {
         _listener.Dispose();
