@@ -1,3 +1,4 @@
+#if RULE_SWITCHES
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using static ShardForge.Tests.Replication.Requests;
@@ -264,3 +265,4 @@ internal sealed class RandomClient(RandomRun run, int number)
         return replica;
     }
 }
+#endif
