@@ -222,7 +222,10 @@ public sealed class SingleNodeTests
         bool atOnce = true;
         for (int i = 0; i < 100; i++)
             atOnce &= node.GetAsync(key).IsCompletedSuccessfully;
-        Assert.That(GC.GetAllocatedBytesForCurrentThread() - before, Is.LessThanOrEqualTo(100 * 128));
+
+        // An optimized build would box the limit before it reads the counter in the same expression.
+        long allocated = GC.GetAllocatedBytesForCurrentThread() - before;
+        Assert.That(allocated, Is.LessThanOrEqualTo(100 * 128));
         Assert.That(atOnce, Is.True);
     }
 
