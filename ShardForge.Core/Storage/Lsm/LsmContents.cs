@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using ShardForge.Storage.Lsm.Compaction;
 using ShardForge.Storage.Lsm.Manifest;
@@ -15,6 +16,7 @@ namespace ShardForge.Storage.Lsm;
 /// Readers take no latch. They get a <see cref="ReadState"/>, which lists the memtables and SSTables of one moment, and then read the
 /// visible sequence number. Every change to those lists installs a new state under the gate; the old state is released outside the gate.
 /// </remarks>
+[SuppressMessage("Design", "CA1001", Justification = "The state is reference-counted, and is released when it is replaced or closed.")]
 internal sealed class LsmContents(LsmEnvironment environment)
 {
     private readonly Lock _gate = environment.Gate;
