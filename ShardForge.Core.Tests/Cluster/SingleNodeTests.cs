@@ -218,14 +218,14 @@ public sealed class SingleNodeTests
         await node.PutAsync(key, new byte[100]);
         for (int i = 0; i < 50; i++)
             Assert.That((await node.GetAsync(key))!, Has.Length.EqualTo(100));
+
+        // The limit is boxed here, because a Release build would box it before the counter is read in the assertion.
+        NUnit.Framework.Constraints.Constraint onlyValues = Is.LessThanOrEqualTo(100 * 128);
         long before = GC.GetAllocatedBytesForCurrentThread();
         bool atOnce = true;
         for (int i = 0; i < 100; i++)
             atOnce &= node.GetAsync(key).IsCompletedSuccessfully;
-
-        // An optimized build would box the limit before it reads the counter in the same expression.
-        long allocated = GC.GetAllocatedBytesForCurrentThread() - before;
-        Assert.That(allocated, Is.LessThanOrEqualTo(100 * 128));
+        Assert.That(GC.GetAllocatedBytesForCurrentThread() - before, onlyValues);
         Assert.That(atOnce, Is.True);
     }
 

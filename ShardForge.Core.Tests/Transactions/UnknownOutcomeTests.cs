@@ -16,7 +16,10 @@ namespace ShardForge.Tests.Transactions;
 internal sealed class UnknownOutcomeTests
 {
     private static readonly TimeSpan s_limit = TimeSpan.FromSeconds(20);
-    private static readonly ShardId s_parent = new(1), s_child = new(2);
+    private static readonly ShardId s_parent = new(1);
+#if RULE_SWITCHES
+    private static readonly ShardId s_child = new(2);
+#endif
     private static readonly byte[] s_stays = SplitShard.Key(moves: false), s_moves = SplitShard.Key(moves: true);
 
     // The commit is written in one entry, its response is lost, and the shard splits. The prewrites of the retry find the data, but one
