@@ -1,7 +1,10 @@
 using System.Collections.Concurrent;
+using System.IO.Pipelines;
 using System.Net;
 using Grpc.Core;
 using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using ShardForge.TiKv.Protocol;
@@ -65,6 +68,55 @@ public sealed class ResetTests
 
         await host.StopAsync(dropsConnections: false);
         Assert.That(log.Errors, Is.Empty);
+    }
+
+    [Test]
+    public async Task No_error_is_logged_when_a_request_is_reset_while_its_message_is_decoded()
+    {
+        ErrorLog log = new();
+        using SemaphoreSlim isServed = new(0);
+        await using GatewayHost host = await new GatewayHost
+        {
+            AddServices = services => services.AddSingleton<ILoggerProvider>(log),
+            Map = app =>
+            {
+                app.Use(async (context, next) =>
+                {
+                    // The web server cancels this token only after it has failed the body.
+                    using CancellationTokenSource late = new(TimeSpan.FromSeconds(2));
+                    context.RequestAborted = late.Token;
+                    context.Features.Set<IRequestBodyPipeFeature>(new ResettingReader(context, context.Request.BodyReader));
+                    await next(context);
+                    isServed.Release();
+                });
+                app.MapShardForgeTiKv();
+            },
+        }.StartAsync();
+        using Connection connection = new(host.Url, Language.Java);
+        await StatusOfAsync(connection.Store.RawGetAsync(new() { Key = Bytes("key") }));
+        Assert.That(await isServed.WaitAsync(Limit), "the call has ended");
+        Assert.That(log.Errors, Is.Empty);
+    }
+
+    private sealed class ResettingReader(HttpContext context, PipeReader body) : PipeReader, IRequestBodyPipeFeature
+    {
+        public PipeReader Reader => this;
+
+        public override void AdvanceTo(SequencePosition consumed) => AdvanceTo(consumed, consumed);
+
+        public override void AdvanceTo(SequencePosition consumed, SequencePosition examined)
+        {
+            context.Abort();
+            body.AdvanceTo(consumed, examined);
+        }
+
+        public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) => body.ReadAsync(cancellationToken);
+
+        public override bool TryRead(out ReadResult result) => body.TryRead(out result);
+
+        public override void CancelPendingRead() => body.CancelPendingRead();
+
+        public override void Complete(Exception? exception = null) => body.Complete(exception);
     }
 
     private sealed class HalfMessage : HttpContent

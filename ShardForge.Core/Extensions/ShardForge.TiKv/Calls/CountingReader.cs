@@ -44,7 +44,14 @@ internal sealed class CountingReader(HttpContext context, PipeReader body, CallM
     {
         TryHold(_buffer.Slice(consumed).Length);
         _buffer = default;
-        body.AdvanceTo(consumed, examined);
+        try
+        {
+            body.AdvanceTo(consumed, examined);
+        }
+        catch (Exception error) when (ClientReset.MayCause(error))
+        {
+            // The next read reports the reset, and can wait for the call's token.
+        }
     }
 
     public override void CancelPendingRead() => body.CancelPendingRead();
