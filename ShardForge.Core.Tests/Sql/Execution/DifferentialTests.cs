@@ -18,6 +18,18 @@ public sealed class DifferentialTests
     private const int DifferencesMax = 10;
     private const int ShrinkAttemptsMax = 1_000;
 
+    [Test]
+    public async Task An_outer_join_keeps_the_rows_whose_null_is_compared_with_an_empty_array()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using DbConnection connection = await node.Sql.OpenConnectionAsync();
+        await using DbCommand command = connection.CreateCommand();
+        command.CommandText = "create table a as select 1 as id; create table c (x int)";
+        await command.ExecuteNonQueryAsync();
+        command.CommandText = "select count(*) from c full join a on x = id where (x = any('{}'::int[])) is not null";
+        Assert.That(await command.ExecuteScalarAsync(), Is.EqualTo(1));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task Generated_statements_match_PostgreSQL()

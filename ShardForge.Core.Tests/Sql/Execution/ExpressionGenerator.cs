@@ -110,15 +110,18 @@ internal sealed class ExpressionGenerator(Random random, IReadOnlyList<KnownColu
             0 => $"({Make("boolean", next)} and {Make("boolean", next)})",
             1 => $"({Make("boolean", next)} or {Make("boolean", next)})",
             2 => $"not ({Make("boolean", next)})",
-            3 => $"({Make(AnyType(), next)} is {Pick("", "not ")}null)",
+            3 => $"({HideAny(Make(AnyType(), next))} is {Pick("", "not ")}null)",
             4 => $"({Make(type, next)} in ({Constant(type)}, {Make(type, next)}))",
             5 => $"({Make(type, next)} not in ({Constant(type)}, {Constant(type)}))",
             6 => $"({Make(type, next)} between {Make(type, next)} and {Make(type, next)})",
             7 => $"({Make("text", next)} {Pick("like", "not like", "ilike")} '{Pick("a%", "%", "_", "%b", "A%")}')",
             8 => $"({Make(type, next)} is {Pick("", "not ")}distinct from {Make(type, next)})",
             9 => $"({Make("int", next)} = {Pick("any", "all")}({Make("int[]", next)}))",
-            10 => $"({Make("boolean", next)} is {Pick("true", "not false", "unknown")})",
+            10 => $"({HideAny(Make("boolean", next))} is {Pick("true", "not false", "unknown")})",
             _ => $"({Make(type, next)} {Pick("=", "<>", "<", "<=", ">", ">=")} {Make(type, next)})",
         };
     }
+
+    // PostgreSQL 15 drops an outer join's unmatched rows for "(x = any('{}')) is not null", which is true for them. 18 keeps them.
+    private static string HideAny(string tested) => tested.Contains(" any(", StringComparison.Ordinal) ? $"coalesce({tested})" : tested;
 }
