@@ -20,21 +20,13 @@ public sealed class ResetTests
     {
         ErrorLog log = new();
         using SemaphoreSlim isWaiting = new(0);
-        await using GatewayHost host = await new GatewayHost
+        await using GatewayHost host = await StartAsync(log, (context, next) =>
         {
-            AddServices = services => services.AddSingleton<ILoggerProvider>(log),
-            Map = app =>
-            {
-                app.Use((context, next) =>
-                {
-                    Task serving = next(context);
-                    if (context.Request.Headers.ContainsKey("half"))
-                        isWaiting.Release();
-                    return serving;
-                });
-                app.MapShardForgeTiKv();
-            },
-        }.StartAsync();
+            Task serving = next(context);
+            if (context.Request.Headers.ContainsKey("half"))
+                isWaiting.Release();
+            return serving;
+        });
         await using ShardForgeTransaction blocker = await host.Node.BeginTransactionAsync(new() { Timeout = TimeSpan.FromMinutes(5) });
         await blocker.GetForUpdateAsync("locked"u8.ToArray());
         using Connection connection = new(host.Url, Language.Java);
@@ -75,28 +67,30 @@ public sealed class ResetTests
     {
         ErrorLog log = new();
         using SemaphoreSlim isServed = new(0);
-        await using GatewayHost host = await new GatewayHost
+        await using GatewayHost host = await StartAsync(log, async (context, next) =>
         {
-            AddServices = services => services.AddSingleton<ILoggerProvider>(log),
-            Map = app =>
-            {
-                app.Use(async (context, next) =>
-                {
-                    // The web server cancels this token only after it has failed the body.
-                    using CancellationTokenSource late = new(TimeSpan.FromSeconds(2));
-                    context.RequestAborted = late.Token;
-                    context.Features.Set<IRequestBodyPipeFeature>(new ResettingReader(context, context.Request.BodyReader));
-                    await next(context);
-                    isServed.Release();
-                });
-                app.MapShardForgeTiKv();
-            },
-        }.StartAsync();
+            // The web server cancels this token only after it has failed the body.
+            using CancellationTokenSource late = new(TimeSpan.FromSeconds(2));
+            context.RequestAborted = late.Token;
+            context.Features.Set<IRequestBodyPipeFeature>(new ResettingReader(context, context.Request.BodyReader));
+            await next(context);
+            isServed.Release();
+        });
         using Connection connection = new(host.Url, Language.Java);
         await StatusOfAsync(connection.Store.RawGetAsync(new() { Key = Bytes("key") }));
         Assert.That(await isServed.WaitAsync(Limit), "the call has ended");
         Assert.That(log.Errors, Is.Empty);
     }
+
+    private static Task<GatewayHost> StartAsync(ErrorLog log, Func<HttpContext, RequestDelegate, Task> middleware) => new GatewayHost
+    {
+        AddServices = services => services.AddSingleton<ILoggerProvider>(log),
+        Map = app =>
+        {
+            app.Use(middleware);
+            app.MapShardForgeTiKv();
+        },
+    }.StartAsync();
 
     private sealed class ResettingReader(HttpContext context, PipeReader body) : PipeReader, IRequestBodyPipeFeature
     {

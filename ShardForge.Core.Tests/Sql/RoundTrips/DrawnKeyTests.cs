@@ -133,7 +133,9 @@ public sealed class DrawnKeyTests
     public async Task R125_A_batch_that_draws_for_different_columns_of_a_table_takes_each_number_from_its_own_sequence()
     {
         await _session.RunAsync("create table pair (id serial primary key, n serial); select setval('pair_n_seq', 100); commit");
-        for (int i = 1; i <= 5; i++)
+        await _session.RunAsync("begin");
+        int singleTrips = 0;
+        for (int i = 1; i <= 1000 && singleTrips < 3; i++)
         {
             await using System.Data.Common.DbBatch batch = _session.CreateBatch();
             foreach (string text in (string[])["insert into pair (n) values (0)", "insert into pair (id) values (0)"])
@@ -142,10 +144,12 @@ public sealed class DrawnKeyTests
                 batch.BatchCommands[^1].CommandText = text;
             }
 
-            await batch.ExecuteNonQueryAsync();
+            singleTrips = await TripCalls.CountAsync(() => batch.ExecuteNonQueryAsync()) == 1 ? singleTrips + 1 : 0;
             Assert.That(await _session.RunAsync("select sum(id) || ' ' || sum(n) from pair"), Is.EqualTo($"{i} {100 + i}"));
             await _session.RunAsync("delete from pair");
         }
+
+        Assert.That(singleTrips, Is.EqualTo(3), "consecutive batches with one round trip each");
     }
 
     [TestCase(10, 4, "23503")]
