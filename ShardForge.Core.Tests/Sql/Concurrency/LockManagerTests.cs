@@ -7,6 +7,7 @@ namespace ShardForge.Tests.Sql.Concurrency;
 public sealed class LockManagerTests
 {
     private static readonly OperationId s_local = new(1, 1), s_remote = new(2, 1), s_other = new(1, 2);
+    private static readonly TableLock s_exclusive = new(1, TableLockMode.Exclusive);
 
     [Category("Slow")]
     [Test]
@@ -72,6 +73,26 @@ public sealed class LockManagerTests
         }
     }
 
-    private static SessionReport Waiter(int id) =>
-        new(id, null, [], new WaitReport(WaitKind.Table, default, Since: id, CheckAt: id, HasPassedCheck: false, MayEndEarly: false), []);
+    [Test]
+    public async Task Two_claims_that_have_each_reserved_a_lock_on_their_own_node_are_in_no_deadlock()
+    {
+        WaitForGraph graph = new([await ReportAsync(own: 1, other: 2), await ReportAsync(own: 2, other: 1)], []);
+        Assert.That(graph.IsInCycle(1) || graph.IsInSoftDeadlock(1) || graph.IsInSoftDeadlock(2), Is.False);
+
+        static async Task<LockReport> ReportAsync(byte own, byte other)
+        {
+            NodeTableLocks node = new();
+            foreach (byte id in (byte[])[own, other])
+            {
+                StrongLockRequest claim = new(s_exclusive, Ticket: id, HeldModes: 0, StrongLockStep.Claim);
+                Assert.That(await node.AnswerAsync(new(id, id, id, Version: 1, Held: [], claim)), Is.EqualTo(id == own));
+            }
+
+            return new LockReport($"n{own}", [Waiter(own) with { Held = [] }], [.. node.FindEdges()]);
+        }
+    }
+
+    /// <summary>Returns a session that shares a table, and waits to have it alone.</summary>
+    internal static SessionReport Waiter(int id) => new(id, null, [s_exclusive with { Mode = TableLockMode.Share }],
+        new WaitReport(WaitKind.Table, s_exclusive, Since: id, CheckAt: id, HasPassedCheck: false, MayEndEarly: false), []);
 }

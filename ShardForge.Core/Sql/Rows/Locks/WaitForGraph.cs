@@ -29,13 +29,10 @@ internal sealed class WaitForGraph
         IEnumerable<WaitEdge> rows = _sessions.Values.SelectMany(session => session.Blockers
             .Where(byTransaction.ContainsKey).Select(blocker => new WaitEdge(session.ProcessId, byTransaction[blocker])));
 
-        // Other nodes learn only later that a wait has ended. A victim's old request must not make a second victim.
-        IEnumerable<WaitEdge> tables =
-            reports.SelectMany(static report => report.Edges).Where(edge => Find(edge.Waiter)?.Wait is not null);
-
         // The locks of a commit that is being settled (R104) bear their session's id, but go whatever that session waits for. So its waits
         // close no cycle. A real deadlock is found by a later check.
         HashSet<int> settling = [.. reports.SelectMany(static report => report.Settling ?? [])];
+        IEnumerable<WaitEdge> tables = reports.SelectMany(report => FindCurrentEdges(report, settling));
         _edges = tables.Concat(rows).Concat(Advisory.GroupBy(static entry => entry.Key).SelectMany(EdgesOf))
             .Where(edge => edge.Waiter != edge.Blocker && !settling.Contains(edge.Waiter)).Distinct().ToLookup(static edge => edge.Waiter);
         _blockers = [.. _edges.SelectMany(static edges => edges).Select(static edge => edge.Blocker)];
@@ -50,6 +47,20 @@ internal sealed class WaitForGraph
     public SessionReport? Find(int processId) => _sessions.GetValueOrDefault(processId);
 
     public int[] BlockersOf(int processId) => [.. _edges[processId].Select(static edge => edge.Blocker).Distinct()];
+
+    // A node learns only later that another node's session has ended a wait or released a lock, and it cannot tell a held lock from a
+    // reservation that will be given up. So its edges count only as far as the sessions' own reports agree with them.
+    private IEnumerable<WaitEdge> FindCurrentEdges(LockReport report, HashSet<int> settling)
+    {
+        HashSet<int> own = [.. report.Sessions.Select(static session => session.ProcessId)];
+        return report.Edges.Where(edge => Find(edge.Waiter)?.Wait switch
+        {
+            null => false,
+            { Kind: WaitKind.Table, Table: var wanted } => edge.IsOfQueueOrder || settling.Contains(edge.Blocker)
+                || Find(edge.Blocker) is not { } blocker || Array.Exists(blocker.Held, wanted.ConflictsWith),
+            _ => own.Contains(edge.Waiter),
+        });
+    }
 
     // The holders of a lock are listed before its waiters.
     private static IEnumerable<WaitEdge> EdgesOf(IEnumerable<AdvisoryLockEntry> entries)
