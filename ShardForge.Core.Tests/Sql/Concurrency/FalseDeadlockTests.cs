@@ -7,7 +7,7 @@ using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
-/// <summary>The third node misses every release of a table lock here. Its outdated queue must cause no deadlock (R64).</summary>
+/// <summary>A late release causes no deadlock (R64). The third node misses every release of a table lock here.</summary>
 public sealed class FalseDeadlockTests
 {
     private const string Begin = "set deadlock_timeout = 20; begin";
@@ -49,14 +49,29 @@ public sealed class FalseDeadlockTests
         await using ShardForgeConnection waiter = await _cluster[0].OpenAsync($"{Begin}; {LockRow(1)}; savepoint s");
         Assert.That(await waiter.RunAsync("lock gate nowait").StateAsync(), Is.EqualTo("55P03"));
 
-        SharedDeadlockChecks checks = _cluster[1].Node.Sql.Locks.Checks;
-        long before = checks.Count;
-        Task<string>[] waits =
-            [waiter.RunAsync($"rollback to s; {LockRow(2)}; commit").StateAsync(), holder.RunAsync($"{LockRow(1)}; commit").StateAsync()];
-        await SqlCalls.UntilAsync(
-            () => Task.FromResult(checks.Count > before + 5 || waits.Any(static wait => wait.IsCompleted)), "some deadlock checks");
-        await bystander.RunAsync("commit");
-        Assert.That(await Task.WhenAll(waits), Is.All.EqualTo("done"));
+        await AssertNoVictimAsync(() => bystander.RunAsync("commit"),
+            waiter.RunAsync($"rollback to s; {LockRow(2)}; commit"), holder.RunAsync($"{LockRow(1)}; commit"));
+    }
+
+    [Test]
+    public async Task R64_A_row_whose_release_is_late_closes_no_cycle()
+    {
+        await using ShardForgeConnection holder = await _cluster[0].OpenAsync($"{Begin}; savepoint s; {LockRow(1)}");
+        await using ShardForgeConnection waiter = await _cluster[1].OpenAsync($"{Begin}; lock gate in share mode");
+        using CancellationTokenSource delay = new(SqlCalls.Limit);
+        holder.Session.Transaction.Store!.Transaction.Rows.ReleaseAfter(Task.WhenAny(Task.Delay(Timeout.Infinite, delay.Token)));
+        await holder.RunAsync("rollback to s");
+
+        await AssertNoVictimAsync(delay.CancelAsync, holder.RunAsync("delete from gate; commit"), waiter.RunAsync($"{LockRow(1)}; commit"));
+    }
+
+    private async Task AssertNoVictimAsync(Func<Task> unblock, params Task[] waits)
+    {
+        await SqlCalls.UntilAsync(() => Task.FromResult(waits.Any(static wait => wait.IsCompleted)
+            || Enumerable.Range(0, 2).All(node => _cluster[node].Node.Sql.Locks.Checks.Count > 5)), "some deadlock checks of both waiters");
+        await unblock();
+        await foreach (Task wait in Task.WhenEach(waits))
+            Assert.That(await wait.StateAsync(), Is.EqualTo("done"));
     }
 
     private static string LockRow(int id) => $"select from side where id = {id} for update";

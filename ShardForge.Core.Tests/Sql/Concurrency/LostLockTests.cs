@@ -157,8 +157,7 @@ public sealed class LostLockTests
     [Test]
     public void R104_The_locks_of_a_commit_that_is_being_settled_cause_no_deadlock([Values] bool isSettling)
     {
-        SessionReport second = LockManagerTests.Waiter(2);
-        SessionReport[] sessions = [LockManagerTests.Waiter(1), isSettling ? second with { Held = [] } : second];
+        SessionReport[] sessions = [LockManagerTests.Waiter(1), LockManagerTests.Waiter(2)];
         WaitForGraph graph = new([new LockReport("n1", sessions, [new(1, 2), new(2, 1)]) { Settling = isSettling ? [2] : [] }], []);
 
         Assert.That(graph.FindCycleToEnd(1) is null, Is.EqualTo(isSettling));

@@ -283,6 +283,9 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         }
 
         return new SessionReport(session.ProcessId, transaction is null ? null : TransactionName.Of(transaction.Id), held, wait?.Report(),
-            Array.ConvertAll(blockers, TransactionName.Of));
+            Array.ConvertAll(blockers, TransactionName.Of))
+        {
+            IsReleasingRows = transaction?.RowLocksReleased.IsCompleted == false,
+        };
     }
 }

@@ -30,7 +30,11 @@ internal sealed record WaitReport(WaitKind Kind, TableLock Table, long Since, lo
 /// waits for, or are queued ahead of it.
 /// </summary>
 internal sealed record SessionReport(
-    int ProcessId, TransactionName? Transaction, TableLock[] Held, WaitReport? Wait, TransactionName[] Blockers);
+    int ProcessId, TransactionName? Transaction, TableLock[] Held, WaitReport? Wait, TransactionName[] Blockers)
+{
+    /// <summary>Whether the transaction has released row locks that their leaders may still list. Older nodes do not report this.</summary>
+    public bool IsReleasingRows { get; init; }
+}
 
 /// <summary>One node's part of the wait-for graph: its own sessions, and the edges of its table lock queue.</summary>
 internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdge[] Edges)

@@ -11,7 +11,9 @@ internal sealed class WaitForGraph
 
     private readonly Dictionary<int, SessionReport> _sessions = [];
     private readonly HashSet<int> _blockers;
-    private readonly ILookup<int, WaitEdge> _edges;
+
+    // All waits, and those of them that can be part of a deadlock.
+    private readonly ILookup<int, WaitEdge> _waits, _edges;
 
     public WaitForGraph(IReadOnlyList<LockReport> reports, IReadOnlyList<AdvisoryLockEntry> advisory)
     {
@@ -32,9 +34,9 @@ internal sealed class WaitForGraph
         // The locks of a commit that is being settled (R104) bear their session's id, but go whatever that session waits for. So its waits
         // close no cycle. A real deadlock is found by a later check.
         HashSet<int> settling = [.. reports.SelectMany(static report => report.Settling ?? [])];
-        IEnumerable<WaitEdge> tables = reports.SelectMany(report => FindCurrentEdges(report, settling));
-        _edges = tables.Concat(rows).Concat(Advisory.GroupBy(static entry => entry.Key).SelectMany(EdgesOf))
+        _waits = reports.SelectMany(FindCurrentEdges).Concat(rows).Concat(Advisory.GroupBy(static entry => entry.Key).SelectMany(EdgesOf))
             .Where(edge => edge.Waiter != edge.Blocker && !settling.Contains(edge.Waiter)).Distinct().ToLookup(static edge => edge.Waiter);
+        _edges = _waits.SelectMany(static edges => edges).Where(edge => !MayEndByItself(edge)).ToLookup(static edge => edge.Waiter);
         _blockers = [.. _edges.SelectMany(static edges => edges).Select(static edge => edge.Blocker)];
     }
 
@@ -42,25 +44,24 @@ internal sealed class WaitForGraph
 
     public IReadOnlyList<AdvisoryLockEntry> Advisory { get; }
 
-    public int WaiterCount => _edges.Count;
+    public int WaiterCount => _waits.Count;
 
     public SessionReport? Find(int processId) => _sessions.GetValueOrDefault(processId);
 
-    public int[] BlockersOf(int processId) => [.. _edges[processId].Select(static edge => edge.Blocker).Distinct()];
+    public int[] BlockersOf(int processId) => [.. _waits[processId].Select(static edge => edge.Blocker).Distinct()];
 
-    // A node learns only later that another node's session has ended a wait or released a lock, and it cannot tell a held lock from a
-    // reservation that will be given up. So its edges count only as far as the sessions' own reports agree with them.
-    private IEnumerable<WaitEdge> FindCurrentEdges(LockReport report, HashSet<int> settling)
+    // Other nodes learn only later that a wait has ended. A victim's old request must not make a second victim.
+    private IEnumerable<WaitEdge> FindCurrentEdges(LockReport report)
     {
         HashSet<int> own = [.. report.Sessions.Select(static session => session.ProcessId)];
-        return report.Edges.Where(edge => Find(edge.Waiter)?.Wait switch
-        {
-            null => false,
-            { Kind: WaitKind.Table, Table: var wanted } => edge.IsOfQueueOrder || settling.Contains(edge.Blocker)
-                || Find(edge.Blocker) is not { } blocker || Array.Exists(blocker.Held, wanted.ConflictsWith),
-            _ => own.Contains(edge.Waiter),
-        });
+        return report.Edges
+            .Where(edge => Find(edge.Waiter)?.Wait is { } wait && (wait.Kind == WaitKind.Table || own.Contains(edge.Waiter)));
     }
+
+    // A release may still be on its way, and a claim gives up its reservation if another node refuses it. Only the blocker knows that.
+    private bool MayEndByItself(WaitEdge edge) => !edge.IsOfQueueOrder && Find(edge.Blocker) is { } blocker
+        && (Find(edge.Waiter)?.Wait is { Kind: WaitKind.Table } wait
+            ? !Array.Exists(blocker.Held, wait.Table.ConflictsWith) : blocker.IsReleasingRows);
 
     // The holders of a lock are listed before its waiters.
     private static IEnumerable<WaitEdge> EdgesOf(IEnumerable<AdvisoryLockEntry> entries)
@@ -112,7 +113,7 @@ internal sealed class WaitForGraph
 
     /// <summary>Whether the session waits, directly or through others, for a session that no node has reported.</summary>
     public bool LeadsToUnknownBlocker(int self) => _sessions.Values.Any(last => last.Wait is not null
-        && !_edges[last.ProcessId].Any(edge => _sessions.ContainsKey(edge.Blocker))
+        && !_waits[last.ProcessId].Any(edge => _sessions.ContainsKey(edge.Blocker))
         && (last.ProcessId == self || FindPath(self, last.ProcessId, static _ => true) is not null));
 
     /// <summary>Whether a cycle of an earlier graph is still there, with each member in the same wait.</summary>
