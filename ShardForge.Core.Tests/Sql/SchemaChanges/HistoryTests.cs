@@ -21,7 +21,7 @@ public sealed class HistoryTests
     private readonly ConcurrentQueue<string> _events = new(), _states = new();
     private Task[] _clients = [];
     private volatile bool _isOver;
-    private bool _movesTables;
+    private bool _movesTables, _ordersLocks;
     private int _done, _changed;
 
     /// <summary>The engine of the tests that name none. The tests of an add-on engine set it.</summary>
@@ -57,7 +57,7 @@ public sealed class HistoryTests
 
     private async Task RunAsync(int seed, string level, bool hasFaults, int nodes = 3, bool shakesHome = false)
     {
-        _movesTables = shakesHome;
+        (_movesTables, _ordersLocks) = (shakesHome, !hasFaults);
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {
             Seed = seed,
@@ -160,6 +160,10 @@ public sealed class HistoryTests
             string change = _movesTables && i % 2 == 0
                 ? $"alter table {s_tables[random.Next(s_tables.Length)]} set (colocation = {random.Next(2)})"
                 : workloads.ChooseChange(random);
+
+            // A new foreign key locks its table before the parent, and a transfer does the opposite. That is a deadlock in PostgreSQL too.
+            if (_ordersLocks && change.EndsWith("references accounts", StringComparison.Ordinal))
+                change = $"begin; lock accounts in share row exclusive mode; {change}; commit";
             string outcome = await SqlWorkloads.AttemptAsync(node, session => session.RunAsync(change));
             _events.Enqueue($"{change}: {outcome}");
             Interlocked.Add(ref _changed, outcome == "done" ? 1 : 0);
