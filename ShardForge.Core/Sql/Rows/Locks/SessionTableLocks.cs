@@ -12,7 +12,8 @@ namespace ShardForge.Sql.Rows.Locks;
 /// <summary>Takes and releases the table locks of one session (R63). Not thread-safe.</summary>
 /// <remarks>
 /// A strong lock is claimed from all nodes in one round. If any node refuses, the session gives up its reservations, waits in all queues,
-/// and claims again. Two sessions that claim at once may both be refused, and then the earlier ticket wins the next round.
+/// and claims again. Two sessions that claim at once may both be refused, and then the earlier ticket wins the next round. A request that
+/// passes the queue ignores tickets, so a waiter whose claim was refused also pauses for a random time before its next one.
 /// </remarks>
 internal sealed class SessionTableLocks : IDisposable
 {
@@ -21,6 +22,7 @@ internal sealed class SessionTableLocks : IDisposable
 
     private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan s_contendedPause = TimeSpan.FromMilliseconds(1);
+    private static readonly Backoff s_claimBackoff = new(TimeSpan.FromMilliseconds(4), TimeSpan.FromSeconds(1));
 
     private readonly IRowsSession _session;
     private readonly ClusterLocks _cluster;
@@ -179,8 +181,9 @@ internal sealed class SessionTableLocks : IDisposable
             await _session.Waits.RunAsync(wait, async cancellation =>
             {
                 await (position?.WaitAsync(Shared, cancellation) ?? Task.CompletedTask).ConfigureAwait(false);
+                int claims = 0;
                 while (!await TellAsync(pending with { Step = StrongLockStep.Wait }, cancellation).ConfigureAwait(false)
-                    || !await TellAsync(pending, cancellation).ConfigureAwait(false))
+                    || !await ClaimAsync(pending, refusals: claims++, cancellation).ConfigureAwait(false))
                 {
                     Shared.Transaction?.CheckInTime();
                     if (!Interlocked.Exchange(ref stepsAside, value: false))
@@ -208,6 +211,13 @@ internal sealed class SessionTableLocks : IDisposable
                 Announce();
             }
         }
+    }
+
+    private async Task<bool> ClaimAsync(StrongLockRequest claim, int refusals, CancellationToken cancellationToken)
+    {
+        if (refusals > 0)
+            await Task.Delay(s_claimBackoff.After(refusals) * _context.NextRandom(), cancellationToken).ConfigureAwait(false);
+        return await TellAsync(claim, cancellationToken).ConfigureAwait(false);
     }
 
     private async ValueTask<StrongLockRequest> NewRequestAsync(TableLock wanted, StrongLockStep step, CancellationToken cancellationToken)
