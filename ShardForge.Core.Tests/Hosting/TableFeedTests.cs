@@ -93,6 +93,18 @@ public sealed class TableFeedTests
         Assert.That((await shop.WatchTableAsync("Orders", limit.Token).FirstAsync()).IsReset);
     }
 
+    [Test]
+    public async Task A_feed_from_the_beginning_of_a_new_cluster_repeats_no_position()
+    {
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1 });
+        await cluster[0].RunAsync("create table t (id int primary key)");
+        await cluster[0].RunAsync("insert into t values (1)");
+        List<Timestamp> marks = await cluster[0].Sql.WatchTableAsync("t", FeedPosition.Beginning).TakeWhile(static set => set.IsProgress)
+            .Select(static set => set.Position.Timestamp).ToListAsync(limit.Token);
+        Assert.That(marks, Is.Not.Empty.And.Unique.And.Ordered);
+    }
+
     [Test, Category("Slow")]
     public async Task A_staged_transaction_arrives_whole_unless_it_is_too_large_for_memory()
     {

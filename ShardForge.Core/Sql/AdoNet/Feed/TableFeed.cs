@@ -17,7 +17,7 @@ namespace ShardForge.Sql.AdoNet.Feed;
 /// </remarks>
 internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPosition? from, WatchOptions options) : IAsyncDisposable
 {
-    private const int RowsAtOnce = 256;
+    private const int RowsAtOnce = 256, BeginningTriesMax = 3;
 
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(200);
     private static readonly PlacedRange s_version = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.Version.Id);
@@ -65,13 +65,25 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
     private async Task<TableChangeSet> NextAsync(CancellationToken cancellationToken)
     {
-        while (true)
+        bool hasParts = false;
+        for (int tries = 1; ;)
         {
             try
             {
-                _keys ??= await OpenAsync(cancellationToken).ConfigureAwait(false);
+                _keys ??= await OpenAsync(hasParts, cancellationToken).ConfigureAwait(false);
                 Invariant.Require(await _keys.MoveNextAsync().ConfigureAwait(false));
-                return await TranslateAsync(_keys.Current, cancellationToken).ConfigureAwait(false);
+                TableChangeSet set = await TranslateAsync(_keys.Current, cancellationToken).ConfigureAwait(false);
+                if (HasPosition)
+                    return set;
+
+                // The history of a new cluster begins at zero, which is no position. The table did not exist then.
+                hasParts = true;
+            }
+            catch (HistoryGoneException) when (_position.IsBeginning && tries++ < BeginningTriesMax)
+            {
+                // The history limit has risen before the consumer has seen a position.
+                await CloseAsync().ConfigureAwait(false);
+                hasParts = false;
             }
             catch (HistoryGoneException) when (from is null)
             {
@@ -87,10 +99,12 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
         }
     }
 
-    private async Task<IAsyncEnumerator<ChangeSet>> OpenAsync(CancellationToken cancellationToken)
+    private async Task<IAsyncEnumerator<ChangeSet>> OpenAsync(bool hasParts, CancellationToken cancellationToken)
     {
         _table ??= await WatchedTable.OpenAsync(source, name, cancellationToken).ConfigureAwait(false);
-        _parts = await _table.GetPartsAsync(HasPosition ? _position.Timestamp : _table.OpenedAt, cancellationToken).ConfigureAwait(false);
+        Timestamp at = HasPosition ? _position.Timestamp : _table.OpenedAt;
+        if (!hasParts)
+            _parts = await _table.GetPartsAsync(at, cancellationToken).ConfigureAwait(false);
         return Client.WatchAsync([s_version, .. _parts.Select(static part => part.Rows)], _position, options, mayOmit: true,
             cancellationToken).GetAsyncEnumerator(cancellationToken);
     }
