@@ -102,6 +102,36 @@ public sealed class BadLinkTests
     }
 
     [Test]
+    public async Task A_commit_across_a_cut_link_leaves_no_locks_for_the_next_writer()
+    {
+        StoppableStopwatch time = new();
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 6, TimeProvider = time });
+        ShardForgeCluster[] nodes = [cluster[0], cluster[1], cluster[2]];
+        cluster.CutLink(0, 1);
+        await UntilAsync(() => nodes.All(static node => node.FindProblem("link-down") is not null), "all nodes name the link");
+
+        // No lock gets old, so no leader resolves one by itself. An election may lose a resolution, so there are several rounds.
+        time.Stop();
+        int round = 0;
+        do
+        {
+            Assert.That(++round, Is.LessThan(20), $"every round has left locks (seed {cluster.Seed})");
+            for (int node = 0; node < 2; node++)
+            {
+                await cluster[node].RunInTransactionAsync(async (transaction, token) =>
+                {
+                    for (int key = 0; key < 60; key++)
+                        await transaction.PutAsync($"{node}/{key}", "v", token);
+                });
+            }
+
+            await Task.Delay(100 * round);
+        }
+        while (nodes.SelectMany(static node => node.Node.Replicas)
+            .Any(static replica => replica.IsServing && replica.LocksSeenBefore(long.MaxValue).Count > 0));
+    }
+
+    [Test]
     public async Task A_node_that_loses_packets_gives_up_its_leaders_and_gets_them_back_when_it_is_sound()
     {
         // The long election timeout keeps the other nodes from taking the leaders themselves.
@@ -141,5 +171,14 @@ public sealed class BadLinkTests
         await using DbCommand command = node.Sql.CreateCommand(text);
         command.CommandTimeout = 0;
         await command.ExecuteNonQueryAsync();
+    }
+
+    private sealed class StoppableStopwatch : TimeProvider
+    {
+        private long _stoppedAt = long.MaxValue;
+
+        public void Stop() => Volatile.Write(ref _stoppedAt, base.GetTimestamp());
+
+        public override long GetTimestamp() => Math.Min(base.GetTimestamp(), Volatile.Read(ref _stoppedAt));
     }
 }

@@ -18,13 +18,13 @@ internal interface IShardLink
     /// <summary>Whether the link to a node is open.</summary>
     bool IsConnected(string nodeId) => true;
 
-    /// <summary>Sends a one-way request, which may be lost silently.</summary>
+    /// <summary>Sends a one-way request, which may be lost silently. A follower forwards it to the leader.</summary>
     /// <returns>A task that completes when this node is done with the request, and never fails.</returns>
     async Task PostAsync(string nodeId, ShardCall call, TimeSpan timeout, CancellationToken cancellationToken)
     {
         try
         {
-            await SendAsync(nodeId, call, mayRelay: false, timeout, cancellationToken).ConfigureAwait(false);
+            await SendAsync(nodeId, call, mayRelay: true, timeout, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception error) when (error is ShardLinkException or OverloadedException or OperationCanceledException)
         {

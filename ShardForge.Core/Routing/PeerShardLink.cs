@@ -36,7 +36,7 @@ internal sealed class PeerShardLink(PeerNetwork network, Func<Timestamp> lastKno
     public Task PostAsync(string nodeId, ShardCall call, TimeSpan timeout, CancellationToken cancellationToken)
     {
         PeerBuffer payload = new();
-        ShardFrame.WriteRequest(payload, call, mayRelay: false, timeout, lastKnown());
+        ShardFrame.WriteRequest(payload, call, mayRelay: true, timeout, lastKnown());
         network.TrySend(nodeId, PeerService.Shard, payload, PeerPriority.Request);
         return Task.CompletedTask;
     }

@@ -22,9 +22,13 @@ internal sealed partial class Router
         if (GetLeader(route.Shard) is not { } leader)
             return Task.CompletedTask;
         ShardCall call = new(route.Shard, route.Epoch, request);
-        return IsLocal(leader)
-            ? TellHereAsync(call, cancellationToken)
-            : _options.Link.PostAsync(leader, call, _options.AttemptTimeout, cancellationToken);
+        if (IsLocal(leader))
+            return TellHereAsync(call, cancellationToken);
+
+        // While the link to the leader is down, a follower forwards the message.
+        string target = _options.Link.IsConnected(leader) ? leader
+            : route.Nodes.FirstOrDefault(node => !IsLocal(node) && _options.Link.IsConnected(node), leader);
+        return _options.Link.PostAsync(target, call, _options.AttemptTimeout, cancellationToken);
     }
 
     private async Task TellHereAsync(ShardCall call, CancellationToken cancellationToken)

@@ -50,11 +50,9 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
             // A write that has waited here for a leader that was deposed may have been given up since (R114).
             mayRelay &= executing.IsCompleted || call.Request is not WriteRequest;
             ShardResponse response = await executing.ConfigureAwait(false);
-            if (request.Kind == PeerRequestKind.OneWay)
-                return PeerReply.Empty;
             if (mayRelay && response is { Status: ShardStatus.NotLeader, LeaderNode: { } leader } && !IsSelfOr(request.From, leader))
                 response = await RelayAsync(leader, call, deadline).ConfigureAwait(false) ?? response;
-            return Reply(response);
+            return request.Kind == PeerRequestKind.OneWay ? PeerReply.Empty : Reply(response);
         }
         catch (OperationCanceledException)
         {
