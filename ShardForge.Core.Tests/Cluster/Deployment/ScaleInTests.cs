@@ -73,6 +73,28 @@ public sealed class ScaleInTests
     }
 
     [Test]
+    public async Task Two_nodes_that_left_the_metadata_group_while_they_were_down_do_not_wait_for_each_other()
+    {
+        await using ServiceCopies copies = new();
+        int[] all = [1, 2, 3, 4, 5];
+        Func<int, ShardForgeConfig> settings = copy => copies.Listing(all)(copy) with { ReplicationFactor = 5 };
+        await copies.StartAsync(settings, all);
+        await copies.WriteAndVerifyAsync();
+        foreach (int copy in all)
+            await copies.StopAsync(copy);
+
+        // At first, each of the two finds only the other to ask for the cluster's state.
+        await copies.OpenAsync(settings, 1);
+        await copies.OpenAsync(settings, 2);
+        await copies.UntilAsync(static status => status.Nodes.Count(static node => node.IsConnected) == 2, "the two to connect");
+        await Task.Delay(TimeSpan.FromSeconds(2));
+        await copies.StartAsync(settings, 3, 4, 5);
+
+        await Task.WhenAll(all.Select(copy => copies[copy].UntilHealthyAsync()));
+        await copies.WriteAndVerifyAsync();
+    }
+
+    [Test]
     public async Task R137_Workers_without_a_disk_get_no_replica_and_are_forgotten()
     {
         await using ServiceCopies copies = new();

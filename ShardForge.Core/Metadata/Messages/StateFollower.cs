@@ -3,7 +3,10 @@ namespace ShardForge.Metadata.Messages;
 /// <summary>
 /// Polls the metadata group's members for newer cluster states, on a node that has no metadata replica or whose replica knows no leader.
 /// </summary>
-/// <remarks>Each request is a long poll, so changes arrive at once and an idle cluster costs little.</remarks>
+/// <remarks>
+/// Each request is a long poll, so changes arrive at once and an idle cluster costs little. A poll without news moves on to the next
+/// member, because the one that was asked may have left the group, and be waiting for this node in turn.
+/// </remarks>
 /// <param name="options">The node's options.</param>
 /// <param name="known">The latest known state.</param>
 /// <param name="client">Sends the requests.</param>
@@ -45,6 +48,8 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
                 failures = 0;
                 if (answer.State is { } newer && newer.ClusterId == state.ClusterId)
                     publish(newer);
+                else
+                    rotation++;
             }
             else
             {
