@@ -52,6 +52,29 @@ internal sealed class RaftMembershipTests
     }
 
     [Test]
+    public async Task A_learner_that_does_not_answer_is_not_sent_the_same_entries_again_and_again()
+    {
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(2, members: 1);
+        await group.WriteAsync("first");
+        string value = new('x', 10_000);
+        int attempts = 0, large = 0;
+        group.Hub.Before = (_, _, message) =>
+        {
+            Interlocked.Increment(ref attempts);
+            Interlocked.Add(ref large, message.Length > value.Length ? 1 : 0);
+            return default;
+        };
+        Task<bool> catchingUp = group.Group(0).CatchUpAsync(group.Group(0).Status.Term, MemberOf(1), s_limit).AsTask();
+        await group.WriteAsync(value);
+        int goal = Volatile.Read(ref attempts) + 3;
+        await group.WaitUntilAsync(() => Volatile.Read(ref attempts) >= goal, "three more attempts");
+        Assert.That(large, Is.Zero);
+
+        await group.OpenAsync(1, new RaftGroupOptions { IsNew = true });
+        Assert.That(await catchingUp, Is.True);
+    }
+
+    [Test]
     public async Task A_group_elects_a_leader_when_the_vote_of_a_new_member_is_needed([Values] bool isBehind)
     {
         await using DotNextHarness group = await DotNextHarness.CreateAsync(4, preferredLeader: 0, members: 3);

@@ -44,7 +44,7 @@ internal sealed class LearnerCatchUp(RaftGroup group)
         try
         {
             LogIndex next = _log.LastIndex.Next;
-            bool needsSnapshot = false;
+            bool needsSnapshot = false, isSilent = false;
             while (true)
             {
                 cancellationToken.ThrowIfCancellationRequested();
@@ -61,8 +61,10 @@ internal sealed class LearnerCatchUp(RaftGroup group)
                     }
 
                     group.Retention.SetPin(pin, previous);
+                    EntryRange entries = isSilent ? EntryRange.Empty : EntriesAfter(previous);
                     AppendOutcome outcome = await group.Rounds.SendAsync(
-                        learner, term, EntriesAfter(previous), previous, previousTerm, cancellationToken).ConfigureAwait(false);
+                        learner, term, entries, previous, previousTerm, cancellationToken).ConfigureAwait(false);
+                    isSilent = false;
                     if (outcome.Term > term)
                         return false;
                     if (outcome.Result == RaftAppendResult.Rejected)
@@ -81,6 +83,7 @@ internal sealed class LearnerCatchUp(RaftGroup group)
                 catch (Exception error) when (error is ReplicaUnavailableException or IOException or OverloadedException)
                 {
                     // The node or its replica is not available yet. The caller's token decides how long to retry.
+                    isSilent = true;
                     await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
                 }
             }
