@@ -11,9 +11,8 @@ internal static class DegradedBenchmark
 
     public static async Task RunAsync(int shards, int[] callers, int runs, TimeSpan seconds)
     {
-        await using ShardForgeUnderTest cluster = new(shards, Nodes);
+        await using ShardForgeUnderTest cluster = new(shards, Nodes) { StartsKillable = true };
         await cluster.StartAsync();
-        await cluster.MakeKillableAsync();
         Load load = new(cluster, KeyCount, ValueBytes);
         await load.FillAsync(64);
         load.Keep(key => IsLedByHealthy(cluster, key));

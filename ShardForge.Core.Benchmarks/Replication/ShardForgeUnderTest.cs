@@ -22,6 +22,9 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
 
     public int Count => nodeCount;
 
+    /// <summary>Replaces <see cref="MakeKillableAsync"/> for more than three nodes, whose stops would move replicas.</summary>
+    public bool StartsKillable { get; init; }
+
     public ShardForgeCluster this[int node] => _nodes[node] ?? throw new InvalidOperationException($"Node {node} is down.");
 
     public async Task StartAsync()
@@ -44,7 +47,7 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
             };
         }
 
-        await OpenAllAsync();
+        await (StartsKillable ? Task.WhenAll(Enumerable.Range(0, nodeCount).Select(ReopenAsync)) : OpenAllAsync());
     }
 
     public async Task RestartAsync()
@@ -73,7 +76,7 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
             _configs[node], new NodeEnvironment { FileSystem = _files[node] }, CancellationToken.None);
     }
 
-    /// <summary>Adds a delay to each fsync of a node. Requires <c>MakeKillableAsync</c>.</summary>
+    /// <summary>Adds a delay to each fsync of a node. The node must be killable.</summary>
     public void SlowDown(int node, TimeSpan flush) => _files[node]!.BeforeOperation = operation =>
     {
         if (operation.Kind == FileOperationKind.Flush)
