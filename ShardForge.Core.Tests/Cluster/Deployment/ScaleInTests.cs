@@ -95,6 +95,29 @@ public sealed class ScaleInTests
     }
 
     [Test]
+    public async Task A_node_returns_after_all_members_of_the_metadata_group_were_replaced()
+    {
+        await using ServiceCopies copies = new();
+        int[] members = [1, 2, 3, 4, 5];
+        await copies.StartAsync(copies.Listing(members), members);
+        await copies[1].Settings.SetAsync("node.replace-after", "1h");
+        await copies.StartAsync(copies.Joining, 6, 7);
+        await copies.WriteAndVerifyAsync();
+        await copies.UntilPlacedOnAsync("n1", "n2", "n3", "n4", "n5", "n6", "n7");
+
+        await copies.StopAsync(7);
+        await copies.StartAsync(copies.Joining, 8, 9);
+        foreach (int copy in members)
+            await copies[6].RemoveNodeAsync($"n{copy}").WaitAsync(HealthWaits.Patience);
+        await copies.StopAsync(members);
+
+        // Of the nodes that the seventh knows, only the sixth is left.
+        await copies.StartAsync(copies.Joining, 7);
+        await copies[7].UntilHealthyAsync();
+        await copies.WriteAndVerifyAsync();
+    }
+
+    [Test]
     public async Task R137_Workers_without_a_disk_get_no_replica_and_are_forgotten()
     {
         await using ServiceCopies copies = new();

@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Cluster.Deployment;
 internal sealed class ServiceCopies : IAsyncDisposable
 {
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("shardforge-copies-");
-    private readonly int[] _ports = TestPorts.Free(8);
+    private readonly int[] _ports = TestPorts.Free(10);
     private readonly ConcurrentDictionary<int, ShardForgeCluster> _running = new();
     private int _written;
 

@@ -5,7 +5,8 @@ namespace ShardForge.Metadata.Messages;
 /// </summary>
 /// <remarks>
 /// Each request is a long poll, so changes arrive at once and an idle cluster costs little. A poll without news moves on to the next
-/// member, because the one that was asked may have left the group, and be waiting for this node in turn.
+/// member, because the one that was asked may have left the group, and be waiting for this node in turn. After a failed poll, one of
+/// the other nodes is asked, because all known members may have been replaced while this node was away.
 /// </remarks>
 /// <param name="options">The node's options.</param>
 /// <param name="known">The latest known state.</param>
@@ -25,6 +26,7 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
     {
         int rotation = 0;
         int failures = 0;
+        long othersAsked = 0;
         while (true)
         {
             ClusterState state = known.State;
@@ -42,20 +44,28 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
                 continue;
             }
 
-            if (await client.AskAsync(target, new StateRequest(state.Version, s_waitMax), s_timeout,
-                stop).ConfigureAwait(false) is StateAnswer answer)
-            {
-                failures = 0;
-                if (answer.State is { } newer && newer.ClusterId == state.ClusterId)
-                    publish(newer);
-                else
-                    rotation++;
-            }
-            else
-            {
+            bool hasAnswered = await PollAsync(target, state, s_waitMax).ConfigureAwait(false);
+            if (!hasAnswered || known.State.Version == state.Version)
                 rotation++;
-                await MetadataClient.Backoff.WaitAsync(++failures, TimeProvider.System, stop).ConfigureAwait(false);
-            }
+            failures = hasAnswered ? 0 : failures + 1;
+            if (hasAnswered)
+                continue;
+
+            NodeInfo[] others = [.. state.NodesExcept(options.NodeId)
+                .Where(node => state.MetadataGroup.ReplicaOn(node.NodeId) is null && options.Link.IsConnected(node.NodeId))];
+            if (others.Length > 0)
+                await PollAsync(others[othersAsked++ % others.Length].NodeId, state, TimeSpan.Zero).ConfigureAwait(false);
+            await MetadataClient.Backoff.WaitAsync(failures, TimeProvider.System, stop).ConfigureAwait(false);
         }
+    }
+
+    /// <summary>Adopts a node's state if it is newer. Returns whether the node has answered.</summary>
+    private async Task<bool> PollAsync(string target, ClusterState state, TimeSpan waitMax)
+    {
+        StateRequest request = new(state.Version, waitMax);
+        MetadataMessage? answer = await client.AskAsync(target, request, s_timeout, stop).ConfigureAwait(false);
+        if (answer is StateAnswer { State: { } newer } && newer.ClusterId == state.ClusterId)
+            publish(newer);
+        return answer is StateAnswer;
     }
 }
