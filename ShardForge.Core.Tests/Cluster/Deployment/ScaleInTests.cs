@@ -104,6 +104,7 @@ public sealed class ScaleInTests
         await copies.StartAsync(copies.Joining, 6, 7);
         await copies.WriteAndVerifyAsync();
         await copies.UntilPlacedOnAsync("n1", "n2", "n3", "n4", "n5", "n6", "n7");
+        Assert.That(copies[7].GetStatus().Metadata!.Replicas.Select(static replica => replica.NodeId), Has.None.AnyOf("n6", "n7"));
 
         await copies.StopAsync(7);
         await copies.StartAsync(copies.Joining, 8, 9);
