@@ -3,7 +3,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Replication;
 
-/// <summary>Creates storage engines with hooks around their writes and scans.</summary>
+/// <summary>Creates storage engines with hooks around their writes and reads.</summary>
 internal sealed class HookedEngineFactory(IStorageEngineFactory inner) : IStorageEngineFactory
 {
     /// <summary>Called before the engine gets a batch. An exception fails the write.</summary>
@@ -14,6 +14,9 @@ internal sealed class HookedEngineFactory(IStorageEngineFactory inner) : IStorag
 
     /// <summary>Called before a range is scanned.</summary>
     public Action<KeyRange> OnScan { get; set; } = static _ => { };
+
+    /// <summary>Called before one version of a key is read.</summary>
+    public Action OnVersionRead { get; set; } = static () => { };
 
     public bool UsesFileSystem => inner.UsesFileSystem;
 
@@ -29,8 +32,11 @@ internal sealed class HookedEngineFactory(IStorageEngineFactory inner) : IStorag
             inner.TryGet(key, value, snapshot);
 
         public bool TryGetVersion(
-            ReadOnlySpan<byte> key, int suffixBytes, Span<byte> suffix, IBufferWriter<byte> value, IStorageSnapshot? snapshot = null) =>
-            inner.TryGetVersion(key, suffixBytes, suffix, value, snapshot);
+            ReadOnlySpan<byte> key, int suffixBytes, Span<byte> suffix, IBufferWriter<byte> value, IStorageSnapshot? snapshot = null)
+        {
+            hooks.OnVersionRead();
+            return inner.TryGetVersion(key, suffixBytes, suffix, value, snapshot);
+        }
 
         public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default) =>
             inner.GetAsync(key, cancellationToken);

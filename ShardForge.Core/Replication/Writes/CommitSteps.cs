@@ -139,14 +139,9 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     {
         WriteRequest request = write.Request;
         ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
-        trace = default;
-        if (write.Leader.Recent.Bound(write.KeyHashes[at]) > request.KnownTimestamp)
-        {
-            trace = MvccReader.FindOperation(engine, key, request.Id, request.KnownTimestamp);
-            if (!trace.IsZero)
-                return null;
-        }
-
+        trace = conflicts.FindOwnVersion(engine, write, at);
+        if (!trace.IsZero)
+            return null;
         if (ended.Contains(request.Id))
             return Responses.Conflict(key, $"a mark or an abort of transaction {request.Id}");
         if (request.IsRetry && key.SequenceEqual(request.Prewrite!.Primary)

@@ -86,6 +86,18 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             : Responses.PessimisticallyLocked(key.ToArray(), holder.Id, holder.Age);
     }
 
+    /// <summary>Returns the timestamp of the version that an earlier attempt of a request wrote at a key, or zero (R22).</summary>
+    public Timestamp FindOwnVersion(IStorageEngine engine, RegisteredWrite write, int at)
+    {
+        // No attempt commits before the timestamp from which the key is validated. A transaction that has waited for a lock thus skips
+        // the versions of all those that were ahead of it.
+        WriteRequest request = write.Request;
+        Timestamp above = request.StartOf(at) is { } start && start > request.KnownTimestamp && start <= Timestamps.LastKnown
+            ? start.Previous : request.KnownTimestamp;
+        return write.Leader.Recent.Bound(write.KeyHashes[at]) > above
+            ? MvccReader.FindOperation(engine, request.Writes[at].Key.Span, request.Id, above) : default;
+    }
+
     // First committer wins: a version above the transaction's start is a conflict (R12).
     public ShardResponse? FindConflict(IStorageEngine engine, RegisteredWrite write, int at)
     {

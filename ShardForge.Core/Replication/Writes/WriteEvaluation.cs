@@ -125,10 +125,8 @@ internal sealed class WriteEvaluation(
         ReadOnlySpan<byte> primary = request.Writes[0].Key.Span;
         if (Rules.R22FindsOwnTraces)
         {
-            // Look for a version with this id from an earlier attempt (R22). It would lie above the timestamp known when the call began.
             // All keys of the request are in one entry, so checking the first is enough.
-            if (write.Leader.Recent.Bound(write.KeyHashes[0]) > request.KnownTimestamp
-                && MvccReader.FindOperation(engine, primary, request.Id, request.KnownTimestamp) is { IsZero: false } committed)
+            if (conflicts.FindOwnVersion(engine, write, at: 0) is { IsZero: false } committed)
             {
                 return request.Change == ValueChange.None
                     ? Responses.Written(committed, shape.Epoch)
