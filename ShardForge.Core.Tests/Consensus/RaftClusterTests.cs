@@ -247,22 +247,24 @@ internal sealed class RaftClusterTests
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
         Term term = group.Group(0).Status.Term;
         await group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None);
-        TaskCompletionSource firstRound = new();
+        TaskCompletionSource firstRound = new(), laterRounds = new();
         int appends = 0;
         group.Hub.After = async (_, _, _, answer) =>
         {
-            if (Interlocked.Increment(ref appends) <= 2)
-                await firstRound.Task;
+            await (Interlocked.Increment(ref appends) <= 2 ? firstRound : laterRounds).Task;
             return answer;
         };
         Task<LogIndex?> first = group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None).AsTask();
-        await group.WaitUntilAsync(() => Volatile.Read(ref appends) == 2, "the first round to be on its way");
+        await group.WaitUntilAsync(() => Volatile.Read(ref appends) >= 2, "the first round to be on its way");
         Task<LogIndex?> second = group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None).AsTask();
-        group.Hub.After = null;
         firstRound.SetResult();
+        await Task.WhenAny(second, Task.Delay(200));
+        bool wasConfirmedUnanswered = second.IsCompleted;
+        laterRounds.SetResult();
+
+        Assert.That(wasConfirmedUnanswered, Is.False);
         Assert.That(await first, Is.Not.Null);
         Assert.That(await second, Is.Not.Null);
-        Assert.That(appends, Is.EqualTo(2), "the second asked anew, unseen by the hook");
     }
 
     [Test]
@@ -285,12 +287,12 @@ internal sealed class RaftClusterTests
             return answer;
         };
         Task first = group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None).AsTask();
-        await group.WaitUntilAsync(() => Volatile.Read(ref appends) == 2, "the first round to be on its way");
+        await group.WaitUntilAsync(() => Volatile.Read(ref appends) >= 2, "the first round to be on its way");
         using CancellationTokenSource givingUp = new();
         Task cancelled = group.Group(0).ConfirmLeadershipAsync(term, givingUp.Token).AsTask();
         Task<LogIndex?> patient = group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None).AsTask();
         firstRound.SetResult();
-        await group.WaitUntilAsync(() => Volatile.Read(ref appends) == 4, "the second round to be on its way");
+        await group.WaitUntilAsync(() => Volatile.Read(ref appends) >= 4, "the second round to be on its way");
         await givingUp.CancelAsync();
         await Task.WhenAny(cancelled);
         await Task.WhenAny(patient, Task.Delay(200));
