@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Collections.Concurrent;
 using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
@@ -165,6 +166,47 @@ internal sealed class UnknownOutcomeTests
             Assert.That(value, Is.EqualTo(isFound ? "another's" : "mine"));
     }
 #endif
+
+    // The search for an earlier attempt ends at the timestamp of the lock, and includes it. After a split, the retry is a prewrite.
+    [Test]
+    public async Task R22_A_commit_that_waited_for_its_locks_is_found_after_its_response_was_lost(
+        [Values] bool splits, [Values] bool commitsAtTheLock)
+    {
+        await using SplitShard world = await SplitShard.OpenAsync();
+        Timestamp start = await world.Context.Timestamps.NextAsync(CancellationToken.None);
+        await WriteByAnotherAsync(world, s_stays, s_moves);
+        Timestamp locked = commitsAtTheLock ? new(world.Oracle.Last.Value + 1) : world.Oracle.Take();
+        ConcurrentQueue<(ShardStatus Status, Timestamp Commit)> answers = [];
+        world.OnRequest = async request =>
+        {
+            if (request.Request is not WriteRequest { Step: WriteStep.Commit or WriteStep.Prewrite })
+                return;
+            ShardResponse response = await world.Leader(request.Shard).ExecuteAsync(request, CancellationToken.None);
+            answers.Enqueue((response.Status, response.Timestamp));
+            if (answers.Count > 1)
+                return;
+            await WriteByAnotherAsync(world, s_stays, s_moves);
+            world.ChangeLeader(s_parent);
+            if (splits)
+                await world.SplitAsync();
+            throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
+        };
+
+        await new ShardCommit(world.Context, new CommitSpec
+        {
+            Id = world.Context.NextId(),
+            Age = start,
+            Start = start,
+            Known = start,
+            Writes = [new(s_stays, Bytes("mine")), new(s_moves, Bytes("mine"))],
+            LockedAt = [locked, locked],
+        }).RunAsync(s_limit, CancellationToken.None);
+
+        Timestamp first = answers.First().Commit;
+        Assert.That(first, commitsAtTheLock ? Is.EqualTo(locked) : Is.GreaterThan(locked));
+        Assert.That(answers, Has.Count.GreaterThan(1).And.All.EqualTo((ShardStatus.Ok, first)));
+        Assert.That((await world.GetAsync(s_stays), await world.GetAsync(s_moves)), Is.EqualTo(("another's", "another's")));
+    }
 
     // The second attempt arrives after the records of the first may have been removed.
     [Test]
