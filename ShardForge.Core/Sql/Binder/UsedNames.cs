@@ -12,6 +12,9 @@ internal sealed class UsedNames
 
     public List<UsedColumn> Columns { get; } = [];
 
+    /// <summary>The items of all FROM clauses, except joins.</summary>
+    public List<ScopeTable> Tables { get; } = [];
+
     public List<UsedField> Fields { get; } = [];
 
     public List<UsedKey> Keys { get; } = [];

@@ -59,7 +59,7 @@ internal sealed class FromBinder(PlanContext plan)
         }
     }
 
-    private static JoinItem Add(JoinItem item, Scope scope, TableSource source)
+    private JoinItem Add(JoinItem item, Scope scope, TableSource source)
     {
         foreach (ScopeTable table in item.Tables)
         {
@@ -67,6 +67,7 @@ internal sealed class FromBinder(PlanContext plan)
                 throw new SqlException(SqlState.DuplicateAlias, $"table name \"{table.Name}\" specified more than once", source.Position);
             table.CanMarkRows = item is DerivedItem or FunctionItem;
             scope.Tables.Add(table);
+            plan.Names?.Tables.Add(table);
         }
 
         return item;

@@ -40,19 +40,39 @@ internal sealed class RuleConditions(DdlContext context)
     }
 
     /// <summary>Returns a policy's condition as it has to be written today, with the current name of its table.</summary>
+    /// <remarks>
+    /// The condition may use that name for something else. Once <c>a2</c> has taken the place of <c>a</c>, <c>a.id = a2.id</c> must not
+    /// become <c>a.id = a.id</c>. The row then keeps its old name: <c>(SELECT … FROM (SELECT a.id) AS a2)</c>.
+    /// </remarks>
     public string TextOf(RuleCondition condition, RelationEntry relation)
     {
         if (condition.Alias == relation.Name)
             return condition.Text;
-        TokenEdits edits = new(condition.Text);
-        foreach (UsedColumn used in context.Definitions.Bind(DefinitionSite.BinderOf(condition, relation), out _).Names!.Columns)
+        string name = Identifiers.Quote(relation.Name);
+        UsedNames names = context.Definitions.Bind(DefinitionSite.BinderOf(condition, relation), out _).Names!;
+        UsedColumn[] uses = [.. names.Columns.Where(static used => used.Table.IsOfCondition)];
+        if (uses.Any(used => used.Qualifiers == 1 && IsTaken(relation.Name, used, names)))
         {
-            if (used is { Qualifiers: 1, Table.IsOfCondition: true } && edits.Find(used.Position) is { } at)
-                edits.Replace(at, 1, Identifiers.Quote(relation.Name));
+            IEnumerable<string> columns = uses.Any(static used => used.Column is null) ? [$"{name}.*"]
+                : uses.Select(used => DefinitionPrinter.Join(relation.Name, used.Column!.Name)).Distinct();
+            return $"(SELECT {Seal.Remove(condition.Text)} FROM (SELECT {string.Join(", ", columns)}) "
+                + $"AS {Identifiers.Quote(condition.Alias)}){Seal.Read(condition.Text).Suffix}";
+        }
+
+        TokenEdits edits = new(condition.Text);
+        foreach (UsedColumn used in uses)
+        {
+            if (used.Qualifiers == 1 && edits.Find(used.Position) is { } at)
+                edits.Replace(at, 1, name);
         }
 
         return edits.ToString();
     }
+
+    // A FROM item hides the policy's table, and a column hides its whole row.
+    private static bool IsTaken(string name, UsedColumn used, UsedNames names) =>
+        names.Tables.Concat(names.Aliased.Select(static each => each.Table)).Any(table => table.Name == name)
+        || (used.Column is null && names.Tables.Append(used.Table).Any(table => table.Columns.Any(column => column.Name == name)));
 
     private PlanContext Bind(RuleCondition condition, RelationEntry relation) =>
         Bind(plan => RuleBinder.BindText(plan, condition, RuleBinder.CreateScope(plan, relation, condition.Alias)));
