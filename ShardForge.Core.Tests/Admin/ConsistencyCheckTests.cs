@@ -111,6 +111,21 @@ public sealed class ConsistencyCheckTests
         Assert.That(found.Skipped.Select(static line => line.Split(' ')[0]), Is.EquivalentTo(new[] { "past", "positive", "known" }));
     }
 
+    [Test]
+    public async Task A_partitioned_table_has_no_index_that_waits_to_be_rebuilt()
+    {
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(s_config);
+        await db.RunAsync("""
+            create table t (name text) partition by list (lower(name));
+            create table rest partition of t default;
+            create index on t (upper(name));
+            insert into t values ('A'), ('b')
+            """);
+        ConsistencyReport found = await db.Admin.CheckAsync();
+        Assert.That(found.Skipped, Is.Empty);
+        Assert.That(found.IndexEntries, Is.EqualTo(2));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task Writers_and_schema_changes_cause_no_false_alarm()

@@ -127,7 +127,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
     private void ChooseIndexes()
     {
-        foreach (TableIndex index in table.Indexes.Skip(1).Where(index => !Broken.Contains(index.Name)))
+        // The indexes of a partitioned table have no entries. Each partition has its own.
+        foreach (TableIndex index in table.Indexes.Skip(1).Where(index => !table.IsPartitioned && !Broken.Contains(index.Name)))
         {
             if (Storage.IsOutdated(index) || Storage.LayoutOf(index).Refusal is not null)
                 Skip(index.Name, "it was built with other Unicode, collation or time zone data, and is waiting to be rebuilt");
