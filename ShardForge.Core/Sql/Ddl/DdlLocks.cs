@@ -287,7 +287,7 @@ internal sealed class DdlLocks(DdlContext context)
         }
 
         foreach (long id in change.ChangedRelations.Where(id => id < Catalog.NextId && !Tables.KeepsWritersOutOf(id)))
-            await TakeAsync(id, TableLockMode.AccessExclusive).ConfigureAwait(false);
+            await TakeAsync(id, ModeOfChanged(id)).ConfigureAwait(false);
         foreach (long id in change.UsedRelations.Where(id => id < Catalog.NextId))
             await TakeAsync(id, TableLockMode.AccessShare).ConfigureAwait(false);
         foreach ((string schema, string name) in change.NewNames)
@@ -301,6 +301,13 @@ internal sealed class DdlLocks(DdlContext context)
             await TakeNameAsync(schema, $"{name}\0", TableLockMode.AccessExclusive).ConfigureAwait(false);
     }
 
+    /// <remarks>
+    /// Writers may go on with either text of a reprinted definition, so only other DDL is kept out. Otherwise <c>alter table t rename</c>
+    /// would hold t and wait for its view, while an insert into the view holds that and waits for t.
+    /// </remarks>
+    private TableLockMode ModeOfChanged(long relation) =>
+        context.Change.Reprinted.Contains(relation) ? TableLockMode.ShareUpdateExclusive : TableLockMode.AccessExclusive;
+
     private async ValueTask TakeForTableAsync(Table old, Table? table)
     {
         if (table is null)
@@ -313,7 +320,7 @@ internal sealed class DdlLocks(DdlContext context)
         else if (!HoldsLockAgainstDdl(old))
         {
             bool onlyAnnounces = CatalogRows.AreEqual(old with { Epoch = table.Epoch }, table);
-            await TakeAsync(old.Id, onlyAnnounces ? TableLockMode.ShareRowExclusive : TableLockMode.AccessExclusive).ConfigureAwait(false);
+            await TakeAsync(old.Id, onlyAnnounces ? TableLockMode.ShareRowExclusive : ModeOfChanged(old.Id)).ConfigureAwait(false);
         }
         else if (old.Epoch != table.Epoch || old.StorageId != table.StorageId || old.Indexes.Count != table.Indexes.Count)
         {

@@ -158,7 +158,9 @@ internal sealed class DefinitionUpdate(DdlContext context)
             .Where(each => each.Text != _after.Find(each.Key)!.Text).ToDictionary();
         if (texts.Count == 0)
             return false;
-        foreach (long id in texts.Keys.Select(static key => key.Owner).Distinct().Order())
+        long[] owners = [.. texts.Keys.Select(static key => key.Owner).Distinct().Order()];
+        context.Change.Reprinted.UnionWith(owners.Except(context.Change.ChangedIds));
+        foreach (long id in owners)
             DefinitionSite.Rewrite(_after.Catalog, id, Put, site => texts.GetValueOrDefault(site.Key, site.Text));
         context.Change.Finish();
         await ReloadAsync().ConfigureAwait(false);

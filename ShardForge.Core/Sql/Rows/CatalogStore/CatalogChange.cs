@@ -81,6 +81,9 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The ids of all relations, types, routines and other objects in schemas that were changed, created or dropped.</summary>
     public IEnumerable<long> ChangedIds => _tables.Keys.Union(ChangedRelations).Union(_defined);
 
+    /// <summary>The ids of the changed objects whose definitions were only printed again, and mean what they did.</summary>
+    public HashSet<long> Reprinted { get; } = [];
+
     public List<uint> RenamedSchemas { get; } = [];
 
     /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
