@@ -29,10 +29,7 @@ internal static class FeatureLevels
     /// <summary>PostgreSQL's lock model: table locks, four row lock modes, the wait-for graph and ordered sequences.</summary>
     public const int Locks = Release03;
 
-    /// <summary>
-    /// Everything that version 0.4 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
-    /// and an upgraded one gets here when the user finishes the upgrade or asks for such a feature.
-    /// </summary>
+    /// <summary>Everything that version 0.4 adds. Code does not name this level, but the constant of its feature below.</summary>
     public const int Release04 = 5;
 
     /// <summary>Locks are held under leases that the metadata group stores, and a commit fails if its lease has ended (R100).</summary>
@@ -74,8 +71,14 @@ internal static class FeatureLevels
     /// <summary>VACUUM FULL rewrites tables. An older node would show such a table as empty to an earlier snapshot (R121).</summary>
     public const int VacuumFull = Release04;
 
+    /// <summary>
+    /// Everything that version 0.5 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
+    /// and an upgraded one gets here when the user finishes the upgrade or asks for such a feature.
+    /// </summary>
+    public const int Release05 = 6;
+
     /// <summary>The highest level that this build supports.</summary>
-    public const int Supported = Release04;
+    public const int Supported = Release05;
 
     /// <summary>Returns the version that a node runs. Nodes before 0.3 report none, and 0.3.0 reports itself as 0.2.0.</summary>
     /// <param name="reported">The version that the node reports, or null.</param>

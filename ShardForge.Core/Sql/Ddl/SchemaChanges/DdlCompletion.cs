@@ -89,7 +89,7 @@ internal static class DdlCompletion
         ClusterFeatures features = context.Store.Client.Context.Features;
         if (context.Change.Tables.Any(static table => table.Columns.Any(static column => column.IsVirtual)))
             await features.RequireAsync(FeatureLevels.VirtualColumns, context.Cancellation, "Virtual columns").ConfigureAwait(false);
-        if (features.IsAgreed(FeatureLevels.Supported))
+        if (features.IsAgreed(FeatureLevels.UuidVersion7))
             return;
 
         // A routine's body is stored as it was written, so there the name may mean a function of the user's.
