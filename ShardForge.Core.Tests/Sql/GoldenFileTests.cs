@@ -39,6 +39,8 @@ public sealed class GoldenFileTests
             : file.Folder is "Security" or "TextSearch" ? 16 : 15;
         if (postgres.Answer($"select current_setting('server_version_num')::int >= {version}0000").EndsWith("\nf", StringComparison.Ordinal))
             Assert.Ignore($"This file has the answers of PostgreSQL {version}. SHARDFORGE_POSTGRES names its folder.");
+        if (file.Folder == "Vectors" && !postgres.Answer("select name from pg_available_extensions").Split('\n').Contains("vector"))
+            Assert.Ignore("This file has the answers of pgvector. SHARDFORGE_POSTGRES names the folder of a PostgreSQL that has it.");
         GoldenCases.Check(file.Name, statement => file.Shorten(postgres.Answer(statement)));
     }
 }

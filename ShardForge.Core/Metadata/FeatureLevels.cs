@@ -77,6 +77,9 @@ internal static class FeatureLevels
     /// </summary>
     public const int Release05 = 6;
 
+    /// <summary>The extension vector, with its types and indexes.</summary>
+    public const int Vectors = Release05;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release05;
 

@@ -1,4 +1,3 @@
-using System.Data.Common;
 using Npgsql;
 
 namespace ShardForge.Tests.Shop;
@@ -7,17 +6,15 @@ namespace ShardForge.Tests.Shop;
 public sealed class HabitTests
 {
     [Test]
-    public async Task Pgvector_is_refused_and_arrays_store_the_vectors()
+    public async Task Vectors_are_stored_and_searched()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
         await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString);
-        await Assert.ThatAsync(() => source.CreateCommand("create extension vector").ExecuteNonQueryAsync(),
-            Throws.InstanceOf<DbException>().With.Property(nameof(DbException.SqlState)).EqualTo("0A000"));
-        await source.CreateCommand("create table items (embedding real[]); insert into items values ('{1,0,0}'), ('{0,1,0.5}')")
-            .ExecuteNonQueryAsync();
+        await source.CreateCommand("create extension vector; create table items (embedding vector(3))").ExecuteNonQueryAsync();
+        await source.CreateCommand("insert into items values ('[1,0,0]'), ('[0,1,0.5]')").ExecuteNonQueryAsync();
 
         await using NpgsqlCommand nearest = source.CreateCommand(
-            "select embedding from items order by (select sum((a - b) ^ 2) from unnest(embedding, $1) v (a, b)) limit 1");
+            "select embedding::real[] from items order by embedding <-> $1::vector limit 1");
         nearest.Parameters.AddWithValue((float[])[0, 1, 1]);
         Assert.That(await nearest.ExecuteScalarAsync(), Is.EqualTo([0f, 1f, 0.5f]));
     }

@@ -22,6 +22,7 @@ internal static class ClrConversions
             (TimeOnly time, _) when type == typeof(TimeSpan) => time.ToTimeSpan(),
             (string text, _) when type == typeof(JsonDocument) => JsonDocument.Parse(text),
             (string text, _) when type == typeof(JsonElement) => JsonElement.Parse(text),
+            (ReadOnlyMemory<float> numbers, _) when type == typeof(float[]) => numbers.ToArray(),
             (Array { Rank: 1 } array, { IsSZArray: true }) => ConvertAll(array, type),
             (string text, _) when type == typeof(char) && text.Length == 1 => text[0],
             (short or int or long or uint or ulong or float or double or decimal, _) when IsNumber(type) =>

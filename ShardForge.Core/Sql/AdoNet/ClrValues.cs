@@ -6,6 +6,7 @@ using System.Text.Json;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Times;
 using Calendar = ShardForge.Sql.Types.Times.Calendar;
@@ -29,7 +30,7 @@ internal static class ClrValues
     [
         ArraysOf<bool>(), ArraysOf<short>(), ArraysOf<int>(), ArraysOf<long>(), ArraysOf<uint>(), ArraysOf<float>(), ArraysOf<double>(),
         ArraysOf<decimal>(), ArraysOf<Guid>(), ArraysOf<DateOnly>(), ArraysOf<TimeOnly>(), ArraysOf<DateTime>(), ArraysOf<TimeSpan>(),
-        ArraysOf<ulong>(),
+        ArraysOf<ulong>(), ArraysOf<ReadOnlyMemory<float>>(),
     ]);
 
     // ---- from .NET
@@ -105,6 +106,8 @@ internal static class ClrValues
         JsonElement json => new(SqlTypes.Unknown, SqlValue.From(json.GetRawText())),
         ReadOnlyMemory<byte> bytes => Convert(bytes.ToArray()),
         ArraySegment<byte> bytes => Convert(bytes.ToArray()),
+        ReadOnlyMemory<float> numbers => new(VectorExtension.Vector, VectorExtension.ToVector(numbers.Span)),
+        Memory<float> numbers => Convert((ReadOnlyMemory<float>)numbers),
         Enum member => Convert(System.Convert.ChangeType(member, Enum.GetUnderlyingType(member.GetType()), CultureInfo.InvariantCulture)),
         System.Collections.IEnumerable list => ConvertList(StackGuard.Descend(list)),
         _ => throw new NotSupportedException($"A parameter of .NET type {value.GetType()} has no mapping to a SQL type."),
@@ -174,7 +177,7 @@ internal static class ClrValues
         element = element is null ? null : Nullable.GetUnderlyingType(element) ?? element;
         if (element is null || !element.IsValueType)
             return SqlTypes.Text;
-        return Convert(Activator.CreateInstance(element)!).Type;
+        return element == typeof(ReadOnlyMemory<float>) ? VectorExtension.Vector : Convert(Activator.CreateInstance(element)!).Type;
     }
 
     // ---- to .NET
@@ -197,6 +200,7 @@ internal static class ClrValues
             DateFormat => typeof(DateOnly),
             IntervalFormat => typeof(TimeSpan),
             RecordFormat => typeof(object[]),
+            EmbeddingFormat => typeof(ReadOnlyMemory<float>),
             _ when type == SqlTypes.Time => typeof(TimeOnly),
             _ when type == SqlTypes.Timestamp || type == SqlTypes.TimestampTz => typeof(DateTime),
             _ => typeof(string),
@@ -225,6 +229,7 @@ internal static class ClrValues
             DateFormat => ToDate(value.Integer),
             IntervalFormat => ToSpan(value.Interval),
             RecordFormat => ToObjects(value.Record, context),
+            EmbeddingFormat => new ReadOnlyMemory<float>(EmbeddingFormat.NumbersOf(value).ToArray()),
             _ when type == SqlTypes.Time => new TimeOnly(Math.Min(value.Integer * TimeSpan.TicksPerMicrosecond, TimeOnly.MaxValue.Ticks)),
             _ when type == SqlTypes.Timestamp => ToTime(value.Integer, DateTimeKind.Unspecified),
             _ when type == SqlTypes.TimestampTz => ToTime(value.Integer, DateTimeKind.Utc),

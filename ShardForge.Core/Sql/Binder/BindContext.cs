@@ -31,6 +31,7 @@ internal abstract class BindContext
         Catalog = catalog;
         Evaluation = evaluation;
         Parameters = parameters;
+        parameters.ResolveTemplates(catalog);
         Types = new TypeBinder(this);
         for (int i = 0; parameters.Variables is { AreInRow: true } && i < parameters.Types.Count; i++)
             Layout.Allocate();

@@ -1,7 +1,9 @@
 using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Contrib;
 
 namespace ShardForge.Sql.Binder;
 
@@ -36,6 +38,23 @@ internal sealed class ParameterTable(IReadOnlyList<SqlType> types, IReadOnlyDict
     public IReadOnlyList<BoundExpression>? Arguments { get; init; }
 
     public VariableNames? Variables => names as VariableNames;
+
+    /// <summary>Replaces the templates of extensions' types, which in-process callers pass, with the types of a catalog.</summary>
+    public void ResolveTemplates(CatalogImage catalog)
+    {
+        for (int i = 0; i < _types.Count; i++)
+        {
+            if (_types[i] is not { IsUserDefined: true, Template: null, Oid: < Oids.FirstUserOid } template
+                || BuiltInExtensions.FindType(template.Oid) is null)
+                continue;
+            string extension = BuiltInExtensions.OwnerOfType((template.Element ?? template).Name).Name;
+            _types[i] = catalog.Extensions.Find(extension) is not null ? catalog.Extensions.TypeOf(template)
+                : throw new SqlException(SqlState.UndefinedObject, $"type \"{template}\" of parameter ${i + 1} does not exist")
+                {
+                    Hint = $"Run CREATE EXTENSION {extension}.",
+                };
+        }
+    }
 
     /// <summary>Returns a parameter's type. <paramref name="number"/> is one-based.</summary>
     public SqlType TypeOf(int number, int position)

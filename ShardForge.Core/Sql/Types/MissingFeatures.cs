@@ -44,7 +44,8 @@ internal static class MissingFeatures
         "pg_current_logfile", "pg_filenode_relation", "pg_get_object_address", "pg_last_committed_xact", "pg_promote",
     ];
 
-    public static bool IsType(ObjectName name) => name.Schema is null or "pg_catalog" && s_types.Contains(name.Name);
+    public static bool IsType(ObjectName name) =>
+        (name.Schema is null or "pg_catalog" && s_types.Contains(name.Name)) || name.Name == "sparsevec";
 
     public static bool IsFunction(ObjectName name) => IsType(name) || s_functions.Contains(name.Name)
         || Array.Exists(s_functionPrefixes, prefix => name.Name.StartsWith(prefix, StringComparison.Ordinal));

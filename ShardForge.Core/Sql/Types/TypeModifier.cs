@@ -1,5 +1,6 @@
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Times;
 
@@ -12,6 +13,7 @@ namespace ShardForge.Sql.Types;
 /// <remarks><code>
 /// varchar(n), char(n)      n + 4
 /// bit(n), varbit(n)        n
+/// vector(n), halfvec(n)    n
 /// numeric(p, s)            (p &lt;&lt; 16 | s) + 4, s with 11 bits and a sign
 /// time(p), timestamp(p)    p
 /// interval fields(p)       fields &lt;&lt; 16 | p, FFFF: all
@@ -36,6 +38,8 @@ internal static class TypeModifier
             return ((int)reference.IntervalFields << 16) | (numbers.Count == 0 ? FullPrecision : CheckPrecision(element, numbers[0]));
         if (numbers.Count == 0)
             return None;
+        if (element.Format is EmbeddingFormat vector && !element.IsDomain)
+            return vector.EncodeModifier(numbers);
         if (element.Category == TypeCategory.BitString)
             return EncodeLength(element, numbers) - Header;
         if (element == SqlTypes.VarChar || element == SqlTypes.Char)
@@ -95,6 +99,8 @@ internal static class TypeModifier
             return value;
         if (type.Element is { } element)
             return ApplyToElements(element, value.Array, modifier, isExplicit);
+        if (type.Format is EmbeddingFormat)
+            return EmbeddingFormat.Fit(value, modifier);
         if (type == SqlTypes.VarChar)
             return FitText(value, modifier - Header, isExplicit, pads: false);
         if (type == SqlTypes.Char)
@@ -154,6 +160,11 @@ internal static class TypeModifier
         };
     }
 
+    /// <summary>Returns the name of a type that is not built in, with its schema if needed and its modifier: <c>vector(3)</c>.</summary>
+    public static string FormatDefined(SqlType type, int modifier, EvaluationContext context) =>
+        modifier < 0 || (type.Element ?? type) is not { Format: EmbeddingFormat, Parent: null } single ? type.NameIn(context)
+            : $"{single.NameIn(context)}({modifier}){(type.IsArray ? "[]" : "")}";
+
     /// <summary>Returns the type's name with its modifier, as <c>format_type</c> does: <c>numeric(10,2)</c>.</summary>
     public static string Format(SqlType type, int modifier)
     {
@@ -163,7 +174,7 @@ internal static class TypeModifier
             return Format(element, modifier) + "[]";
         if (type == SqlTypes.VarChar || type == SqlTypes.Char)
             return $"{type.DisplayName}({modifier - Header})";
-        if (type.Category == TypeCategory.BitString)
+        if (type.Category == TypeCategory.BitString || type is { Format: EmbeddingFormat, Parent: null })
             return $"{type.DisplayName.Trim('"')}({modifier})";
         if (type == SqlTypes.Numeric)
         {

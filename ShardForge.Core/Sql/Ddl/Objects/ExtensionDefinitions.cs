@@ -33,7 +33,7 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         if (code != ExtensionFunctions.Uuid && code != ExtensionFunctions.Crypto)
         {
             await context.Store.Client.Context.Features
-                .RequireAsync(FeatureLevels.Locks, context.Cancellation, $"Extension {code.Name}").ConfigureAwait(false);
+                .RequireAsync(code.Level, context.Cancellation, $"Extension {code.Name}").ConfigureAwait(false);
         }
 
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);

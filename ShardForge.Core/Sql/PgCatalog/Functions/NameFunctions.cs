@@ -44,7 +44,7 @@ internal static class NameFunctions
     private static string FormatType(uint oid, int modifier, EvaluationContext context) =>
         oid == 0 ? "-" : SqlTypes.TryGet(oid, out SqlType? type)
             ? modifier < 0 ? type.NameIn(context) : TypeModifier.Format(type, modifier)
-            : context.Server?.Catalog.Types.Find(oid)?.NameIn(context) ?? "???";
+            : context.Server?.Catalog.Types.Find(oid) is { } defined ? TypeModifier.FormatDefined(defined, modifier, context) : "???";
 
     // In a definition, "character" and "bit" mean a length of 1, so a column without a length needs the type's other name.
     private static string FormatColumnType(uint oid, int modifier, EvaluationContext context) => FormatType(oid, modifier, context) switch

@@ -334,7 +334,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
     private string NameOf(SqlType type, int modifier) =>
         modifier < 0 && (type.Element ?? type) is var single && (single == SqlTypes.Char || single == SqlTypes.Bit)
             ? (single == SqlTypes.Bit ? "\"bit\"" : single.Name) + (single == type ? "" : "[]")
-            : type.Oid < Oids.FirstUserOid ? TypeModifier.Format(type, modifier) : type.NameIn(context);
+            : type.Oid < Oids.FirstUserOid ? TypeModifier.Format(type, modifier) : TypeModifier.FormatDefined(type, modifier, context);
 
     private string PrintConstant(ConstantValue constant)
     {

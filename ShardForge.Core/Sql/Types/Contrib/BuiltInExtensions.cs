@@ -1,4 +1,5 @@
 using ShardForge.Sql.Types.Cubes;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Hstores;
 using ShardForge.Sql.Types.Indexing;
@@ -30,6 +31,7 @@ internal static class BuiltInExtensions
         CubeFunctions.Extension,
         EarthDistances.Extension,
         ExtensionFunctions.PivotTables,
+        VectorExtension.Extension,
     ];
 
     private static readonly SqlType[] s_types = [.. All.SelectMany(static each => each.Types)];
