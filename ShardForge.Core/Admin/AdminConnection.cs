@@ -189,9 +189,11 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
     /// <inheritdoc/>
     public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default)
     {
-        // Nodes before 0.4 do not know the command. They report no version, or 0.2.0.
+        // Nodes before 0.4 do not know the command. They report no version, or 0.2.0. A later one knows only its own level, so beside a
+        // newer node it would call the upgrade finished.
         ClusterOverview status = await GetStatusAsync(cancellationToken).ConfigureAwait(false);
-        if (status.Nodes.FirstOrDefault(node => node.Id == status.Node) is { Version: null or "0.2.0" })
+        if (status.Nodes.FirstOrDefault(node => node.Id == status.Node) is { } asked
+            && (asked.Version is null or "0.2.0" || status.Nodes.Any(node => UpgradeFinish.IsOlder(asked.Version, node.Version))))
             return UpgradeFinish.Refuse($"{status.Node} runs an older version", dryRun);
         return await AskAsync(new() { Command = AdminCommand.FinishUpgrade, DryRun = dryRun }, AdminJson.Default.AdminAction,
             cancellationToken).ConfigureAwait(false);

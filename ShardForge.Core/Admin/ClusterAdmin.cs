@@ -124,9 +124,12 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         };
     }
 
-    public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default) =>
-        await UpgradeFinish.RunAsync(StateOrThrow(), host.GetStatus().NodeId, host.Sql.Client.Context.Features, dryRun, cancellationToken)
+    public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default)
+    {
+        ClusterOverview status = await GetStatusAsync(cancellationToken).ConfigureAwait(false);
+        return await UpgradeFinish.RunAsync(StateOrThrow(), status, host.Sql.Client.Context.Features, dryRun, cancellationToken)
             .ConfigureAwait(false);
+    }
 
     public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
         host.Sql.Client.Context.Tasks.RunCancellableAsync(

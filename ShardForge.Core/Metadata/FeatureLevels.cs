@@ -91,6 +91,7 @@ internal static class FeatureLevels
         (null or "0.2.0", First) => "0.1.0",
         (null or "0.2.0", Expiry or Namespaces) => "0.2.0",
         (null or "0.2.0", Locks) => "0.3.0",
+        (null, Release04) => "0.4.0",
         _ => reported,
     };
 }

@@ -61,6 +61,12 @@ internal sealed class PeerConnections
         return hellos;
     }
 
+    public bool HasClientBelow(int featureLevel)
+    {
+        lock (_gate)
+            return _open.Any(open => !open.IsClosed && open.Remote.Role == PeerRole.Client && open.Remote.FeatureLevel < featureLevel);
+    }
+
     /// <summary>Runs the heartbeat and silence check of every connection.</summary>
     /// <param name="quietTicksMax">The ticks without a frame after which a connection is closed.</param>
     /// <param name="pingTicksMax">The most ticks between two pings. A node with many peers pings each of them less often.</param>

@@ -279,6 +279,9 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
     /// <summary>Returns the peer's hello from every open connection with it, in both directions.</summary>
     public IReadOnlyList<HandshakeHello> ConnectedHellos(string nodeId) => _connections.Hellos(nodeId);
 
+    /// <summary>Whether a client node is connected whose build does not support a feature level.</summary>
+    public bool HasClientBelow(int featureLevel) => _connections.HasClientBelow(featureLevel);
+
     /// <summary>Returns the counters of the link to a peer, or null if its address is not set.</summary>
     public PeerLinkStatistics? GetStatistics(string nodeId)
     {

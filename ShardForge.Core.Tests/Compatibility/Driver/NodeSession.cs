@@ -28,12 +28,17 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
 
     /// <summary>
     /// Opens a node on the loopback interface. Each member is <c>{id}={port}</c>, or just the <c>{port}</c> of a node to join.
+    /// A single member <c>list:{entries}</c> is the setting <c>StorageNodes</c>.
     /// A node whose id begins with "disks" has a log directory, two shard directories and a cold store beside its data directory.
     /// </summary>
     public static async Task RunAsync(string directory, string nodeId, int port, string[] members)
     {
 #if HAS_DISKS
         bool hasDisks = nodeId.StartsWith("disks", StringComparison.Ordinal);
+#endif
+#if HAS_LIST
+        string? list = members is [var only] && only.Split(':', 2) is ["list", var entries] ? entries : null;
+        members = list is null ? members : [];
 #endif
         IPEndPoint[] join = [.. members.Where(static member => !member.Contains('=', StringComparison.Ordinal)).Select(
             static member => OnLoopback(member))];
@@ -57,6 +62,9 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
             LogDirectory = hasDisks ? $"{directory}-log" : null,
             ShardDirectories = hasDisks ? [$"{directory}-a", $"{directory}-b"] : [],
             ColdStorage = hasDisks ? new() { Folder = $"{directory}-cold", After = TimeSpan.Zero } : null,
+#endif
+#if HAS_LIST
+            StorageNodes = list,
 #endif
         });
         await using NodeSession session = new(node, events);

@@ -24,7 +24,7 @@ internal sealed class DriverProcess : IAsyncDisposable
     /// <param name="directory">The data directory.</param>
     /// <param name="nodeId">The id of the node.</param>
     /// <param name="port">The loopback port to listen on.</param>
-    /// <param name="members">Each is <c>{id}={port}</c>, or just the port of a node to join.</param>
+    /// <param name="members">Each is <c>{id}={port}</c>, the port of a node to join, or <c>list:{storage nodes}</c>.</param>
     public static DriverProcess Start(Build build, string directory, string nodeId, int port, IEnumerable<string> members)
     {
         ProcessStartInfo start = new(

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using ShardForge.Admin;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
@@ -24,13 +25,17 @@ internal sealed class MixedCluster : IAsyncDisposable
 
     public DriverProcess this[string node] => _nodes[node];
 
-    /// <summary>Forms a cluster.</summary>
-    public static async Task<MixedCluster> StartAsync(params (string Node, Build Build)[] members)
+    /// <summary>Forms a cluster with <c>Members</c>.</summary>
+    public static Task<MixedCluster> StartAsync(params (string Node, Build Build)[] members) => StartAsync(isListed: false, members);
+
+    /// <summary>Forms a cluster with <c>StorageNodes</c> or with <c>Members</c>.</summary>
+    public static async Task<MixedCluster> StartAsync(bool isListed, params (string Node, Build Build)[] members)
     {
         MixedCluster cluster = new();
         foreach ((string node, _) in members)
             cluster._ports.Add(node, FreePort());
-        string[] addresses = [.. cluster._ports.Select(static member => FormattableString.Invariant($"{member.Key}={member.Value}"))];
+        string[] addresses = isListed ? [cluster.ListOf(cluster._ports.Keys)]
+            : [.. cluster._ports.Select(static member => FormattableString.Invariant($"{member.Key}={member.Value}"))];
         foreach ((string node, Build build) in members)
         {
             cluster._members.Add(node, addresses);
@@ -48,6 +53,16 @@ internal sealed class MixedCluster : IAsyncDisposable
         _ports.Add(node, FreePort());
         Start(node, build);
         await _nodes[node].WaitUntilReadyAsync();
+    }
+
+    /// <summary>
+    /// Gives a node these <c>StorageNodes</c> from its next start on. A new node that is not among them is a client node.
+    /// </summary>
+    public void List(string node, params string[] storageNodes)
+    {
+        foreach (string each in storageNodes.Append(node))
+            _ports.TryAdd(each, FreePort());
+        _members[node] = [ListOf(storageNodes)];
     }
 
     /// <summary>Starts the clients of a node.</summary>
@@ -75,6 +90,22 @@ internal sealed class MixedCluster : IAsyncDisposable
         Start(node, build);
         await _nodes[node].WaitUntilReadyAsync();
     }
+
+    /// <summary>Stops all nodes, and then starts them with one build.</summary>
+    public async Task RestartAllAsync(Build build, bool isKilled = false)
+    {
+        string[] nodes = [.. _nodes.Keys];
+        foreach (string node in nodes)
+            await RestAsync(node);
+        foreach (string node in nodes)
+            await StopAsync(node, isKilled);
+        foreach (string node in nodes)
+            Start(node, build);
+        await Task.WhenAll(_nodes.Values.Select(static node => node.WaitUntilReadyAsync()));
+    }
+
+    /// <summary>Connects to a storage node as today's command line does.</summary>
+    public async Task<AdminConnection> AdministerAsync(string node) => (await AdminConnection.TryOpenAsync(DirectoryOf(node)))!;
 
     public void Start(string node, Build build) =>
         _nodes.Add(node, DriverProcess.Start(build, DirectoryOf(node), node, _ports[node], _members[node]));
@@ -116,6 +147,9 @@ internal sealed class MixedCluster : IAsyncDisposable
             await node.DisposeAsync();
         Directory.Delete(_root, recursive: true);
     }
+
+    private string ListOf(IEnumerable<string> nodes) =>
+        $"list:{string.Join(',', nodes.Select(node => FormattableString.Invariant($"{node}=127.0.0.1:{_ports[node]}")))}";
 
     private async Task RestAsync(string node)
     {

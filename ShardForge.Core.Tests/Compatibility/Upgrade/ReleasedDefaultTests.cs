@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Compatibility.Upgrade;
 public sealed class ReleasedDefaultTests
 {
     [Test]
-    public async Task No_default_has_changed([Values(nameof(Build.Released), nameof(Build.SqlRelease), nameof(Build.Release03))] string name)
+    public async Task No_default_has_changed([ValueSource(typeof(Builds), nameof(Builds.Releases))] string name)
     {
         string[] released = await ListAsync(Enum.Parse<Build>(name));
         Assert.That(released, Has.Length.GreaterThan(100));

@@ -3,48 +3,50 @@ using ShardForge.Admin;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>Three processes of a release with SQL are upgraded one after another while SQL clients write through all of them.</summary>
+/// <summary>Processes of the newest release are upgraded one after another while SQL clients write through all of them.</summary>
 [Category("Upgrade")]
 public sealed class SqlUpgradeTests
 {
     private const int Payments = 20;
 
-    [TestCase(nameof(Build.SqlRelease))]
-    [TestCase(nameof(Build.Release03), Category = "Compatibility")]
-    public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade(string name)
+    [Test]
+    [Category("Compatibility")]
+    public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade()
     {
-        (Build release, Build program) = (Enum.Parse<Build>(name), Enum.Parse<Build>($"{name}Program"));
+        const Build Release = Build.Release04, Program = Build.Release04Program;
         string[] nodes = ["n1", "n2", "n3"];
-        await using MixedCluster cluster = await MixedCluster.StartAsync([.. nodes.Select(node => (node, release))]);
+        await using MixedCluster cluster = await MixedCluster.StartAsync(isListed: true, [.. nodes.Select(static node => (node, Release))]);
+        cluster.List("web", nodes);
+        await cluster.RestartAsync("web", Release);
         await using SqlClients clients = new();
         await MigrateAsync("n1", SqlClients.Tables);
-        foreach (string node in nodes)
+        foreach (string node in nodes.Append("web"))
             clients.Use(node, await cluster[node].FindPostgresPortAsync());
         await clients.WaitForPaymentsAsync(Payments);
 
         // While the cluster is mixed, a node of each build changes a table that the clients write.
         await UpgradeAsync("n1", Build.Present, isKilled: false);
         await MigrateAsync("n1", "create index if not exists by_amount on payment (amount)");
-        Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.False);
-        await UpgradeAsync("n2", program, isKilled: true);
+        await RefusesToFinishAsync("n1", "while n2 runs 0.4.0 and n3 runs 0.4.0");
+        await RefusesToFinishAsync("n3", "while n3 runs an older version");
+        await UpgradeAsync("n2", Program, isKilled: true);
         await MigrateAsync("n3", "alter table payment add column if not exists note text default 'none'");
         await UpgradeAsync("n3", Build.Present, isKilled: false);
+        await RefusesToFinishAsync("n1", "while the client node web");
 
         // Until the upgrade is finished, a node can go back.
-        await UpgradeAsync("n2", release, isKilled: false);
-        await UpgradeAsync("n2", program, isKilled: false);
-        await cluster.UntilAsync("n1", static report => report.FeatureLevel < 5, "keeps its feature level");
-        await MixedCluster.UntilAsync(() => cluster["n1"].AskAsync<bool>("finish"), "the upgrade is finished");
-        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 5, "has feature level 5");
+        await UpgradeAsync("web", Build.Present, isKilled: false);
+        await UpgradeAsync("n2", Release, isKilled: false);
+        await UpgradeAsync("n2", Program, isKilled: false);
+        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(5));
+        await MixedCluster.UntilAsync(() => cluster["web"].AskAsync<bool>("finish"), "the upgrade is finished");
+        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 6, "has feature level 6");
         await clients.WaitForPaymentsAsync(Payments);
 
-        // The database stays spread, with its new tables too, until it is told otherwise.
+        // New tables get the home that the release gave their database.
         await MigrateAsync("n3", "create table if not exists later (id int)");
-        await using AdminConnection admin = (await AdminConnection.TryOpenAsync(cluster.DirectoryOf("n1")))!;
-        Assert.That((await admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Null);
-        await MigrateAsync("n3", "alter database postgres colocation true");
-        Assert.That((await admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Not.Null);
-        await clients.WaitForPaymentsAsync(Payments);
+        await using AdminConnection admin = await cluster.AdministerAsync("n1");
+        Assert.That((await admin.GetTablesAsync()).Select(static table => table.Home).Distinct(), Has.Exactly(1).Items.And.All.Not.Null);
         await MigrateAsync("n2", """
             begin; alter table account add column copy bigint; update account set copy = balance;
             alter table account drop column balance; alter table account rename copy to balance; commit
@@ -60,8 +62,17 @@ public sealed class SqlUpgradeTests
             await cluster.RestartAsync(node, build);
             clients.Use(node, await cluster[node].FindPostgresPortAsync());
             await clients.WaitForPaymentsAsync(Payments);
-            if (build != release)
-                await cluster.UntilAsync(node, static report => report.Problems.Count == 0, "is healthy, as a rollout expects");
+            await cluster.UntilAsync(node, static report => report.Problems.Count == 0, "is healthy, as a rollout expects");
+        }
+
+        async Task RefusesToFinishAsync(string node, string why)
+        {
+            await using AdminConnection asked = await cluster.AdministerAsync(node);
+            await MixedCluster.UntilAsync(
+                async () => await asked.FinishUpgradeAsync(dryRun: true) is { IsPossible: false } refusal
+                    && refusal.Text.Contains(why, StringComparison.Ordinal),
+                $"{node} refuses to finish {why}");
+            await Assert.ThatAsync(() => asked.FinishUpgradeAsync(), Throws.InvalidOperationException);
         }
 
         Task MigrateAsync(string node, string sql) => MixedCluster.UntilAsync(
@@ -76,40 +87,22 @@ public sealed class SqlUpgradeTests
     }
 
     [Test]
-    public async Task Deadlocks_that_pass_through_an_older_node_are_broken()
+    public async Task Locks_hold_and_deadlocks_are_broken_between_nodes_of_both_builds()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.SqlRelease), ("new", Build.Present));
-        (int oldPort, int newPort) = (await cluster["old"].FindPostgresPortAsync(), await cluster["new"].FindPostgresPortAsync());
-        await using NpgsqlConnection ddl = await SqlCalls.ConnectAsync(newPort), holder = await SqlCalls.ConnectAsync(oldPort);
-        await ddl.RunAsync("create table t (n int)");
-
-        // An advisory lock stands for a row here: beside an older node, a row lock does not survive a leadership transfer.
-        const string Lock = "select 1 from pg_advisory_xact_lock(1)";
-
-        // CREATE INDEX waits for the writer, the writer for the holder, and the holder is queued behind CREATE INDEX.
-        foreach (int port in (int[])[oldPort, newPort])
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.Release04), ("new", Build.Release04));
+        await cluster.StopAsync("new");
+        await cluster.RestartAsync("new", Build.Present);
+        await using NpgsqlConnection older = await SqlCalls.ConnectAsync(await cluster["old"].FindPostgresPortAsync()),
+            newer = await SqlCalls.ConnectAsync(await cluster["new"].FindPostgresPortAsync());
+        await newer.RunAsync("create table t (n int); create table u (id int primary key); insert into u values (1)");
+        foreach ((NpgsqlConnection first, NpgsqlConnection second) in
+            ((NpgsqlConnection, NpgsqlConnection)[])[(older, newer), (newer, older)])
         {
-            await using NpgsqlConnection writer = await SqlCalls.ConnectAsync(port);
-            await holder.RunAsync($"begin; {Lock}");
-            await writer.RunAsync("begin; insert into t values (1)");
-            string[] answers = await Task.WhenAll(writer.AnswerAsync($"{Lock}; commit"),
-                ddl.AnswerAsync("set schema_change_wait = '1h'; create index on t (n)"), WriteBehindTheIndexAsync());
-            Assert.That(string.Join(',', answers), Is.EqualTo("1,,"));
-        }
-
-        // Here the holder waits for a lock that was granted, so one of the two has to fail.
-        await holder.RunAsync($"begin; {Lock}");
-        await ddl.RunAsync("set schema_change_wait = '1s'; begin; lock table t");
-        string[] outcomes = await Task.WhenAll(ddl.AnswerAsync(Lock), holder.AnswerAsync("insert into t values (3); commit"));
-        Assert.That(string.Join(',', outcomes), Is.EqualTo("40P01,"));
-        Assert.That(await holder.RunAsync("select sum(n) from t"), Is.EqualTo("9"));
-
-        async Task<string> WriteBehindTheIndexAsync()
-        {
-            await using NpgsqlConnection probe = await SqlCalls.ConnectAsync(oldPort);
-            await probe.RunAsync("set lock_timeout = 1");
-            await MixedCluster.UntilAsync(async () => await probe.AnswerAsync("delete from t where n < 0") == "55P03", "writers queue");
-            return await holder.AnswerAsync("insert into t values (2); commit");
+            await first.RunAsync("begin; lock table t");
+            await second.RunAsync("begin; select * from u for update");
+            string[] answers = await Task.WhenAll(first.AnswerAsync("update u set id = 1"), second.AnswerAsync("insert into t values (1)"));
+            Assert.That(answers, Is.EquivalentTo((string[])["40P01", ""]));
+            await Task.WhenAll(first.RunAsync("rollback"), second.RunAsync("rollback"));
         }
     }
 }

@@ -2,9 +2,8 @@ using Npgsql;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>Everything that version 0.3.0 can store opens whole in today's build: directories, cold objects, backups and archives.</summary>
+/// <summary>What 0.3.0 and 0.4.0 can store opens whole in today's build: directories, cold objects, backups and archives.</summary>
 [Category("Upgrade")]
-[Category("Compatibility")]
 public sealed class StoredFeatureTests
 {
     /// <summary>The driver gives a node of this name several disks and a cold store.</summary>
@@ -52,14 +51,18 @@ public sealed class StoredFeatureTests
         ("update big set n = n + 1 where id in (1, 9000) returning n", "2 2"),
     ];
 
-    [Test]
-    public async Task A_directory_opens_whole_and_can_go_back([Values] bool isKilled)
+    [TestCase(nameof(Build.Release03), 4, false)]
+    [TestCase(nameof(Build.Release03), 4, true, Category = "Compatibility")]
+    [TestCase(nameof(Build.Release04), 5, false)]
+    [TestCase(nameof(Build.Release04), 5, true, Category = "Compatibility")]
+    public async Task A_directory_opens_whole_and_can_go_back(string name, int level, bool isKilled)
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync((Node, Build.Release03));
-        await CreateAsync(cluster[Node]);
+        Build release = Enum.Parse<Build>(name);
+        await using MixedCluster cluster = await MixedCluster.StartAsync((Node, release));
+        await CreateAsync(cluster[Node], release);
         await cluster[Node].AskAsync<bool>("compact");
         await MixedCluster.UntilAsync(async () => await cluster[Node].AskAsync<long>("cold") > 0, "data is cold");
-        string released = await AskAsync(cluster[Node]);
+        string released = await AskAsync(cluster, Node);
 
         // This transaction is too large for memory, so the node stops with its writes staged in the shards.
         await using (NpgsqlConnection open = await SqlCalls.ConnectAsync(await cluster[Node].FindPostgresPortAsync()))
@@ -68,45 +71,78 @@ public sealed class StoredFeatureTests
             await cluster.StopAsync(Node, isKilled);
         }
 
-        await cluster.RestartAsync(Node, Build.Release03Program);
-        Assert.That(await AskAsync(cluster[Node]), Is.EqualTo(released));
+        await cluster.RestartAsync(Node, Builds.ProgramOf(release));
+        Assert.That(await AskAsync(cluster, Node), Is.EqualTo(released));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
-        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 4, Problems: [] }, "is healthy at its old level");
+        await cluster.UntilAsync(Node, report => report.FeatureLevel == level && report.Problems.Count == 0, "is healthy at its old level");
+        if (release == Build.Release04)
+            await Level5Features.CheckStatisticsAsync(await cluster[Node].FindPostgresPortAsync());
         await UseAsync(cluster[Node]);
-        string changed = await AskAsync(cluster[Node]);
+        string changed = await AskAsync(cluster, Node);
 
         await cluster.StopAsync(Node, isKilled);
-        await cluster.RestartAsync(Node, Build.Release03);
-        Assert.That(await AskAsync(cluster[Node]), Is.EqualTo(changed), "after the rollback");
+        await cluster.RestartAsync(Node, release);
+        Assert.That(await AskAsync(cluster, Node), Is.EqualTo(changed), "after the rollback");
 
         await cluster.StopAsync(Node);
         await cluster.RestartAsync(Node, Build.Present);
         Assert.That(await cluster[Node].AskAsync<bool>("finish"), Is.True);
         await cluster.StopAsync(Node, isKilled);
         await cluster.RestartAsync(Node, Build.Present);
-        Assert.That(await AskAsync(cluster[Node]), Is.EqualTo(changed), "after the upgrade is finished");
+        Assert.That(await AskAsync(cluster, Node), Is.EqualTo(changed), "after the upgrade is finished");
     }
 
     [Test]
-    public async Task A_backup_and_its_archive_are_restored()
+    [Category("Compatibility")]
+    public async Task An_upgrade_that_was_never_finished_keeps_both_ways_back()
     {
-        await using MixedCluster source = await MixedCluster.StartAsync(("old", Build.Release03));
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.Release03));
+        await RunAsync("create table t (id serial primary key, body text); create view v as select count(*), sum(length(body)) from t");
+        int rows = 0;
+        foreach (Build build in (Build[])[Build.Release04, Build.Present, Build.Release03, Build.Present])
+        {
+            await cluster.RestartAllAsync(build);
+            await WriteAsync();
+            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.LessThanOrEqualTo(4));
+        }
+
+        Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.True);
+        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 6, "has feature level 6");
+        await WriteAsync();
+
+        // From feature level 5, such a value is stored apart from its row.
+        async Task WriteAsync() => Assert.That(
+            await RunAsync("insert into t (body) values (repeat('x', 100000)); table v"), Is.EqualTo($"{++rows}|{rows}00000"));
+
+        async Task<string> RunAsync(string sql)
+        {
+            await using NpgsqlConnection connection = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync());
+            return await connection.RunAsync(sql);
+        }
+    }
+
+    [Test]
+    [Category("Compatibility")]
+    public async Task A_backup_and_its_archive_are_restored([Values(nameof(Build.Release03), nameof(Build.Release04))] string name)
+    {
+        Build release = Enum.Parse<Build>(name);
+        await using MixedCluster source = await MixedCluster.StartAsync(("old", release));
         string store = source.DirectoryOf("store");
-        await CreateAsync(source["old"]);
+        await CreateAsync(source["old"], release);
         await source["old"].AskAsync<long>($"backup {store}");
         await source["old"].AskAsync<bool>($"archive {store}");
         await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await source["old"].FindPostgresPortAsync()))
             await old.RunAsync("update post set tags = '{3}' where id <= 20; delete from big where id between 100 and 200");
-        string released = await AskAsync(source["old"]);
+        string released = await AskAsync(source, "old");
         await source.StopAsync("old");
 
         await using MixedCluster target = await MixedCluster.StartAsync(("new", Build.Present));
         await target["new"].AskAsync<long>($"restore {store}");
-        Assert.That(await AskAsync(target["new"]), Is.EqualTo(released));
+        Assert.That(await AskAsync(target, "new"), Is.EqualTo(released));
         await UseAsync(target["new"]);
     }
 
-    private static async Task CreateAsync(DriverProcess node)
+    private static async Task CreateAsync(DriverProcess node, Build release)
     {
         int port = await node.FindPostgresPortAsync();
         await using NpgsqlConnection main = await SqlCalls.ConnectAsync(port);
@@ -114,16 +150,20 @@ public sealed class StoredFeatureTests
         await main.RunAsync("create database second");
         await using NpgsqlConnection second = await SqlCalls.ConnectAsync(port, database: "second");
         await second.RunAsync("create table post (id serial, body text); insert into post (body) values ('elsewhere')");
+        if (release == Build.Release04)
+            await Level5Features.CreateAsync(port);
     }
 
-    private static async Task<string> AskAsync(DriverProcess node)
+    private static async Task<string> AskAsync(MixedCluster cluster, string node)
     {
-        int port = await node.FindPostgresPortAsync();
+        int port = await cluster[node].FindPostgresPortAsync();
         await using NpgsqlConnection main = await SqlCalls.ConnectAsync(port), second = await SqlCalls.ConnectAsync(port, database: "second");
         List<string> answers = [await second.RunAsync("select * from post")];
         foreach (string question in Questions.Split(';'))
             answers.Add(await main.RunAsync(question));
         Assert.That(answers.Count(static answer => answer.Length == 0), Is.EqualTo(2), "Only SET and RESET return no row.");
+        if (await Level5Features.ExistAsync(main))
+            answers.AddRange(await Level5Features.AskAsync(cluster, node));
         return string.Join('\n', answers);
     }
 
@@ -132,6 +172,8 @@ public sealed class StoredFeatureTests
         await using NpgsqlConnection connection = await SqlCalls.ConnectAsync(await node.FindPostgresPortAsync());
         foreach ((string sql, string answer) in s_uses)
             Assert.That(await connection.AnswerAsync(sql), Is.EqualTo(answer), sql);
+        if (await Level5Features.ExistAsync(connection))
+            await Level5Features.UseAsync(connection.Port);
         Assert.That(await node.AskAsync<string[]>("check"), Is.Empty);
     }
 }

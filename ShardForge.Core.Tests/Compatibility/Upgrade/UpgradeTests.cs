@@ -1,7 +1,7 @@
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
 /// <summary>
-/// Tests a rolling upgrade from the released build under load. No acknowledged write may be lost, and clients may see only transient
+/// Tests a rolling upgrade from the newest release under load. No acknowledged write may be lost, and clients may see only transient
 /// errors.
 /// </summary>
 [Category("Upgrade")]
@@ -13,7 +13,7 @@ public sealed class UpgradeTests
     [Test]
     public async Task Three_nodes_are_upgraded_one_after_another_while_clients_work()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync([.. s_nodes.Select(static node => (node, Build.Released))]);
+        await using MixedCluster cluster = await MixedCluster.StartAsync([.. s_nodes.Select(static node => (node, Build.Release04))]);
         foreach (string node in s_nodes)
             await cluster.WorkAsync(node);
         await cluster.WaitForWorkAsync(Operations);
@@ -30,7 +30,7 @@ public sealed class UpgradeTests
         // The other nodes write more than their logs retain for the stopped node, so it needs snapshots.
         await cluster.StopAsync("n2");
         await cluster["n1"].AskAsync<bool>($"fill {FillCount} {FillBytes}");
-        await cluster.RestartAsync("n2", Build.ReleasedProgram);
+        await cluster.RestartAsync("n2", Build.Release04Program);
         await cluster.UntilAsync("n2", static report => report.Snapshots > 0, "takes a snapshot");
         await cluster.WorkAsync("n2");
         await cluster.WaitForWorkAsync(Operations);
@@ -47,7 +47,7 @@ public sealed class UpgradeTests
     public async Task Nodes_of_both_builds_form_a_cluster_join_it_and_catch_up()
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(
-            ("n1", Build.Released), ("n2", Build.Present), ("n3", Build.Released));
+            ("n1", Build.Release04), ("n2", Build.Present), ("n3", Build.Release04));
         await cluster.WorkAsync("n1");
         await cluster.WorkAsync("n2");
         await cluster.WaitForWorkAsync(Operations);
@@ -55,10 +55,10 @@ public sealed class UpgradeTests
         // An old node gets snapshots of new leaders.
         await cluster.StopAsync("n3");
         await cluster["n2"].AskAsync<bool>($"fill {FillCount} {FillBytes}");
-        await cluster.RestartAsync("n3", Build.Released);
+        await cluster.RestartAsync("n3", Build.Release04);
         await cluster.UntilAsync("n3", static report => report.Snapshots > 0, "takes a snapshot");
         await cluster.JoinAsync("n4", Build.Present);
-        await cluster.JoinAsync("n5", Build.Released);
+        await cluster.JoinAsync("n5", Build.Release04);
         foreach (string joined in (string[])["n4", "n5"])
         {
             await cluster.UntilAsync(joined, static report => report is { Held: > 0, Connected: 5 }, "has a replica and reaches all");
@@ -66,6 +66,36 @@ public sealed class UpgradeTests
         }
 
         await cluster.WaitForWorkAsync(Operations);
+        await cluster.VerifyAsync();
+    }
+
+    [Test]
+    public async Task A_change_of_the_storage_nodes_that_the_release_has_begun_is_completed()
+    {
+        await using MixedCluster cluster =
+            await MixedCluster.StartAsync(isListed: true, [.. s_nodes.Select(static node => (node, Build.Release04))]);
+        string[] changed = ["n1", "n2", "n4"];
+        foreach (string node in (string[])["n4", "web"])
+        {
+            cluster.List(node, changed);
+            await cluster.RestartAsync(node, Build.Release04);
+        }
+
+        await cluster.WorkAsync("web");
+
+        // The release stores that n1 has dropped n3. Only the other two drop it with today's build.
+        foreach ((string node, Build build) in ((string, Build)[])
+            [("n1", Build.Release04), ("n4", Build.Present), ("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present)])
+        {
+            cluster.List(node, changed);
+            await cluster.StopAsync(node);
+            await cluster.RestartAsync(node, build);
+            await cluster.WaitForWorkAsync(Operations);
+        }
+
+        await cluster.UntilAsync("n3", static report => report.Held == 0, "has given its replicas away");
+        await cluster.StopAsync("n3");
+        await cluster.UntilAsync("n4", static report => report is { Connected: 3, Problems: [], FeatureLevel: 5 }, "is healthy without n3");
         await cluster.VerifyAsync();
     }
 

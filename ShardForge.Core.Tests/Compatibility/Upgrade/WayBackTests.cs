@@ -54,13 +54,12 @@ public sealed class WayBackTests
     }
 
     [Test]
-    public async Task A_member_of_an_upgraded_cluster_can_be_downgraded_until_the_upgrade_is_finished(
-        [Values(nameof(Build.Released), nameof(Build.SqlRelease), nameof(Build.Release03))] string name)
+    public async Task A_member_of_an_upgraded_cluster_can_be_downgraded_until_the_upgrade_is_finished()
     {
-        Build release = Enum.Parse<Build>(name);
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", release), ("n2", release), ("n3", release));
+        const Build Release = Build.Release04;
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Release), ("n2", Release), ("n3", Release));
         foreach ((string node, Build build) in ((string, Build)[])
-            [("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present), ("n3", release), ("n3", Build.Present)])
+            [("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present), ("n3", Release), ("n3", Build.Present)])
         {
             await cluster.StopAsync(node);
             await cluster.RestartAsync(node, build);
@@ -68,6 +67,33 @@ public sealed class WayBackTests
             await cluster.WaitForWorkAsync(Operations);
         }
 
+        await FinishAsync(cluster, Release);
+    }
+
+    [Test]
+    public async Task A_stopped_cluster_of_any_release_is_upgraded_and_can_go_back(
+        [ValueSource(typeof(Builds), nameof(Builds.Releases))] string name)
+    {
+        Build release = Enum.Parse<Build>(name);
+        await using MixedCluster cluster =
+            await MixedCluster.StartAsync(isListed: release == Build.Release04, ("n1", release), ("n2", release), ("n3", release));
+
+        // A leader of 0.1.0 raises the feature level to what the nodes have reported, so a whole cluster cannot go back to it.
+        (Build, bool)[] back = release == Build.Released ? [] : [(release, false), (Build.Present, false)];
+        foreach ((Build build, bool isKilled) in back.Prepend((Builds.ProgramOf(release), true)))
+        {
+            await cluster.WorkAsync("n1");
+            await cluster.WaitForWorkAsync(Operations);
+            await cluster.RestartAllAsync(build, isKilled);
+            await cluster.VerifyAsync();
+        }
+
+        await FinishAsync(cluster, release);
+    }
+
+    /// <summary>Finishes the upgrade, and checks that the release refuses a directory then.</summary>
+    private static async Task FinishAsync(MixedCluster cluster, Build release)
+    {
         await MixedCluster.UntilAsync(() => cluster["n3"].AskAsync<bool>("finish"), "the upgrade is finished");
 
         // Version 0.1.0 does not check formats first, so it may wait for peers that refuse it.

@@ -55,7 +55,7 @@ public sealed class RenameSeriesTests
 
     [Category("Slow")]
     [Test]
-    public async Task Definitions_keep_their_meaning([Values(4, 5)] int level)
+    public async Task Definitions_keep_their_meaning([Values(4, 6)] int level)
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)

@@ -22,7 +22,7 @@ internal sealed class NodeRegistration(
     private readonly SemaphoreSlim _segmentBegan = new(0);
     private volatile bool _tellsFeatureLevel;
 
-    /// <summary>The highest feature level that all nodes support, according to their registrations.</summary>
+    /// <summary>The highest feature level that all nodes support, according to their registrations and handshakes.</summary>
     public int KnownFeatureLevel
     {
         get
@@ -30,7 +30,10 @@ internal sealed class NodeRegistration(
             int level = options.SupportedFeatureLevel;
             foreach (NodeInfo node in known.State.NodesExcept(options.NodeId))
                 level = Math.Min(level, node.SupportedFeatureLevel);
-            return level;
+
+            // A client node has no registration. It supports the level with which it was admitted, which is the cluster's.
+            int agreed = known.State.FeatureLevel;
+            return agreed >= FeatureLevels.ClientNodes && level > agreed && options.Link?.HasClientBelow(level) == true ? agreed : level;
         }
     }
 

@@ -42,4 +42,7 @@ internal interface IMetadataLink
 
     /// <summary>Whether a node is connected and runs on the data directory <paramref name="instanceId"/> (R38).</summary>
     bool IsConnected(string nodeId, Guid instanceId);
+
+    /// <summary>Whether a client node is connected whose build does not support a feature level (R42).</summary>
+    bool HasClientBelow(int featureLevel) => false;
 }

@@ -85,6 +85,10 @@ internal sealed class MetadataRequestHandler(
         // The leader checks this too, because the node that admitted the newcomer may not be connected to the node being replaced (R38).
         if (request.Command is ReplaceNodeCommand replace && client.IsInUse(replace))
             return new AppliedAnswer(MetadataOutcome.OtherInstance);
+
+        // The proposer may be a client node, which has no connection with the other client nodes (R42).
+        if (request.Command is RaiseFeatureLevelCommand raise && options.Link?.HasClientBelow(raise.FeatureLevel) == true)
+            return new AppliedAnswer(MetadataOutcome.LevelNotKnown);
         ProposalResult result = await MetadataClient.ProposeHereAsync(replica, request.Command, cancellationToken).ConfigureAwait(false);
         if (result.Status == ProposalStatus.NotApplied && !request.IsForwarded && replica.LeaderNode is { } leader
             && MayForward(from, leader))

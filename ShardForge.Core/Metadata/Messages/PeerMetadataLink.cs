@@ -74,6 +74,8 @@ internal sealed class PeerMetadataLink(PeerNetwork network) : IMetadataLink
     public bool IsConnected(string nodeId, Guid instanceId) =>
         _network.ConnectedHellos(nodeId).Any(hello => hello.InstanceId == instanceId);
 
+    public bool HasClientBelow(int featureLevel) => _network.HasClientBelow(featureLevel);
+
     private sealed class Handler(Func<string, ReadOnlyMemory<byte>, CancellationToken, ValueTask<byte[]>> answer) : IPeerRequestHandler
     {
         public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken) =>
