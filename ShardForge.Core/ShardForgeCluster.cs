@@ -92,6 +92,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     internal static async Task<ShardForgeCluster> OpenWithoutWaitAsync(
         ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
+        SettingWarnings.Log(config);
         SharedDirectory? shared = SharedDirectory.For(config, environment);
         Task<NodeRuntime> opening = shared?.OpenAsync(cancellationToken) ?? NodeRuntime.OpenAsync(config, environment, cancellationToken);
         ShardForgeCluster cluster = new(await opening.ConfigureAwait(false), environment, shared);

@@ -214,10 +214,7 @@ public sealed partial record ShardForgeConfig
         if (AdvertisedEndPoint is not null)
             CheckAddress(nameof(AdvertisedEndPoint), "this node", AdvertisedEndPoint);
 
-        Require(Members.Count == 0 || Members.ContainsKey(NodeId), nameof(Members),
-            $"does not have this node, '{NodeId}'; it has {string.Join(", ", Members.Keys.Take(8))}");
-        Require(Members.Count == 0 || Join.Count == 0, nameof(Join),
-            "and Members are both given; an initial member has Members, a node that joins has Join");
+        Metadata.MetadataOptions.CheckMembers(NodeId, Members, Join);
         Require(Members.Count <= 1 || ListenEndPoint is not null, nameof(ListenEndPoint),
             $"is null, and there are {Members.Count} members; the others have to reach this node");
         Require(Members.Count <= 1 || ListenEndPoint!.Port != 0, nameof(ListenEndPoint),

@@ -32,7 +32,7 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// The name of this node in the cluster, 1 to 128 bytes of UTF-8. A data directory keeps the name with which it was created. Default
-    /// <c>node-1</c>.
+    /// <c>node-1</c>, or the name of the node's entry in <see cref="StorageNodes"/>.
     /// </summary>
     public string NodeId { get; init; } = s_defaultNodeId;
 
@@ -76,15 +76,17 @@ public sealed partial record ShardForgeConfig
     public UnixFileMode? DataDirectoryMode { get; init; }
 
     /// <summary>
-    /// The address on which this node listens for other nodes. With null, the default, the node runs as a single node and does not listen.
+    /// The address on which this node listens for other nodes. With null, the default, a node in <see cref="StorageNodes"/> takes it
+    /// from its entry, and listens on <c>0.0.0.0</c> if that has a host name. Any other node does not listen.
     /// </summary>
     public IPEndPoint? ListenEndPoint { get; init; }
 
     /// <summary>
-    /// The nodes that store the data, as one list for all copies of a service: <c>shop-0.shop:7400, shop-1.shop:7400,
-    /// shop-2.shop:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its host
+    /// The nodes that store the data, as one list for all copies of a service: <c>shop-0.internal:7400, shop-1.internal:7400,
+    /// shop-2.internal:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its host
     /// or by <see cref="NodeId"/>, is a storage node, and takes its id and its listener from there. Any other process is a client node.
-    /// The list replaces <see cref="Members"/> and <see cref="Join"/>. Null by default. See <c>docs/scaling.md</c>.
+    /// The list replaces <see cref="Members"/> and <see cref="Join"/>. Set <see cref="ClusterSecret"/> too, or whoever reaches the port
+    /// can be a client node. Null by default. See <c>docs/scaling.md</c>.
     /// </summary>
     public string? StorageNodes { get; init; }
 
@@ -235,6 +237,9 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>What <see cref="StorageNodes"/> makes of this process. It is set when the node is opened.</summary>
     internal NodeRole Role { get; init; } = NodeRole.WithoutList;
+
+    /// <summary>How doubtful texts in the configuration were read. The node logs this when it is opened.</summary>
+    internal IReadOnlyList<(string Setting, string Warning)> Warnings { get; init; } = [];
 
     /// <summary>Whether <see cref="NodeId"/> was set.</summary>
     internal bool HasNodeId => !ReferenceEquals(NodeId, s_defaultNodeId);

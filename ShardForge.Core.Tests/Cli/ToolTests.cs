@@ -128,7 +128,7 @@ public sealed class ToolTests
             {
                 string call = example.Split(" | ")[0].Split(" > ")[0].Split("  ")[0].Replace("eval \"$(", "", StringComparison.Ordinal)
                     .Replace(")\"", "", StringComparison.Ordinal).Replace('\'', '"');
-                Assert.That(root.Parse(call["shardforge ".Length..], Tool.Parser).Errors, Is.Empty, example);
+                Assert.That(root.Parse(call.Split("shardforge ", 2)[1], Tool.Parser).Errors, Is.Empty, example);
                 seen++;
             }
         }

@@ -240,18 +240,19 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         ClusterSetting setting = ClusterSetting.Find(name);
         SettingValue now = (await host.GetSettingsAsync(cancellationToken).ConfigureAwait(false)).First(known => known.Name == name);
         string wanted = value is null ? now.Default : setting.Normalize(value);
+        string warning = setting.WarnAbout(value) is { } reading ? $" Warning: {reading}" : "";
         if (dryRun && wanted == now.Value)
-            return new AdminAction { Text = $"{name} is {wanted} already." };
+            return new AdminAction { Text = $"{name} is {wanted} already.{warning}" };
         if (dryRun)
         {
-            AdminAction change = new() { Text = $"{name} would be {wanted} instead of {now.Value}, on all nodes." };
+            AdminAction change = new() { Text = $"{name} would be {wanted} instead of {now.Value}, on all nodes.{warning}" };
             return !PlacementForecast.DependsOn(setting) ? change
                 : PlacementPreview.Of(change, StateOrThrow(), setting, value is null ? null : wanted, host.IsReachable, cancellationToken);
         }
 
         now = (await host.SetSettingAsync(setting, value, ifRevision: null, by is null ? null : OneLine(by), cancellationToken)
             .ConfigureAwait(false))!;
-        return new AdminAction { IsDone = true, Text = $"{name} is {now.Value}." };
+        return new AdminAction { IsDone = true, Text = $"{name} is {now.Value}.{warning}" };
     }
 
     private static string OneLine(string text) =>

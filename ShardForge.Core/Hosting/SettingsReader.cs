@@ -1,4 +1,3 @@
-using System.Globalization;
 using System.Numerics;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
@@ -19,35 +18,35 @@ internal static class SettingsReader
 
     internal static readonly Dictionary<string, Setter<Limits>> Limits = new(StringComparer.OrdinalIgnoreCase)
     {
-        [nameof(ShardForge.Limits.KeyBytesMax)] = static (limits, value) => limits with { KeyBytesMax = value.Number<int>() },
-        [nameof(ShardForge.Limits.ValueBytesMax)] = static (limits, value) => limits with { ValueBytesMax = value.Number<int>() },
+        [nameof(ShardForge.Limits.KeyBytesMax)] = static (limits, value) => limits with { KeyBytesMax = value.Bytes<int>() },
+        [nameof(ShardForge.Limits.ValueBytesMax)] = static (limits, value) => limits with { ValueBytesMax = value.Bytes<int>() },
         [nameof(ShardForge.Limits.TransactionBytesMax)] = static (limits, value) =>
-            limits with { TransactionBytesMax = value.Number<int>() },
-        [nameof(ShardForge.Limits.ScanPageBytesMax)] = static (limits, value) => limits with { ScanPageBytesMax = value.Number<int>() },
-        [nameof(ShardForge.Limits.FeedBufferBytesMax)] = static (limits, value) => limits with { FeedBufferBytesMax = value.Number<int>() },
-        [nameof(ShardForge.Limits.ProposalBytesMax)] = static (limits, value) => limits with { ProposalBytesMax = value.Number<long>() },
-        [nameof(ShardForge.Limits.ShardLocksMax)] = static (limits, value) => limits with { ShardLocksMax = value.Number<int>() },
+            limits with { TransactionBytesMax = value.Bytes<int>() },
+        [nameof(ShardForge.Limits.ScanPageBytesMax)] = static (limits, value) => limits with { ScanPageBytesMax = value.Bytes<int>() },
+        [nameof(ShardForge.Limits.FeedBufferBytesMax)] = static (limits, value) => limits with { FeedBufferBytesMax = value.Bytes<int>() },
+        [nameof(ShardForge.Limits.ProposalBytesMax)] = static (limits, value) => limits with { ProposalBytesMax = value.Bytes<long>() },
+        [nameof(ShardForge.Limits.ShardLocksMax)] = static (limits, value) => limits with { ShardLocksMax = value.Count() },
         [nameof(ShardForge.Limits.TransactionLocksMax)] = static (limits, value) =>
-            limits with { TransactionLocksMax = value.Number<int>() },
-        [nameof(ShardForge.Limits.PeerRequestsMax)] = static (limits, value) => limits with { PeerRequestsMax = value.Number<int>() },
-        [nameof(ShardForge.Limits.PeerQueueBytesMax)] = static (limits, value) => limits with { PeerQueueBytesMax = value.Number<long>() },
-        [nameof(ShardForge.Limits.StatementBytesMax)] = static (limits, value) => limits with { StatementBytesMax = value.Number<long>() },
+            limits with { TransactionLocksMax = value.Count() },
+        [nameof(ShardForge.Limits.PeerRequestsMax)] = static (limits, value) => limits with { PeerRequestsMax = value.Count() },
+        [nameof(ShardForge.Limits.PeerQueueBytesMax)] = static (limits, value) => limits with { PeerQueueBytesMax = value.Bytes<long>() },
+        [nameof(ShardForge.Limits.StatementBytesMax)] = static (limits, value) => limits with { StatementBytesMax = value.Bytes<long>() },
         [nameof(ShardForge.Limits.AllStatementsBytesMax)] =
-            static (limits, value) => limits with { AllStatementsBytesMax = value.Number<long>() },
+            static (limits, value) => limits with { AllStatementsBytesMax = value.Bytes<long>() },
         [nameof(ShardForge.Limits.RangeCacheBytesMax)] =
-            static (limits, value) => limits with { RangeCacheBytesMax = value.Number<long>() },
+            static (limits, value) => limits with { RangeCacheBytesMax = value.Bytes<long>() },
     };
 
     internal static readonly Dictionary<string, Setter<StorageResourceOptions>> Resources = new(StringComparer.OrdinalIgnoreCase)
     {
         [nameof(StorageResourceOptions.BlockCacheBytes)] = static (resources, value) =>
-            resources with { BlockCacheBytes = value.Number<long>() },
+            resources with { BlockCacheBytes = value.Bytes<long>() },
         [nameof(StorageResourceOptions.WriteBufferBytes)] = static (resources, value) =>
-            resources with { WriteBufferBytes = value.Number<long>() },
+            resources with { WriteBufferBytes = value.Bytes<long>() },
         [nameof(StorageResourceOptions.BackgroundJobs)] = static (resources, value) =>
-            resources with { BackgroundJobs = value.Number<int>() },
+            resources with { BackgroundJobs = value.Count() },
         [nameof(StorageResourceOptions.CompactionBytesPerSecond)] = static (resources, value) =>
-            resources with { CompactionBytesPerSecond = value.Number<long>() },
+            resources with { CompactionBytesPerSecond = value.Bytes<long>() },
         [nameof(StorageResourceOptions.DirectReads)] = static (resources, value) => resources with { DirectReads = value.Flag() },
     };
 
@@ -74,11 +73,11 @@ internal static class SettingsReader
             options with { AdministratorPassword = value.IsNull ? null : value.Text() },
         [nameof(PostgresListenerOptions.TrustLocal)] = static (options, value) => options with { TrustLocal = value.Flag() },
         [nameof(PostgresListenerOptions.ConnectionsMax)] = static (options, value) =>
-            options with { ConnectionsMax = value.Number<int>() },
+            options with { ConnectionsMax = value.Count() },
         [nameof(PostgresListenerOptions.LoginTimeout)] = static (options, value) => options with { LoginTimeout = value.Time() },
         [nameof(PostgresListenerOptions.StopTimeout)] = static (options, value) => options with { StopTimeout = value.Time() },
         [nameof(PostgresListenerOptions.SuperuserReservedConnections)] = static (options, value) =>
-            options with { SuperuserReservedConnections = value.Number<int>() },
+            options with { SuperuserReservedConnections = value.Count() },
         [nameof(PostgresListenerOptions.RequireTls)] = static (options, value) => options with { RequireTls = value.Flag() },
         [nameof(PostgresListenerOptions.CertificateFile)] = static (options, value) =>
             options with { CertificateFile = value.IsNull ? null : value.Text() },
@@ -104,7 +103,7 @@ internal static class SettingsReader
         [nameof(ColdStorageOptions.Folder)] = static (cold, value) => cold with { Folder = value.IsNull ? null : value.Text() },
         [nameof(ColdStorageOptions.Address)] = static (cold, value) => cold with { Address = value.IsNull ? null : value.Text() },
         [nameof(ColdStorageOptions.After)] = static (cold, value) => cold with { After = value.Time() },
-        [nameof(ColdStorageOptions.CacheBytes)] = static (cold, value) => cold with { CacheBytes = value.Number<long>() },
+        [nameof(ColdStorageOptions.CacheBytes)] = static (cold, value) => cold with { CacheBytes = value.Bytes<long>() },
         [nameof(ColdStorageOptions.BringBack)] = static (cold, value) => cold with { BringBack = value.Flag() },
         [nameof(ColdStorageOptions.Store)] = static (_, value) => throw value.OnlyInCode(nameof(ColdStorageOptions.Address)),
     };
@@ -120,10 +119,10 @@ internal static class SettingsReader
             config with { LogDirectory = value.IsNull ? null : value.Text() },
         [nameof(ShardForgeConfig.ShardDirectories)] = static (config, value) => config with
         {
-            ShardDirectories = value.List(static text => text, static text => text.Split(',', StringSplitOptions.TrimEntries)),
+            ShardDirectories = value.List(static text => text, SettingText.SplitPaths),
         },
         [nameof(ShardForgeConfig.ScrubBytesPerSecond)] = static (config, value) =>
-            config with { ScrubBytesPerSecond = value.IsNull ? null : value.Number<long>() },
+            config with { ScrubBytesPerSecond = value.IsNone ? null : value.Bytes<long>() },
         [nameof(ShardForgeConfig.DataDirectoryMode)] = static (config, value) =>
             config with { DataDirectoryMode = value.IsNull ? null : value.Parse(FilePermissions.Parse) },
         [nameof(ShardForgeConfig.ClusterSecret)] = static (config, value) =>
@@ -134,13 +133,10 @@ internal static class SettingsReader
             config with { ListenEndPoint = value.IsNull ? null : value.Parse(AddressSetting.ParseIP) },
         [nameof(ShardForgeConfig.Labels)] = static (config, value) => config with
         {
-            Labels = value.Children().ToDictionary(static label => label.Key, static label => label.Text(), StringComparer.Ordinal),
+            Labels = value.Pairs(static text => text, SettingText.Split),
         },
-        [nameof(ShardForgeConfig.Members)] = static (config, value) => config with
-        {
-            Members = value.Children().ToDictionary(
-            static member => member.Key, static member => member.Parse(AddressSetting.Parse))
-        },
+        [nameof(ShardForgeConfig.Members)] = static (config, value) =>
+            config with { Members = value.Pairs(AddressSetting.Parse, SettingText.SplitAddresses) },
         [nameof(ShardForgeConfig.StorageNodes)] = static (config, value) =>
             config with { StorageNodes = value.IsNull ? null : string.Join(',', value.List(static text => text, static text => [text])) },
         [nameof(ShardForgeConfig.Join)] = static (config, value) =>
@@ -154,15 +150,15 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.ShareDirectory)] = static (config, value) => config with { ShareDirectory = value.Flag() },
         [nameof(ShardForgeConfig.Postgres)] = static (config, value) =>
             config with { Postgres = value.IsNull ? null : value.Read(Postgres, new PostgresListenerOptions()) },
-        [nameof(ShardForgeConfig.ShardCount)] = static (config, value) => config with { ShardCount = value.Number<int>() },
+        [nameof(ShardForgeConfig.ShardCount)] = static (config, value) => config with { ShardCount = value.Count() },
         [nameof(ShardForgeConfig.MaxShardBytes)] = static (config, value) =>
-            config with { MaxShardBytes = value.IsNull ? null : value.Number<long>() },
+            config with { MaxShardBytes = value.IsNone ? null : value.Bytes<long>() },
         [nameof(ShardForgeConfig.MoveBytesPerSecond)] = static (config, value) =>
-            config with { MoveBytesPerSecond = value.IsNull ? null : value.Number<long>() },
+            config with { MoveBytesPerSecond = value.IsNone ? null : value.Bytes<long>() },
         [nameof(ShardForgeConfig.MemoryBytes)] = static (config, value) =>
-            config with { MemoryBytes = value.IsNull ? null : value.Number<long>() },
+            config with { MemoryBytes = value.IsNone ? null : value.Bytes<long>() },
         [nameof(ShardForgeConfig.ReplicationFactor)] = static (config, value) =>
-            config with { ReplicationFactor = value.IsNull ? null : value.Number<int>() },
+            config with { ReplicationFactor = value.IsNone ? null : value.Count() },
         [nameof(ShardForgeConfig.PartitionRule)] = static (config, value) =>
             config with { PartitionRule = value.Parse(PartitionRule.Parse) },
         [nameof(ShardForgeConfig.HistoryWindow)] = static (config, value) => config with { HistoryWindow = value.Time() },
@@ -194,8 +190,7 @@ internal static class SettingsReader
 
     private static Func<string[]> Thumbprints(Setting value)
     {
-        string[] thumbprints = value.List(
-            static text => text, static text => text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries));
+        string[] thumbprints = value.List(static text => text, SettingText.Split);
         return () => thumbprints;
     }
 
@@ -209,11 +204,12 @@ internal static class SettingsReader
                     + $"the section, with DataDirectory at least. Nothing was opened or changed.");
         }
 
-        return new Setting(section).Read(Node, new ShardForgeConfig());
+        List<(string Setting, string Warning)> warnings = [];
+        return new Setting(section, warnings).Read(Node, new ShardForgeConfig()) with { Warnings = warnings };
     }
 
     /// <summary>A configuration value, with its path for error messages.</summary>
-    internal readonly struct Setting(IConfigurationSection section)
+    internal readonly struct Setting(IConfigurationSection section, List<(string Setting, string Warning)> warnings)
     {
         public string Key => section.Key;
 
@@ -223,29 +219,34 @@ internal static class SettingsReader
         /// </summary>
         public bool IsNull => section.Value is null && !section.GetChildren().Any();
 
+        /// <summary>Whether the value is null or <c>none</c>, for a number that is optional.</summary>
+        public bool IsNone => IsNull || SettingText.IsNone(section.Value);
+
         public bool IsSection => string.IsNullOrEmpty(section.Value) && section.GetChildren().Any();
 
-        public Setting Child(string key) => new(section.GetSection(key));
+        public Setting Child(string key) => new(section.GetSection(key), warnings);
 
         public string Text() => Value() ?? "";
 
-        public T Number<T>() where T : struct, IBinaryInteger<T> =>
-            Parse(static text => T.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out T number) ? number
-            : throw new FormatException($"'{text}' is not a whole number in the range of the setting."));
+        public int Count() => Parse(SettingText.ParseCount);
+
+        public T Bytes<T>() where T : struct, IBinaryInteger<T>, IMinMaxValue<T>
+        {
+            Warn(SettingText.WarnAboutSize(Text()));
+            return Parse(SettingText.ParseBytes<T>);
+        }
 
         public T Choice<T>() where T : struct, Enum =>
             Parse(static text => Enum.TryParse(text, ignoreCase: true, out T choice) && Enum.IsDefined(choice) ? choice
             : throw new FormatException($"'{text}' is not one of {string.Join(", ", Enum.GetNames<T>())}."));
 
-        public bool Flag() => Parse(
-            static text => bool.TryParse(text, out bool flag) ? flag : throw new FormatException($"'{text}' is neither true nor false."));
+        public bool Flag() => Parse(SettingText.ParseSwitch);
 
-        // TimeSpan.Parse reads 10 as ten days and 24:00:00 as 24 days. Only its four-number form, 1:00:00:00, is unambiguous.
-        public TimeSpan Time() => Parse(static text =>
-            text.Contains(':') && TimeSpan.TryParse(text, CultureInfo.InvariantCulture, out TimeSpan time)
-            && (text.AsSpan().Count(':') == 3 || TimeSpan.TryParseExact(text, "c", CultureInfo.InvariantCulture, out _)) ? time
-            : throw new FormatException(
-                $"'{text}' is not a duration. Write hours, minutes and seconds, as 00:00:05 or 00:10:00; days come first, as 1.00:00:00."));
+        public TimeSpan Time()
+        {
+            Warn(SettingText.WarnAboutTime(Text()));
+            return Parse(SettingText.ParseTime);
+        }
 
         public T Parse<T>(Func<string, T> parse)
         {
@@ -260,19 +261,42 @@ internal static class SettingsReader
             }
         }
 
-        /// <summary>Reads a list from an array, or from a comma-separated string such as an environment variable.</summary>
+        /// <summary>Reads a list from an array, or from one string such as an environment variable.</summary>
         public T[] List<T>(Func<string, T> parse, Func<string, T[]> parseAll)
         {
-            Setting[] items = [.. section.GetChildren().Select(static item => new Setting(item))];
-            if (items.Length > 0)
+            if (Items() is { Length: > 0 } items)
+            {
+                if (!string.IsNullOrEmpty(section.Value))
+                    Warn($"'{section.Value}' was ignored, because another source gives this setting as an array. Use one form in all.");
                 return Array.ConvertAll(items, item => item.Parse(parse));
+            }
+
             return IsNull ? [] : !string.IsNullOrWhiteSpace(section.Value) ? Parse(parseAll) : throw Refused(
                 "is empty. Omit the setting if the list has no entries.");
         }
 
+        /// <summary>Reads names with values from a section, or from one string such as <c>zone=a; disk=ssd</c>.</summary>
+        public Dictionary<string, T> Pairs<T>(Func<string, T> parse, Func<string, string[]> split)
+        {
+            if (string.IsNullOrWhiteSpace(section.Value) || Items().Length > 0)
+                return Children().ToDictionary(static child => child.Key, child => child.Parse(parse), StringComparer.Ordinal);
+            return Parse(text =>
+            {
+                Dictionary<string, T> pairs = new(StringComparer.Ordinal);
+                foreach (string pair in split(text))
+                {
+                    if (pair.Split('=', 2, StringSplitOptions.TrimEntries) is not [{ Length: > 0 } name, var value]
+                        || !pairs.TryAdd(name, parse(value)))
+                        throw new FormatException($"'{pair}' does not have the form name=value, with each name once.");
+                }
+
+                return pairs;
+            });
+        }
+
         // WebApplicationFactory passes settings as arguments, which gives each section above them an empty value.
-        public IEnumerable<Setting> Children() => IsNull || IsSection ? section.GetChildren().Select(static child => new Setting(child))
-            : throw Refused($"is '{section.Value}', but must be a section.");
+        public IEnumerable<Setting> Children() =>
+            IsNull || IsSection ? Items() : throw Refused($"is '{section.Value}', but must be a section.");
 
         /// <summary>Applies each child key to the settings, using its setter in the table.</summary>
         public T Read<T>(Dictionary<string, Setter<T>> table, T settings)
@@ -293,6 +317,18 @@ internal static class SettingsReader
             return Refused(
                 Distance(nearest, key) <= Math.Max(2, key.Length / 3) ? $"is not a setting. Did you mean {nearest}?"
                 : $"is not a setting. The settings are {string.Join(", ", known)}.");
+        }
+
+        private Setting[] Items()
+        {
+            List<(string, string)> shared = warnings;
+            return [.. section.GetChildren().Select(child => new Setting(child, shared))];
+        }
+
+        private void Warn(string? warning)
+        {
+            if (warning is not null)
+                warnings.Add((section.Path, warning));
         }
 
         private string? Value() =>

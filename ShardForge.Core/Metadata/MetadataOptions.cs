@@ -130,11 +130,7 @@ internal sealed record MetadataOptions
             return;
         }
 
-        if (Members.Count > 0 && Join.Count > 0)
-            throw new ConfigurationException("Join",
-                "Members and Join are both set. An initial member has Members, a node that joins later has Join.");
-        if (Members.Count > 0 && !Members.ContainsKey(NodeId))
-            throw new ConfigurationException("Members", $"Members ({string.Join(", ", Members.Keys)}) does not name this node, {NodeId}.");
+        CheckMembers(NodeId, Members, Join);
         if (Link is null && (Members.Count > 1 || Join.Count > 0))
             throw new ConfigurationException("ListenEndPoint",
                 $"Node {NodeId} has other members to talk to and no listener. Set ListenEndPoint, or leave Members and Join empty.");
@@ -149,5 +145,16 @@ internal sealed record MetadataOptions
             throw new CorruptionException(Path.Combine(Directory, MetadataFile.FormationName), 0,
                 $"the formation record of cluster {KnownClusterId} is missing, and there is no other member to get it from.");
         }
+    }
+
+    /// <exception cref="ConfigurationException">The initial members do not fit the node's id or its addresses to join.</exception>
+    public static void CheckMembers(string nodeId, IReadOnlyDictionary<string, EndPoint> members, IReadOnlyList<EndPoint> join)
+    {
+        if (members.Count > 0 && !members.ContainsKey(nodeId))
+            throw new ConfigurationException("Members", $"Members does not have this node, '{nodeId}'; it has "
+                + $"{string.Join(", ", members.Keys.Take(8))}. Nothing was opened or changed.");
+        if (members.Count > 0 && join.Count > 0)
+            throw new ConfigurationException("Join", "Join and Members are both given; an initial member has Members, a node that joins "
+                + "has Join. Nothing was opened or changed.");
     }
 }

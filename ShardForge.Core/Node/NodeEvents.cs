@@ -120,6 +120,10 @@ internal static partial class NodeEvents
             + "When you no longer need a rollback, run `shardforge upgrade finish` to get level {Supported}")]
     public static partial void LogUpgradeUnfinished(this ILogger logger, string node, int level, int supported);
 
+    [LoggerMessage(EventId = 1150, Level = LogLevel.Warning,
+        Message = "Node {Node}: check the setting {Setting}: {Reading}")]
+    public static partial void LogDoubtfulSetting(this ILogger logger, string node, string setting, string reading);
+
     [LoggerMessage(EventId = 1060, Level = LogLevel.Information,
         Message = "Node {Node}: its log was moved from {From} to {To}")]
     public static partial void LogLogMoved(this ILogger logger, string node, string from, string to);

@@ -49,6 +49,8 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
             isSent = true;
             if (await core.Metadata.ProposeAsync(command, deadline.Token).ConfigureAwait(false) == MetadataOutcome.Outdated)
                 return null;
+            if (setting.WarnAbout(text) is { } warning)
+                core.Logger.LogDoubtfulSetting(core.NodeId, setting.Name, warning);
             return Show(setting, await core.Metadata.WaitForAsync(
                 state => state.ChangedSettings.Has(command), deadline.Token).ConfigureAwait(false));
         }

@@ -84,7 +84,7 @@ public abstract class ClusterSetting
     /// </summary>
     public static ClusterSetting<TimeSpan?> ReplaceAfter { get; } = new("node.replace-after", "1 second to 365 days, or none",
         "After how long the replicas of a dead node are rebuilt on the others.",
-        static text => text == SettingText.None ? null : SettingText.ParseTime(text),
+        static text => SettingText.IsNone(text) ? null : SettingText.ParseTime(text),
         static time => time is { } some ? SettingText.Show(some) : SettingText.None,
         static time => time is null || (time >= TimeSpan.FromSeconds(1) && time <= s_year));
 
@@ -98,11 +98,11 @@ public abstract class ClusterSetting
     /// <see cref="P:ShardForge.ShardForgeConfig.BackupStores"/>. With <c>none</c>, the default, no backups are scheduled.
     /// </summary>
     public static ClusterSetting<string> BackupStore { get; } = new("backup.store", "the name of a store, or none",
-        "Where scheduled backups are written.", static text => text, static text => text, SettingText.IsName);
+        "Where scheduled backups are written.", static text => text.Trim(), static text => text, SettingText.IsName);
 
     /// <summary><c>backup.chain</c>: the chain of the scheduled backups within their store. Default <c>scheduled</c>.</summary>
     public static ClusterSetting<string> BackupChain { get; } = new("backup.chain", "letters, digits and -_.",
-        "The name of the chain of scheduled backups.", static text => text, static text => text, SettingText.IsName);
+        "The name of the chain of scheduled backups.", static text => text.Trim(), static text => text, SettingText.IsName);
 
     /// <summary><c>backup.interval</c>: the time from one scheduled backup to the next. Default one day.</summary>
     public static ClusterSetting<TimeSpan> BackupInterval { get; } = new("backup.interval", "1 second to 365 days",
@@ -117,7 +117,7 @@ public abstract class ClusterSetting
     /// backup is removed.
     /// </summary>
     public static ClusterSetting<TimeSpan?> BackupRetention { get; } = new("backup.retention", "up to 36,500 days, or none",
-        "For how long scheduled backups are kept.", static text => text == SettingText.None ? null : SettingText.ParseTime(text),
+        "For how long scheduled backups are kept.", static text => SettingText.IsNone(text) ? null : SettingText.ParseTime(text),
         static time => time is { } kept ? SettingText.Show(kept) : SettingText.None,
         static time => time is null || (time > TimeSpan.Zero && time <= 100 * s_year));
 
@@ -135,7 +135,7 @@ public abstract class ClusterSetting
     /// </summary>
     public static ClusterSetting<TimeSpan?> LogMinDuration { get; } = new("sql.log-min-duration", "0 to 1 day, or none",
         "SQL statements that take at least this long are logged.",
-        static text => text == SettingText.None ? null : SettingText.ParseTime(text),
+        static text => SettingText.IsNone(text) ? null : SettingText.ParseTime(text),
         static time => time is { } some ? SettingText.Show(some) : SettingText.None,
         static time => time is null || (time >= TimeSpan.Zero && time <= s_day));
 
@@ -178,6 +178,14 @@ public abstract class ClusterSetting
     /// <summary>Converts a value to the canonical text in which it is stored.</summary>
     /// <exception cref="ConfigurationException">The value is malformed or out of range.</exception>
     internal abstract string Normalize(string text);
+
+    /// <summary>Says how a value was read if its writer may have meant another. Otherwise it returns null.</summary>
+    internal string? WarnAbout(string? text) => text is null ? null : this switch
+    {
+        ClusterSetting<TimeSpan> or ClusterSetting<TimeSpan?> => SettingText.WarnAboutTime(text),
+        ClusterSetting<long?> => SettingText.WarnAboutSize(text),
+        _ => null,
+    };
 
     /// <summary>Returns the setting's name.</summary>
     public override string ToString() => Name;

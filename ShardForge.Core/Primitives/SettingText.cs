@@ -1,80 +1,184 @@
 using System.Globalization;
+using System.Numerics;
 
 namespace ShardForge;
 
-/// <summary>Parses and formats the durations, sizes and lists in cluster settings.</summary>
+/// <summary>Parses and formats durations, sizes, lists and switches, wherever people type them: in files, variables and flags.</summary>
 /// <remarks>Invalid text causes a <see cref="FormatException"/> whose message is meant for the user.</remarks>
 internal static class SettingText
 {
     public const string None = "none";
 
-    private static readonly (string Unit, double Seconds)[] s_times = [("ms", 0.001), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)];
-    private static readonly (string Unit, long Bytes)[] s_sizes =
-        [("KiB", 1L << 10), ("MiB", 1L << 20), ("GiB", 1L << 30), ("TiB", 1L << 40), ("B", 1)];
+    /// <summary>The largest number before a unit. It keeps the product within the range of <see cref="decimal"/>.</summary>
+    private const decimal CountMax = 1e15m;
+
+    private static readonly char[] s_separators = [',', ';', '\r', '\n'];
+
+    /// <summary>Whether a text turns a setting off. An environment variable or a flag cannot be null.</summary>
+    public static bool IsNone(string? text) => text.AsSpan().Trim().Equals(None, StringComparison.OrdinalIgnoreCase);
 
     /// <summary>
-    /// Parses a duration such as <c>02:00:00</c>, <c>1.02:00:00</c> (with days), <c>90s</c>, <c>10m</c>, <c>25h</c>, <c>7d</c>.
+    /// Parses a duration: <c>0</c>, <c>90s</c>, <c>1.5h</c>, <c>1h30m</c>, <c>10 min</c>, <c>02:00:00</c>, or with days <c>1.02:00:00</c>.
     /// </summary>
-    public static TimeSpan ParseTime(string text)
+    public static TimeSpan ParseTime(string text) => FindTime(text)
+        ?? throw new FormatException($"'{text}' is not a duration. Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d.");
+
+    /// <returns>The duration, or null if the text is not a duration.</returns>
+    public static TimeSpan? FindTime(string text)
     {
-        // Only the "c" format is accepted, because other formats read 25:00:00 as 25 days.
-        if (TimeSpan.TryParseExact(text, "c", CultureInfo.InvariantCulture, out TimeSpan time) && text.Contains(':'))
-            return time;
-        foreach ((string unit, double seconds) in s_times)
+        ReadOnlySpan<char> rest = text.AsSpan().Trim();
+        if (rest is "0")
+            return TimeSpan.Zero;
+
+        // TimeSpan.Parse reads 24:00:00 as 24 days. Only its form with four numbers, 1:00:00:00, is unambiguous.
+        if (rest.Contains(':'))
         {
-            if (text.EndsWith(unit, StringComparison.Ordinal)
-                && double.TryParse(text.AsSpan(..^unit.Length), NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture,
-                    out double count)
-                && count * seconds < TimeSpan.MaxValue.TotalSeconds / 2)
-                return TimeSpan.FromSeconds(count * seconds);
+            return TimeSpan.TryParseExact(rest, "c", CultureInfo.InvariantCulture, out TimeSpan time)
+                || (rest.Count(':') == 3 && TimeSpan.TryParse(rest, CultureInfo.InvariantCulture, out time)) ? time : null;
         }
 
-        throw new FormatException($"'{text}' is not a duration. Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d.");
+        decimal ticks = 0;
+        do
+        {
+            if (TakeQuantity(ref rest) is not { } part || TicksOf(part.Unit) is not { } unit)
+                return null;
+            ticks += part.Count * unit;
+            if (ticks > TimeSpan.MaxValue.Ticks / 2)
+                return null;
+        }
+        while (!rest.IsEmpty);
+        return TimeSpan.FromTicks((long)ticks);
     }
+
+    /// <summary>Says how a duration was read if its writer may have meant another. Otherwise it returns null.</summary>
+    public static string? WarnAboutTime(string text) => text.AsSpan().Count(':') == 1 && FindTime(text) is { Ticks: > 0 } time
+        ? string.Create(CultureInfo.InvariantCulture, $"'{text}' was read as hours and minutes, which is {time.TotalMinutes} minutes "
+            + $"({Show(time)}). Write {time.TotalMinutes}m, or {time.TotalMinutes}s if you meant minutes and seconds.")
+        : null;
 
     public static string Show(TimeSpan time) => time.ToString("c", CultureInfo.InvariantCulture);
 
-    /// <summary>Parses a size in bytes or with a unit, such as <c>64MiB</c>. Returns null for <c>none</c>.</summary>
-    public static long? ParseSize(string text)
-    {
-        if (text == None)
-            return null;
-        if (long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out long bytes))
-            return bytes;
-        foreach ((string unit, long size) in s_sizes)
-        {
-            if (text.EndsWith(unit, StringComparison.OrdinalIgnoreCase)
-                && long.TryParse(text.AsSpan(..^unit.Length).TrimEnd(), NumberStyles.None, CultureInfo.InvariantCulture, out long count)
-                && count <= long.MaxValue / size)
-                return count * size;
-        }
+    /// <summary>Parses a size as <see cref="ParseBytes"/> does. Returns null for <c>none</c>.</summary>
+    public static long? ParseSize(string text) => IsNone(text) ? null : FindBytes(text, out _)
+        ?? throw new FormatException($"'{text}' is not a size. Write bytes in digits, or 512KiB, 64MiB, 10GiB; '{None}' for no limit.");
 
-        throw new FormatException($"'{text}' is not a size. Write bytes in digits, or 512KiB, 64MiB, 10GiB; '{None}' for no limit.");
-    }
+    /// <summary>
+    /// Parses a number of bytes, or a size such as <c>512MiB</c>, <c>1.5 GiB</c> or <c>1Gi</c>. As in Kubernetes, a unit without the i is
+    /// a power of 1,000. A rate may end with <c>/s</c>.
+    /// </summary>
+    public static T ParseBytes<T>(string text) where T : struct, IBinaryInteger<T>, IMinMaxValue<T> => FindBytes(text, out _) switch
+    {
+        null => throw new FormatException($"'{text}' is not a size. Write bytes in digits, or 512KiB, 64MiB, 10GiB."),
+        { } bytes when bytes > long.CreateSaturating(T.MaxValue) || bytes < long.CreateSaturating(T.MinValue) =>
+            throw new FormatException($"'{text}' is out of range. The setting can hold at most {T.MaxValue:N0} bytes."),
+        { } bytes => T.CreateChecked(bytes),
+    };
+
+    /// <summary>Says how a size was read if its unit means a power of 1,024 elsewhere, as MB does in SQL. Otherwise it returns null.</summary>
+    public static string? WarnAboutSize(string text) => FindBytes(text, out bool isDecimal) is > 0 and var bytes && isDecimal
+        ? string.Create(CultureInfo.InvariantCulture,
+            $"'{text}' was read as {bytes:N0} bytes, because its unit is a power of 1,000. Write KiB, MiB or GiB for powers of 1,024.")
+        : null;
 
     public static string Show(long? size) => size?.ToString(CultureInfo.InvariantCulture) ?? None;
 
-    /// <summary>Splits a comma-separated list; <c>none</c> is the empty list.</summary>
+    /// <summary>Says how a path was read if it begins like one that only a shell understands. Otherwise it returns null.</summary>
+    public static string? WarnAboutPath(string? path) => path is ['~' or '$' or '%' or '"' or '\'' or ' ', ..] && !path.Contains('\0')
+        ? $"'{path}' was read as a relative path, which is {Path.GetFullPath(path)}. Nothing expands ~ and variables here, or removes "
+            + "quotes and spaces. Write the full path, and move what is already there."
+        : null;
+
+    /// <summary>Splits a list at commas, semicolons and line ends, and leaves out blank entries.</summary>
+    public static string[] Split(string text) =>
+        text.Split(s_separators, StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
+
+    /// <summary>
+    /// Splits a list of paths. A blank entry beside a comma is kept, so that an unset variable is refused and does not retire a disk.
+    /// </summary>
+    public static string[] SplitPaths(string text) => [.. text.Split(',').SelectMany(static part => part.Trim(' ') is "" ? [""] : Split(part))];
+
+    /// <summary>Splits a list of addresses, also at white space after a port, which is what YAML makes of a line end.</summary>
+    public static string[] SplitAddresses(string text)
+    {
+        char[] marked = text.ToCharArray();
+        bool isPort = false;
+        for (int i = 1; i < text.Length; i++)
+        {
+            if (isPort && char.IsWhiteSpace(text[i]))
+                marked[i] = ',';
+            isPort = char.IsAsciiDigit(text[i]) && (isPort || text[i - 1] == ':');
+        }
+
+        return Split(new string(marked));
+    }
+
+    /// <summary>Splits the stored form of a list; <c>none</c> is the empty list.</summary>
     public static string[] ParseList(string text) =>
         text == None ? [] : text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
 
-    /// <summary>The stored form of a list, without spaces or duplicates.</summary>
+    /// <summary>The stored form of a list, with commas and without spaces or duplicates.</summary>
     public static string NormalizeList(string text) =>
-        ParseList(text).Distinct(StringComparer.Ordinal).ToArray() is { Length: > 0 } parts ? string.Join(',', parts) : None;
+        Split(text).Distinct(StringComparer.Ordinal).ToArray() is { Length: > 0 } parts && !IsNone(text) ? string.Join(',', parts) : None;
 
     /// <summary>Whether a text can name a backup store or chain. An address, which could contain credentials, cannot.</summary>
     public static bool IsName(string text) => text is { Length: > 0 and <= 100 } && text[0] != '.'
         && text.All(static letter => char.IsAsciiLetterOrDigit(letter) || letter is '-' or '_' or '.');
 
-    public static bool ParseSwitch(string text) => text switch
+    public static bool ParseSwitch(string text) => text.Trim().ToUpperInvariant() switch
     {
-        "on" or "true" => true,
-        "off" or "false" => false,
-        _ => throw new FormatException($"'{text}' is neither on nor off."),
+        "ON" or "TRUE" or "YES" or "1" => true,
+        "OFF" or "FALSE" or "NO" or "0" => false,
+        _ => throw new FormatException($"'{text}' is neither true nor false. You can also write on or off."),
     };
 
-    public static int ParseCount(string text) => int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out int count)
-        ? count : throw new FormatException($"'{text}' is not a whole number.");
+    public static int ParseCount(string text) => int.TryParse(text, NumberStyles.Integer, CultureInfo.InvariantCulture, out int count)
+        ? count : throw new FormatException($"'{text}' is not a whole number in the range of the setting.");
 
     public static string Show(int count) => count.ToString(CultureInfo.InvariantCulture);
+
+    // M is refused, because a retention of 6M that is meant as months would delete the backups.
+    private static long? TicksOf(string unit) => unit == "M" ? null : unit.ToUpperInvariant() switch
+    {
+        "MS" or "MSEC" or "MILLISECOND" or "MILLISECONDS" => TimeSpan.TicksPerMillisecond,
+        "S" or "SEC" or "SECS" or "SECOND" or "SECONDS" => TimeSpan.TicksPerSecond,
+        "M" or "MIN" or "MINS" or "MINUTE" or "MINUTES" => TimeSpan.TicksPerMinute,
+        "H" or "HR" or "HRS" or "HOUR" or "HOURS" => TimeSpan.TicksPerHour,
+        "D" or "DAY" or "DAYS" => TimeSpan.TicksPerDay,
+        "W" or "WEEK" or "WEEKS" => 7 * TimeSpan.TicksPerDay,
+        _ => null,
+    };
+
+    private static long? FindBytes(string text, out bool isDecimal)
+    {
+        isDecimal = false;
+        ReadOnlySpan<char> rest = text.AsSpan().Trim();
+        if (long.TryParse(rest, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out long plain))
+            return plain;
+        if (TakeQuantity(ref rest) is not { } size || rest is not ("" or "/s"))
+            return null;
+        string unit = size.Unit.ToUpperInvariant();
+        if (unit is "B")
+            return decimal.IsInteger(size.Count) ? (long)size.Count : null;
+        int power = unit is [var prefix, .. "" or "B" or "I" or "IB"] ? "KMGT".IndexOf(prefix, StringComparison.Ordinal) + 1 : 0;
+        isDecimal = !unit.Contains('I', StringComparison.Ordinal);
+        decimal bytes = size.Count * (long)Math.Pow(isDecimal ? 1000 : 1024, power);
+        return power > 0 && bytes <= long.MaxValue ? (long)bytes : null;
+    }
+
+    /// <summary>Takes a number and the letters after it from the start of a text, with the white space around them.</summary>
+    private static (decimal Count, string Unit)? TakeQuantity(ref ReadOnlySpan<char> text)
+    {
+        int digits = 0, letters = 0;
+        while (digits < text.Length && text[digits] is (>= '0' and <= '9') or '.')
+            digits++;
+        if (!decimal.TryParse(text[..digits], NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out decimal count)
+            || count > CountMax)
+            return null;
+        text = text[digits..].TrimStart();
+        while (letters < text.Length && char.IsAsciiLetter(text[letters]))
+            letters++;
+        string unit = text[..letters].ToString();
+        text = text[letters..].TrimStart();
+        return (count, unit);
+    }
 }

@@ -29,4 +29,13 @@ internal static class ArgumentParsers
         As<T?>(text => T.TryParse(text, CultureInfo.InvariantCulture, out T number) && isValid(number)
             ? number
             : throw new UsageException(message));
+
+    /// <summary>Creates a parser for a number of <paramref name="unit"/>, or a duration such as <c>90s</c>, which it converts to that.</summary>
+    public static Func<ArgumentResult, double?> AsTime(TimeSpan unit, Func<double, bool> isValid, string message) => As<double?>(text =>
+    {
+        if (SettingText.WarnAboutTime(text) is not null)
+            throw new UsageException($"'{text}' can be hours and minutes, or minutes and seconds. Write a unit, as in 90s, 10m or 2h.");
+        double? count = double.TryParse(text, CultureInfo.InvariantCulture, out double number) ? number : SettingText.FindTime(text) / unit;
+        return count is { } found && isValid(found) ? found : throw new UsageException($"{message} It can have a unit: 90s, 10m, 2h, 7d.");
+    });
 }

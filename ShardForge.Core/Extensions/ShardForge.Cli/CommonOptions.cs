@@ -58,7 +58,7 @@ internal sealed class CommonOptions
         Description = "Give up after this many seconds.",
         HelpName = "seconds",
         Recursive = true,
-        CustomParser = ArgumentParsers.AsNumber<double>(
+        CustomParser = ArgumentParsers.AsTime(TimeSpan.FromSeconds(1),
             static seconds => seconds is > 0 and <= TimeoutSecondsMax, "--timeout is in seconds, and above zero."),
     };
 

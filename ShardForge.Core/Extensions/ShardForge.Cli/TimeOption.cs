@@ -24,15 +24,9 @@ internal static class TimeOption
     /// <exception cref="UsageException">The text is not a valid time.</exception>
     private static DateTimeOffset Parse(string text, TimeProvider time)
     {
-        double unitSeconds = text.Length == 0 ? 0 : text[^1] switch { 's' => 1, 'm' => 60, 'h' => 3600, 'd' => 86_400, _ => 0 };
-        CultureInfo culture = CultureInfo.InvariantCulture;
-        if (unitSeconds > 0
-            && double.TryParse(text.AsSpan(..^1), NumberStyles.AllowDecimalPoint, culture, out double count)
-            && count * unitSeconds < SecondsMax)
-        {
-            return time.GetUtcNow() - TimeSpan.FromSeconds(count * unitSeconds);
-        }
-        if (DateTimeOffset.TryParseExact(text, s_forms, culture, DateTimeStyles.AssumeLocal, out DateTimeOffset moment))
+        if (text.Any(char.IsLetter) && SettingText.FindTime(text) is { TotalSeconds: < SecondsMax } ago)
+            return time.GetUtcNow() - ago;
+        if (DateTimeOffset.TryParseExact(text, s_forms, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset moment))
             return moment;
         throw new UsageException(
             $"'{text}' is not a valid time. Write 2026-05-04T10:00:00Z (without the Z: local time), or how long ago: 30s, 10m, 2h, 1d.");

@@ -10,9 +10,9 @@ internal sealed class RocksDbEngineFactory : IAddOnEngineFactory, IConfigurableE
     private static readonly Dictionary<string, SettingsReader.Setter<RocksDbOptions>> s_settings = new(StringComparer.OrdinalIgnoreCase)
     {
         [IConfigurableEngine.NameKey] = static (options, _) => options,
-        [nameof(RocksDbOptions.MemtableBytes)] = static (options, value) => options with { MemtableBytes = value.Number<long>() },
-        [nameof(RocksDbOptions.BlockBytes)] = static (options, value) => options with { BlockBytes = value.Number<int>() },
-        [nameof(RocksDbOptions.BloomBitsPerKey)] = static (options, value) => options with { BloomBitsPerKey = value.Number<int>() },
+        [nameof(RocksDbOptions.MemtableBytes)] = static (options, value) => options with { MemtableBytes = value.Bytes<long>() },
+        [nameof(RocksDbOptions.BlockBytes)] = static (options, value) => options with { BlockBytes = value.Bytes<int>() },
+        [nameof(RocksDbOptions.BloomBitsPerKey)] = static (options, value) => options with { BloomBitsPerKey = value.Count() },
         [nameof(RocksDbOptions.Compression)] = static (options, value) => options with { Compression = value.Choice<RocksDbCompression>() },
     };
 

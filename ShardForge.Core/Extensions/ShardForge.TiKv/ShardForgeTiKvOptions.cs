@@ -1,4 +1,3 @@
-using System.Globalization;
 using Microsoft.Extensions.Configuration;
 
 namespace ShardForge.TiKv;
@@ -46,7 +45,7 @@ public sealed record ShardForgeTiKvOptions
             {
                 options = setting.Value is null && !setting.GetChildren().Any() ? options : options.With(setting.Key, setting.Value ?? "");
             }
-            catch (Exception error) when (error is FormatException or OverflowException)
+            catch (FormatException error)
             {
                 throw new ConfigurationException(setting.Key, $"{setting.Path} cannot be '{setting.Value}': {error.Message}", error);
             }
@@ -75,10 +74,10 @@ public sealed record ShardForgeTiKvOptions
     private ShardForgeTiKvOptions With(string key, string text)
     {
         return Is(nameof(AdvertisedUrl)) ? this with { AdvertisedUrl = new Uri(text) }
-            : Is(nameof(MessageBytesMax)) ? this with { MessageBytesMax = int.Parse(text, CultureInfo.InvariantCulture) }
-            : Is(nameof(MemoryBytesMax)) ? this with { MemoryBytesMax = long.Parse(text, CultureInfo.InvariantCulture) }
-            : Is(nameof(StreamCommandsMax)) ? this with { StreamCommandsMax = int.Parse(text, CultureInfo.InvariantCulture) }
-            : Is(nameof(MapHealthService)) ? this with { MapHealthService = bool.Parse(text) }
+            : Is(nameof(MessageBytesMax)) ? this with { MessageBytesMax = SettingText.ParseBytes<int>(text) }
+            : Is(nameof(MemoryBytesMax)) ? this with { MemoryBytesMax = SettingText.ParseSize(text) }
+            : Is(nameof(StreamCommandsMax)) ? this with { StreamCommandsMax = SettingText.ParseCount(text) }
+            : Is(nameof(MapHealthService)) ? this with { MapHealthService = SettingText.ParseSwitch(text) }
             : throw new ConfigurationException(key, $"{Section}:{key} is not a setting. The settings are {nameof(AdvertisedUrl)}, "
                 + $"{nameof(MessageBytesMax)}, {nameof(MemoryBytesMax)}, {nameof(StreamCommandsMax)} and {nameof(MapHealthService)}.");
 

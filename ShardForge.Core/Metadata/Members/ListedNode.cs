@@ -3,7 +3,7 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>An entry of <c>StorageNodes</c>: <c>shop-0.shop:7400</c> or <c>n1=10.0.0.1:7400</c>.</summary>
+/// <summary>An entry of <c>StorageNodes</c>: <c>db-0.internal:7400</c> or <c>n1=10.0.0.1:7400</c>.</summary>
 /// <param name="Name">The name before the equals sign, or else the first label of the host name, or else the whole address.</param>
 /// <param name="Address">Where the other nodes reach the node.</param>
 /// <param name="IsNamed">Whether the entry has an equals sign.</param>
@@ -18,7 +18,7 @@ internal sealed record ListedNode(string Name, EndPoint Address, bool IsNamed)
     /// <exception cref="FormatException">The list is empty, or has an invalid or repeated entry.</exception>
     public static ListedNode[] ParseList(string text)
     {
-        ListedNode[] parsed = [.. text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries).Select(Parse)];
+        ListedNode[] parsed = [.. SettingText.SplitAddresses(text).Select(Parse)];
         if (parsed.Length is 0 or > EntriesMax)
             throw new FormatException($"It has {parsed.Length:N0} entries; allowed are 1 to {EntriesMax:N0}.");
 

@@ -125,7 +125,11 @@ internal static class BackupCommands
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
         Option<bool> full = new("--full") { Description = "Take a full backup. It may change the cluster or passphrase." };
-        Option<uint?> rate = new("--rate") { Description = "The rate limit in MiB per second (default 64), or 0 for none." };
+        Option<long?> rate = new("--rate")
+        {
+            Description = "The rate limit in MiB per second (default 64), or 0 for none.",
+            CustomParser = ArgumentParsers.As<long?>(static text => ParseRate(text)),
+        };
         ToolCommand create = new("create", $"Makes a backup. With the variable {PassphraseVariable} it is encrypted.",
             "shardforge backup create /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge backup create s3://backups/orders --chain nightly --data /var/lib/orders")
@@ -142,8 +146,8 @@ internal static class BackupCommands
                 Encryption = FindEncryption(),
                 Progress = progress,
             };
-            if (session.Get(rate) is { } mebibytes)
-                options = options with { BytesPerSecond = mebibytes * 1024L * 1024 };
+            if (session.Get(rate) is { } bytes)
+                options = options with { BytesPerSecond = bytes };
             using StoreAddress place = new(session.Get(store));
             BackupInfo made = await (place.Folder is { } folder ? admin.BackupAsync(folder, options, token)
                 : admin.BackupAsync(place.Open(), options, token));
@@ -155,6 +159,18 @@ internal static class BackupCommands
             await session.TellAsync($"{made.Keys:N0} keys as of {made.Timestamp.Time:O}.");
             return ExitCode.Done;
         });
+    }
+
+    private static long ParseRate(string text)
+    {
+        try
+        {
+            return SettingText.ParseSize(text.Any(char.IsLetter) ? text : $"{text}MiB") ?? 0;
+        }
+        catch (FormatException)
+        {
+            throw new UsageException($"--rate is in MiB per second, or has a unit, as in 512KiB or 1Gi. '{text}' is neither.");
+        }
     }
 
     private static ToolCommand List(ToolHost host)
@@ -234,7 +250,13 @@ internal static class BackupCommands
         Argument<string> store = StoreArgument();
         Option<string> chain = ChainOption();
         Option<int?> count = new("--keep-count") { Description = "Keep this many full backups and all that depends on them." };
-        Option<double?> days = new("--keep-for") { Description = "Keep every time in this many days restorable.", HelpName = "days" };
+        Option<double?> days = new("--keep-for")
+        {
+            Description = "Keep every time in this many days restorable.",
+            HelpName = "days",
+            CustomParser = ArgumentParsers.AsTime(TimeSpan.FromDays(1),
+                static count => count is >= 0 and <= DaysMax, "--keep-for is in days, and zero or more."),
+        };
         Option<bool> force = new("--force") { Description = "Delete immediately, even corrupt backups and a cluster's last one." };
         ToolCommand prune = new("prune", "Deletes old backups, but never the last restorable one. Needs no node.",
             "shardforge backup prune /mnt/backup --chain nightly --keep-for 30")
@@ -245,8 +267,8 @@ internal static class BackupCommands
         {
             if (session.Get(count) is null && session.Get(days) is null)
                 throw new UsageException("Say what stays: --keep-count or --keep-for.");
-            if (session.Get(count) < 0 || session.Get(days) is not (null or (>= 0 and <= DaysMax)))
-                throw new UsageException("--keep-count and --keep-for are zero or more, and --keep-for is in days.");
+            if (session.Get(count) < 0)
+                throw new UsageException("--keep-count is zero or more.");
             BackupRetention retention = new()
             {
                 Force = session.Get(force),

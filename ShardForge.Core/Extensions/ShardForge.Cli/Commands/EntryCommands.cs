@@ -71,7 +71,7 @@ internal static class EntryCommands
         {
             Description = "The time to live (TTL) in seconds.",
             HelpName = "seconds",
-            CustomParser = ArgumentParsers.AsNumber<double>(
+            CustomParser = ArgumentParsers.AsTime(TimeSpan.FromSeconds(1),
                 static seconds => seconds is > 0 and < LifeSecondsMax, "--expires-in is in seconds, above zero and at most 100 years."),
         };
         ToolCommand command = new("put", "Writes the value of a key.",

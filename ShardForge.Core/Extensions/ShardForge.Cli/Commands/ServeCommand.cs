@@ -23,7 +23,7 @@ internal static class ServeCommand
         Option<bool> showData = new("--show-data") { Description = "Let the console show keys and offer its SQL editor." };
         ToolCommand command = new("serve", "Runs a node with the PostgreSQL listener and the web console, until Ctrl+C or SIGTERM.",
             "shardforge serve --data data --http 127.0.0.1:8080 --trust-local",
-            "shardforge serve --data n1 --node-id n1 --listen 10.0.0.1:7400 --members n1=10.0.0.1:7400,n2=10.0.0.2:7400,n3=10.0.0.3:7400",
+            "ShardForge__ClusterSecret=$SECRET shardforge serve --data data --storage-nodes 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400",
             "shardforge serve --settings /etc/orders/node.json")
         {
             http, tikv, allowActions, showData,

@@ -25,7 +25,7 @@ internal static class TopCommand
         {
             Description = "The refresh interval in seconds. Default 1.",
             HelpName = "seconds",
-            CustomParser = ArgumentParsers.AsNumber<double>(
+            CustomParser = ArgumentParsers.AsTime(TimeSpan.FromSeconds(1),
                 static seconds => seconds is >= 0.1 and <= 3600, "--interval is from 0.1 to 3600 seconds."),
         };
         Option<int?> count = new("--count")

@@ -66,8 +66,8 @@ internal sealed class ServeFlags
         ShardForgeConfig config = settings.GetShardForgeConfig();
         ShardForgeConfig lists = new ConfigurationBuilder()
             .AddInMemoryCollection([KeyValuePair.Create<string, string?>($"{Section}:{nameof(config.NodeId)}", config.NodeId)])
-            .AddInMemoryCollection(ReadPairs(session, _members, nameof(config.Members)))
-            .AddInMemoryCollection(ReadPairs(session, _labels, nameof(config.Labels))).Build().GetShardForgeConfig();
+            .AddInMemoryCollection(ReadPairs(session, _members, nameof(config.Members), SettingText.SplitAddresses))
+            .AddInMemoryCollection(ReadPairs(session, _labels, nameof(config.Labels), SettingText.Split)).Build().GetShardForgeConfig();
         PostgresListenerOptions postgres = config.Postgres ?? new PostgresListenerOptions();
         return config with
         {
@@ -75,7 +75,7 @@ internal sealed class ServeFlags
             ShareDirectory = session.Get(_share) || config.ShareDirectory,
             Members = lists.Members.Count > 0 ? lists.Members : config.Members,
             Labels = lists.Labels.Count > 0 ? lists.Labels : config.Labels,
-            ShardDirectories = session.Get(_disks)?.Split(',', StringSplitOptions.TrimEntries) ?? config.ShardDirectories,
+            ShardDirectories = session.Get(_disks) is { } disks ? SettingText.SplitPaths(disks) : config.ShardDirectories,
             Postgres = postgres with
             {
                 EndPoint = session.Get(_postgres) ?? postgres.EndPoint,
@@ -99,12 +99,13 @@ internal sealed class ServeFlags
         }
     }
 
-    private static Dictionary<string, string?> ReadPairs(Session session, Option<string?> option, string setting)
+    private static Dictionary<string, string?> ReadPairs(Session session, Option<string?> option, string setting, Func<string, string[]> split)
     {
         Dictionary<string, string?> pairs = new(StringComparer.OrdinalIgnoreCase);
-        foreach (string pair in session.Get(option)?.Split(',', StringSplitOptions.TrimEntries) ?? [])
+        foreach (string pair in session.Get(option) is { } text ? split(text).DefaultIfEmpty("") : [])
         {
-            if (pair.Split('=', 2) is not [{ Length: > 0 } name, string value] || !pairs.TryAdd($"{Section}:{setting}:{name}", value))
+            if (pair.Split('=', 2, StringSplitOptions.TrimEntries) is not [{ Length: > 0 } name, string value]
+                || !pairs.TryAdd($"{Section}:{setting}:{name}", value))
                 throw new UsageException($"{option.Name} has the form {option.HelpName}, with each name once. '{pair}' does not fit.");
         }
 

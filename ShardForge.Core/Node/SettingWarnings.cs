@@ -1,0 +1,38 @@
+using Microsoft.Extensions.Logging;
+using ShardForge.Common;
+
+namespace ShardForge.Node;
+
+/// <summary>Logs the settings that are valid, but may not mean what their writer intended, such as <c>00:30</c> and <c>~/data</c>.</summary>
+internal static class SettingWarnings
+{
+    /// <summary>Called before the settings are validated, because a misread value may be what is refused.</summary>
+    public static void Log(ShardForgeConfig config)
+    {
+        foreach ((string setting, string warning) in config.Warnings)
+            Warn(setting, warning);
+        foreach ((string setting, string? path) in PathsOf(config))
+        {
+            if (SettingText.WarnAboutPath(path) is { } warning)
+                Warn(setting, warning);
+        }
+
+        void Warn(string setting, string warning) =>
+            GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Node").LogDoubtfulSetting(config.NodeId, setting, warning);
+    }
+
+    private static (string Setting, string? Path)[] PathsOf(ShardForgeConfig config) =>
+    [
+        (nameof(config.DataDirectory), config.DataDirectory),
+        (nameof(config.LogDirectory), config.LogDirectory),
+        .. config.ShardDirectories?.Select(static path => (nameof(config.ShardDirectories), (string?)path)) ?? [],
+        .. config.BackupStores?.Select(static store => ($"BackupStores:{store.Key}:Folder", store.Value?.Folder)) ?? [],
+        ("ColdStorage:Folder", config.ColdStorage?.Folder),
+        ("Postgres:UnixSocketDirectory", config.Postgres?.UnixSocketDirectory),
+        ("Postgres:CertificateFile", config.Postgres?.CertificateFile),
+        ("Postgres:KeyFile", config.Postgres?.KeyFile),
+        ("PeerTls:CertificateFile", config.PeerTls?.CertificateFile),
+        ("PeerTls:KeyFile", config.PeerTls?.KeyFile),
+        ("PeerTls:TrustedRootsFile", config.PeerTls?.TrustedRootsFile),
+    ];
+}
