@@ -83,10 +83,10 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// The nodes that store the data, as one list for all copies of a service: <c>shop-0.internal:7400, shop-1.internal:7400,
-    /// shop-2.internal:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its host
-    /// or by <see cref="NodeId"/>, is a storage node, and takes its id and its listener from there. Any other process is a client node.
-    /// The list replaces <see cref="Members"/> and <see cref="Join"/>. Set <see cref="ClusterSecret"/> too, or whoever reaches the port
-    /// can be a client node. Null by default. See <c>docs/scaling.md</c>.
+    /// shop-2.internal:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its
+    /// host or by <see cref="NodeId"/>, is a storage node, and takes its id and its listener from there. Any other process is a client
+    /// node. The list replaces <see cref="Members"/> and <see cref="Join"/>. Set <see cref="ClusterSecret"/> too, or whoever reaches the
+    /// port can be a client node. Null by default. See <c>docs/scaling.md</c>.
     /// </summary>
     public string? StorageNodes { get; init; }
 

@@ -30,7 +30,8 @@ public sealed class TypedSettingTests
     public void A_duration_is_read(string text, double seconds)
     {
         ShardForgeConfig config = Read(("StopTimeout", text), ("ColdStorage:After", text), ("Postgres:LoginTimeout", text));
-        TimeSpan[] read = [config.StopTimeout, config.ColdStorage!.After, config.Postgres!.LoginTimeout, ClusterSetting.HistoryWindow.Parse(text)];
+        TimeSpan[] read =
+            [config.StopTimeout, config.ColdStorage!.After, config.Postgres!.LoginTimeout, ClusterSetting.HistoryWindow.Parse(text)];
         Assert.That(read, Is.All.EqualTo(TimeSpan.FromSeconds(seconds)));
     }
 
@@ -48,7 +49,10 @@ public sealed class TypedSettingTests
     {
         ShardForgeConfig config = Read(("MemoryBytes", text), ("Limits:ValueBytesMax", text), ("StorageResources:BlockCacheBytes", text));
         long?[] read =
-            [config.MemoryBytes, config.Limits.ValueBytesMax, config.StorageResources.BlockCacheBytes, ClusterSetting.MaxShardBytes.Parse(text)];
+        [
+            config.MemoryBytes, config.Limits.ValueBytesMax, config.StorageResources.BlockCacheBytes,
+            ClusterSetting.MaxShardBytes.Parse(text),
+        ];
         Assert.That(read, Is.All.EqualTo(bytes));
     }
 
@@ -80,12 +84,14 @@ public sealed class TypedSettingTests
     [TestCase("Enlist", "perhaps", "is neither true nor false")]
     [TestCase("Labels", "zone", "does not have the form name=value")]
     public void A_text_that_cannot_be_read_is_refused_with_its_setting(string name, string text, string why) => Assert.That(
-        () => Read((name, text)), Throws.InstanceOf<ConfigurationException>().With.Message.Contain(name).And.Message.Contain($"'{text}' {why}"));
+        () => Read((name, text)),
+        Throws.InstanceOf<ConfigurationException>().With.Message.Contain(name).And.Message.Contain($"'{text}' {why}"));
 
     [Test]
     public void Switches_and_absent_limits_can_be_written_in_a_variable()
     {
-        ShardForgeConfig config = Read(("Enlist", "1"), ("LocalAdministration", "Off"), ("ShareDirectory", "yes"), ("MaxShardBytes", "None"));
+        ShardForgeConfig config = Read(("Enlist", "1"), ("LocalAdministration", "Off"), ("ShareDirectory", "yes"),
+            ("MaxShardBytes", "None"));
         Assert.That(config is { Enlist: true, LocalAdministration: false, ShareDirectory: true, MaxShardBytes: null });
     }
 
@@ -94,7 +100,8 @@ public sealed class TypedSettingTests
     {
         string List(string first, string second) => string.Format(provider: null, form, first, second);
         ShardForgeConfig config = Read(("Join", List("a:1", "[::1]:2")), ("Members", List("n1=a:1", "n2 = [::1]:2")),
-            ("ShardDirectories", List("/disk a", "/b")), ("Labels", List("zone=a", "disk=ssd")), ("PeerTls:PinnedThumbprints", List("AB", "CD")));
+            ("ShardDirectories", List("/disk a", "/b")), ("Labels", List("zone=a", "disk=ssd")),
+                ("PeerTls:PinnedThumbprints", List("AB", "CD")));
         EndPoint[] addresses = [new DnsEndPoint("a", 1), IPEndPoint.Parse("[::1]:2")];
         Assert.That(config.Join, Is.EqualTo(addresses));
         Assert.That((EndPoint[])[config.Members["n1"], config.Members["n2"]], Is.EqualTo(addresses));
@@ -111,6 +118,14 @@ public sealed class TypedSettingTests
         Is.EqualTo((string[])["a", "node b", "10.0.0.3:3"]));
 
     [Test]
+    public void A_host_name_can_be_absolute()
+    {
+        const string Host = "shop-0.shop.default.svc.cluster.local.";
+        Assert.That(Read(("Join", $"{Host}:7400")).Join.Single(), Is.EqualTo(new DnsEndPoint(Host, 7400)));
+        Assert.That(() => Read(("Join", "10.0.0.256.:7400")), Throws.InstanceOf<ConfigurationException>());
+    }
+
+    [Test]
     public void An_unset_variable_in_a_list_of_disks_is_refused() => Assert.That(
         () => ShardForgeCluster.Open(Read(("DataDirectory", "unused"), ("ShardDirectories", "/a,"))),
         Throws.InstanceOf<ConfigurationException>().With.Message.Contain("blank entry"));
@@ -119,24 +134,37 @@ public sealed class TypedSettingTests
     public async Task A_doubtful_text_keeps_its_meaning_and_is_logged_with_its_reading()
     {
         using TestLog log = new();
-        ShardForgeConfig config = Read(("ShardCount", "1"), ("StopTimeout", "00:30"), ("OperationTimeout", "00:00:30"), ("HistoryWindow", "00:00"),
-            ("MaxShardBytes", "1GB"), ("MoveBytesPerSecond", "1GiB"), ("BackupStores:home:Folder", "~/backups"));
+        ShardForgeConfig config = Read(("ShardCount", "1"), ("StopTimeout", "00:30"), ("OperationTimeout", "00:00:30"),
+            ("HistoryWindow", "00:00"),
+            ("MaxShardBytes", "1GB"), ("MoveBytesPerSecond", "1GiB"));
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config with { LoggerFactory = log });
-        Assert.That(log.With("check the setting"), Has.Count.EqualTo(3));
-        Assert.That(log.With("check the setting"), Has.One.Contains("StopTimeout: '00:30' was read as hours and minutes, which is 30 minutes"));
+        Assert.That(log.With("check the setting"), Has.Count.EqualTo(2));
+        Assert.That(log.With("check the setting"),
+            Has.One.Contains("StopTimeout: '00:30' was read as hours and minutes, which is 30 minutes"));
         Assert.That(log.With("check the setting"), Has.One.Contains("MaxShardBytes: '1GB' was read as 1,000,000,000 bytes"));
-        Assert.That(log.With("check the setting"), Has.One.Contains($"'~/backups' was read as a relative path, which is {Path.GetFullPath("~/backups")}"));
 
         Assert.That((await node.Admin.SetSettingAsync("history.window", "01:30")).Text, Does.Contain("01:30:00").And.Contain("90 minutes"));
         Assert.That(log.With("check the setting"), Has.One.Contains("history.window: '01:30' was read as hours and minutes"));
     }
 
     [Test]
-    public void A_doubtful_path_is_logged_also_if_the_open_fails([Values("~/data", "$HOME/data", "%APPDATA%/data", "\"/data\"")] string path)
+    public void A_doubtful_path_is_logged_also_if_the_open_fails(
+        [Values("~/data", "$HOME/data", "%APPDATA%/data", "\"/data\"")] string path)
     {
         using TestLog log = new();
-        Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(new() { DataDirectory = path, ShardCount = 0, LoggerFactory = log }));
-        Assert.That(log.With("check the setting"), Has.One.Contains($"DataDirectory: '{path}' was read as a relative path"));
+        Assert.Throws<ConfigurationException>(
+            () => ShardForgeCluster.Open(new() { DataDirectory = path, ShardCount = 0, LoggerFactory = log }));
+        Assert.That(log.With("check the setting"),
+            Has.One.Contains($"DataDirectory: '{path}' was read as a relative path, which is {Path.GetFullPath(path)}"));
+    }
+
+    [Test]
+    public void The_placeholder_of_a_secret_is_named_but_not_shown([Values("<a long random text>", "${SHOP_SECRET}")] string secret)
+    {
+        using TestLog log = new();
+        Assert.Throws<ConfigurationException>(
+            () => ShardForgeCluster.Open(new() { ClusterSecret = secret, ShardCount = 0, LoggerFactory = log }));
+        Assert.That(log.With("ClusterSecret"), Has.One.Contains("placeholder").And.None.Contains(secret));
     }
 
     [Test]

@@ -3,7 +3,9 @@ using ShardForge.Common;
 
 namespace ShardForge.Node;
 
-/// <summary>Logs the settings that are valid, but may not mean what their writer intended, such as <c>00:30</c> and <c>~/data</c>.</summary>
+/// <summary>
+/// Logs the settings that are valid, but may not mean what their writer intended, such as <c>00:30</c> and <c>~/data</c>.
+/// </summary>
 internal static class SettingWarnings
 {
     /// <summary>Called before the settings are validated, because a misread value may be what is refused.</summary>
@@ -17,6 +19,9 @@ internal static class SettingWarnings
                 Warn(setting, warning);
         }
 
+        if (config.ClusterSecret is ['<', .., '>'] or ['$', '{' or '(', .., '}' or ')'])
+            Warn(nameof(config.ClusterSecret), "It looks like a placeholder, which anybody can guess. Set a long random text.");
+
         void Warn(string setting, string warning) =>
             GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Node").LogDoubtfulSetting(config.NodeId, setting, warning);
     }
@@ -26,7 +31,6 @@ internal static class SettingWarnings
         (nameof(config.DataDirectory), config.DataDirectory),
         (nameof(config.LogDirectory), config.LogDirectory),
         .. config.ShardDirectories?.Select(static path => (nameof(config.ShardDirectories), (string?)path)) ?? [],
-        .. config.BackupStores?.Select(static store => ($"BackupStores:{store.Key}:Folder", store.Value?.Folder)) ?? [],
         ("ColdStorage:Folder", config.ColdStorage?.Folder),
         ("Postgres:UnixSocketDirectory", config.Postgres?.UnixSocketDirectory),
         ("Postgres:CertificateFile", config.Postgres?.CertificateFile),

@@ -25,8 +25,8 @@ internal static class AddressSetting
         if (IPAddress.TryParse(host, out IPAddress? four))
             return four.ToString() == host ? new IPEndPoint(four, port)
                 : throw Refused(text, "the IPv4 address does not have four decimal numbers");
-        // The check for a digit rejects 10.0.0.256, which would otherwise pass as a host name.
-        return Uri.CheckHostName(host) == UriHostNameType.Dns && !char.IsAsciiDigit(host[host.LastIndexOf('.') + 1])
+        // The check for a digit rejects 10.0.0.256, which would otherwise pass as a host name. A dot at the end makes a name absolute.
+        return Uri.CheckHostName(host) == UriHostNameType.Dns && host.TrimEnd('.').Split('.')[^1] is [not (>= '0' and <= '9'), ..]
             ? new DnsEndPoint(host, port)
             : throw Refused(text, $"'{host}' is neither an address nor a name");
     }

@@ -20,8 +20,9 @@ internal static class SettingText
     /// <summary>
     /// Parses a duration: <c>0</c>, <c>90s</c>, <c>1.5h</c>, <c>1h30m</c>, <c>10 min</c>, <c>02:00:00</c>, or with days <c>1.02:00:00</c>.
     /// </summary>
-    public static TimeSpan ParseTime(string text) => FindTime(text)
-        ?? throw new FormatException($"'{text}' is not a duration. Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d.");
+    public static TimeSpan ParseTime(string text) => FindTime(text) ?? throw new FormatException(FindTime($"{text}s") is not null
+        ? $"'{text}' is not a duration, because it lacks a unit. Write 5s or 00:00:05 for seconds, or 10m, 25h, 7d."
+        : $"'{text}' is not a duration. Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d.");
 
     /// <returns>The duration, or null if the text is not a duration.</returns>
     public static TimeSpan? FindTime(string text)
@@ -74,7 +75,9 @@ internal static class SettingText
         { } bytes => T.CreateChecked(bytes),
     };
 
-    /// <summary>Says how a size was read if its unit means a power of 1,024 elsewhere, as MB does in SQL. Otherwise it returns null.</summary>
+    /// <summary>
+    /// Says how a size was read if its unit means a power of 1,024 elsewhere, as MB does in SQL. Otherwise it returns null.
+    /// </summary>
     public static string? WarnAboutSize(string text) => FindBytes(text, out bool isDecimal) is > 0 and var bytes && isDecimal
         ? string.Create(CultureInfo.InvariantCulture,
             $"'{text}' was read as {bytes:N0} bytes, because its unit is a power of 1,000. Write KiB, MiB or GiB for powers of 1,024.")
@@ -95,7 +98,8 @@ internal static class SettingText
     /// <summary>
     /// Splits a list of paths. A blank entry beside a comma is kept, so that an unset variable is refused and does not retire a disk.
     /// </summary>
-    public static string[] SplitPaths(string text) => [.. text.Split(',').SelectMany(static part => part.Trim(' ') is "" ? [""] : Split(part))];
+    public static string[] SplitPaths(string text) =>
+        [.. text.Split(',').SelectMany(static part => part.Trim(' ') is "" ? [""] : Split(part))];
 
     /// <summary>Splits a list of addresses, also at white space after a port, which is what YAML makes of a line end.</summary>
     public static string[] SplitAddresses(string text)

@@ -14,6 +14,9 @@ internal static class Demonstration
     {
         string folder = Directory.CreateTempSubdirectory("shardforge-notes-").FullName;
         string[] ports = FindPorts(3);
+
+        // The copies inherit this variable, and admit only nodes that know it.
+        Environment.SetEnvironmentVariable("NOTES_SECRET", System.Security.Cryptography.RandomNumberGenerator.GetHexString(64));
         Process[] copies = [.. ports.Select((_, number) => Process.Start(
             new ProcessStartInfo("dotnet", [typeof(Demonstration).Assembly.Location, $"{number}", folder, .. ports])
             {

@@ -30,6 +30,7 @@ internal static class NotesApi
         builder.Services.AddShardForge(new ShardForgeConfig
         {
             ClusterName = "notes",
+            ClusterSecret = builder.Configuration["NOTES_SECRET"] ?? throw new InvalidOperationException("NOTES_SECRET is not set."),
             NodeId = $"n{number}",
             DataDirectory = Path.Combine(folder, $"n{number}"),
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, ports[number]),

@@ -1,15 +1,17 @@
 # Three nodes of one cluster, each with a volume of its own. First make the image, in this folder:
 #   dotnet publish -t:PublishContainer -p:ContainerRepository=visits
+#   echo "VISITS_SECRET=$(openssl rand -hex 32)" > .env
 #   docker compose up        # or podman compose up
 #   curl http://localhost:8081/
 x-node: &node
   image: visits
   command: ["--Serve=true", "--Urls=http://0.0.0.0:8080"]
-  stop_grace_period: 15s
+  stop_grace_period: 90s
 
 x-settings: &settings
   # The image runs as the user "app". A new volume gets the owner of the folder that it covers; elsewhere it would be root's.
   ShardForge__DataDirectory: /home/app/data
+  ShardForge__ClusterSecret: ${VISITS_SECRET:?set it to a long random text}
   ShardForge__ListenEndPoint: 0.0.0.0:7400
   ShardForge__Members__n1: n1:7400
   ShardForge__Members__n2: n2:7400

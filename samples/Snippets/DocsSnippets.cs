@@ -34,6 +34,7 @@ public static class DocsSnippets
         ShardForgeConfig config = new()
         {
             ClusterName = "orders",
+            ClusterSecret = await File.ReadAllTextAsync("/etc/orders/secret"),
             NodeId = "n1",
             DataDirectory = "/var/lib/orders",
             ListenEndPoint = new IPEndPoint(IPAddress.Parse("10.0.0.1"), 7400),

@@ -30,7 +30,9 @@ internal static class ArgumentParsers
             ? number
             : throw new UsageException(message));
 
-    /// <summary>Creates a parser for a number of <paramref name="unit"/>, or a duration such as <c>90s</c>, which it converts to that.</summary>
+    /// <summary>
+    /// Creates a parser for a number of <paramref name="unit"/>, or a duration such as <c>90s</c>, which it converts to that.
+    /// </summary>
     public static Func<ArgumentResult, double?> AsTime(TimeSpan unit, Func<double, bool> isValid, string message) => As<double?>(text =>
     {
         if (SettingText.WarnAboutTime(text) is not null)

@@ -26,7 +26,8 @@ internal static class TimeOption
     {
         if (text.Any(char.IsLetter) && SettingText.FindTime(text) is { TotalSeconds: < SecondsMax } ago)
             return time.GetUtcNow() - ago;
-        if (DateTimeOffset.TryParseExact(text, s_forms, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset moment))
+        if (DateTimeOffset.TryParseExact(
+            text, s_forms, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset moment))
             return moment;
         throw new UsageException(
             $"'{text}' is not a valid time. Write 2026-05-04T10:00:00Z (without the Z: local time), or how long ago: 30s, 10m, 2h, 1d.");

@@ -11,7 +11,7 @@ internal sealed record ListedNode(string Name, EndPoint Address, bool IsNamed)
 {
     private const int EntriesMax = 1_000;
 
-    public string Host => Address is DnsEndPoint dns ? dns.Host : ((IPEndPoint)Address).Address.ToString();
+    public string Host => Address is DnsEndPoint dns ? dns.Host.TrimEnd('.') : ((IPEndPoint)Address).Address.ToString();
 
     public bool IsLoopback => Address is IPEndPoint ip ? IPAddress.IsLoopback(ip.Address) : Host is "localhost";
 
@@ -34,7 +34,7 @@ internal sealed record ListedNode(string Name, EndPoint Address, bool IsNamed)
 
     /// <summary>The local address to bind so that the others can reach this process at <paramref name="address"/>.</summary>
     public static IPEndPoint? ListenerFor(EndPoint? address) => address is DnsEndPoint dns
-        ? new(dns.Host.Split('.')[^1] is "localhost" ? IPAddress.Loopback : IPAddress.Any, dns.Port)
+        ? new(dns.Host.TrimEnd('.').Split('.')[^1] is "localhost" ? IPAddress.Loopback : IPAddress.Any, dns.Port)
         : address as IPEndPoint;
 
     /// <summary>Whether a host name or address means this entry's host. Either name may leave out the end of the domain.</summary>

@@ -99,7 +99,8 @@ internal sealed class ServeFlags
         }
     }
 
-    private static Dictionary<string, string?> ReadPairs(Session session, Option<string?> option, string setting, Func<string, string[]> split)
+    private static Dictionary<string, string?> ReadPairs(
+        Session session, Option<string?> option, string setting, Func<string, string[]> split)
     {
         Dictionary<string, string?> pairs = new(StringComparer.OrdinalIgnoreCase);
         foreach (string pair in session.Get(option) is { } text ? split(text).DefaultIfEmpty("") : [])
