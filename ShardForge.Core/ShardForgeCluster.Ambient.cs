@@ -1,4 +1,5 @@
 using System.Data.Common;
+using ShardForge.Node.Services;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
@@ -13,6 +14,8 @@ public sealed partial class ShardForgeCluster
     private static readonly TimeSpan s_electionPause = TimeSpan.FromMilliseconds(500);
 
     private readonly AmbientState _ambient;
+
+    internal AmbientState Ambient => _ambient;
 
     /// <summary>
     /// Returns the key-value view of a SQL transaction, such as Entity Framework Core's. Keys that are written there commit atomically
@@ -42,7 +45,7 @@ public sealed partial class ShardForgeCluster
     /// Waits until this is the only caller in the cluster that leads under a name (leader election), and runs the work. If the node is
     /// deposed, the work is cancelled, and is started again when the node leads again.
     /// </summary>
-    /// <param name="name">Any name. All candidates use the same one.</param>
+    /// <param name="name">Any name. All candidates use the same one, and <see cref="ClusterStatus.LeaderServices"/> shows it.</param>
     /// <param name="work">The leader's work. When it returns or fails without being deposed, so does this call.</param>
     /// <param name="cancellationToken">Ends the wait, or cancels the work.</param>
     /// <remarks>
@@ -54,21 +57,29 @@ public sealed partial class ShardForgeCluster
     {
         ArgumentException.ThrowIfNullOrEmpty(name);
         ArgumentNullException.ThrowIfNull(work);
+        using ServiceEntry service = Services.Add(name, isElected: true);
+        await LeadAsync(service, work, cancellationToken).ConfigureAwait(false);
+    }
+
+    internal async Task LeadAsync(ServiceEntry service, Func<CancellationToken, Task> work, CancellationToken cancellationToken)
+    {
         if (_ambient.Term is not null)
             throw new InvalidOperationException("The caller already runs as a leader, and terms cannot be nested.");
-        while (!await TryLeadAsync(name, work, cancellationToken).ConfigureAwait(false))
+        while (!await TryLeadAsync(service, work, cancellationToken).ConfigureAwait(false))
             await Task.Delay(s_electionPause, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task<bool> TryLeadAsync(string name, Func<CancellationToken, Task> work, CancellationToken cancellationToken)
+    private async Task<bool> TryLeadAsync(ServiceEntry service, Func<CancellationToken, Task> work, CancellationToken cancellationToken)
     {
         _node.ThrowIfDisposed();
+        string name = _database is null ? service.Name : $"{service.Name} in {_database.Name}";
         using LeaderTerm? term = await LeaderTerm.TryBeginAsync(_node.Sql, name, cancellationToken).ConfigureAwait(false);
         if (term is null)
             return false;
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(term.Deposed, cancellationToken);
         _ambient.Term = term;
         Listeners.Private.Callers.ListenIfNeeded();
+        service.BeginRun();
         try
         {
             await work(either.Token).ConfigureAwait(false);
@@ -77,6 +88,10 @@ public sealed partial class ShardForgeCluster
         catch (Exception) when (term.Deposed.IsCancellationRequested)
         {
             return false;
+        }
+        finally
+        {
+            service.EndRun();
         }
     }
 

@@ -42,7 +42,7 @@ public sealed partial class ShardForgeCluster
     /// <example><code>
     /// services.AddDbContext&lt;Library&gt;(options => options.UseNpgsql(db.ConnectionString));
     /// </code></example>
-    public string ConnectionString => Listeners.Private.Start();
+    public string ConnectionString => _database?.ConnectionString ?? Listeners.Private.Start();
 
     internal NodeListeners Listeners { get; }
 
@@ -52,7 +52,7 @@ public sealed partial class ShardForgeCluster
         storage.Sql.Ambient = _ambient;
 
         // A scope's keys and its session must be on one engine, and a driver's pool still has sessions on the first one.
-        if (_node != storage && !_ambient.Enlists)
+        if (_node != storage && !_ambient.MayEnlist)
             _node.Sql.Successor = storage.Sql;
         try
         {
@@ -61,11 +61,14 @@ public sealed partial class ShardForgeCluster
         finally
         {
             (_client, _calls, _node) = (storage.Client, storage.Client.Context.Instruments.Calls, storage);
+            storage.Services.NodeId = NodeId;
         }
     }
 
     private async Task StopAsync()
     {
+        if (_isLent)
+            return;
         if (_shared is not null)
         {
             await _shared.StopAsync(() => Listeners.StopAsync(isKill: false)).ConfigureAwait(false);

@@ -45,6 +45,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         _calls = node.Client.Context.Instruments.Calls;
         _ambient = node.Sql.Ambient = new AmbientState(node.Sql, node.Config.Enlist);
         Listeners = new NodeListeners(node.Config, node.Sql, WaitUntilReadyAsync, environment.PrivateSocket);
+        node.Services.NodeId = node.Config.NodeId;
     }
 
     /// <summary>The id of this node.</summary>
@@ -151,7 +152,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     public ClusterStatus GetStatus()
     {
         _node.ThrowIfDisposed();
-        return _node.GetStatus();
+        return _database?.Services.AddTo(_node.GetStatus(), static _ => false) ?? _node.GetStatus();
     }
 
     /// <summary>

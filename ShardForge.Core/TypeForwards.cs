@@ -27,6 +27,7 @@ using System.Runtime.CompilerServices;
 [assembly: TypeForwardedTo(typeof(ShardForge.KeyChange))]
 [assembly: TypeForwardedTo(typeof(ShardForge.KeyRange))]
 [assembly: TypeForwardedTo(typeof(ShardForge.KeyRangeExtensions))]
+[assembly: TypeForwardedTo(typeof(ShardForge.LeaderServiceStatus))]
 [assembly: TypeForwardedTo(typeof(ShardForge.LeadershipLostException))]
 [assembly: TypeForwardedTo(typeof(ShardForge.LimitExceededException))]
 [assembly: TypeForwardedTo(typeof(ShardForge.Limits))]

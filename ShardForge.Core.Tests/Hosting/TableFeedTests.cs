@@ -94,6 +94,41 @@ public sealed class TableFeedTests
     }
 
     [Test]
+    public async Task Capitals_need_no_quotes_and_a_wrong_name_is_told_the_nearest_table()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await node.RunAsync("""
+            create schema shop; create schema "Sales"; create table shop."Items" as select 1 n; create table "Sales".items as select 2 n;
+            create table "Sales"."Orders" as select 3 n; create view big as select * from shop."Items" where n > 1
+            """);
+        foreach ((string name, int n) in new[] { ("shop.Items", 1), ("SHOP.Items", 1), ("Sales.ITEMS", 2), ("\"Sales\".Orders", 3) })
+            Assert.That((await node.Sql.ReadTableAsync(name, FeedPosition.Now).SingleAsync())["n"], Is.EqualTo(n), name);
+        (string, string)[] wrong = [("Order", "\"Sales\".\"Orders\"?"), ("shop.item", "shop.\"Items\"?"), ("big", "view")];
+        foreach ((string name, string said) in wrong)
+        {
+            await Assert.ThatAsync(async () => await node.Sql.WatchTableAsync(name, CancellationToken.None).FirstAsync(),
+                Throws.TypeOf<ShardForgeSqlException>().With.Message.Contain(said));
+        }
+    }
+
+    [Test]
+    public async Task Renaming_a_value_of_an_enum_is_a_reset([Values("mood", "mood[]", "pair", "checked")] string type)
+    {
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await node.RunAsync($"""
+            create type mood as enum ('glad'); create type other as enum ('x'); create type pair as (m mood); create domain checked mood;
+            create table t (id int primary key, v {type})
+            """);
+        await using IAsyncEnumerator<TableChangeSet> feed =
+            node.Sql.WatchTableAsync("t", await node.GetFeedPositionAsync()).GetAsyncEnumerator(limit.Token);
+        await node.RunAsync("alter type mood add value 'sad' before 'glad'; alter type other rename value 'x' to 'y'");
+        await node.RunAsync("insert into t values (1)");
+        await node.RunAsync("alter type mood rename value 'glad' to 'happy'");
+        Assert.That((Show(await NextAsync(feed)), Show(await NextAsync(feed))), Is.EqualTo((">1,", "reset")));
+    }
+
+    [Test]
     public async Task A_feed_from_the_beginning_of_a_new_cluster_repeats_no_position()
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);

@@ -221,6 +221,7 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(BackupOverview))]
 [JsonSerializable(typeof(NodeReport))]
 [JsonSerializable(typeof(NodeHealthReport))]
+[JsonSerializable(typeof(ServiceReport))]
 [JsonSerializable(typeof(IReadOnlyList<BackgroundTaskStatus>))]
 [JsonSerializable(typeof(string))]
 [JsonSerializable(typeof(bool))]

@@ -28,6 +28,9 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
         return request;
     }
 
+    public static byte[] Encode(ServiceReport report) =>
+        [.. Encode(AdminQuestion.Services), .. JsonSerializer.SerializeToUtf8Bytes(report, AdminJson.Default.ServiceReport)];
+
     /// <summary>Sends a question to another node. Returns null if that node is disconnected, too old, or does not answer.</summary>
     public static async Task<byte[]?> AskAsync(
         PeerNetwork network, string nodeId, ReadOnlyMemory<byte> question, TimeSpan timeout, CancellationToken cancellationToken)
@@ -65,6 +68,13 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
             return PeerReply.Empty;
         if (request.Payload.Span[1..] is [(byte)AdminQuestion.CancelTask, .. { Length: sizeof(long) } id])
             return PeerReply.Copy(host.TryCancelTask(BinaryPrimitives.ReadInt64LittleEndian(id)) ? "true"u8 : "false"u8);
+        if (request.Payload.Span[1..] is [(byte)AdminQuestion.Services, .. var json]
+            && TryRead(json, AdminJson.Default.ServiceReport) is { Node: not null, Services: not null } services)
+        {
+            host.Learn(services);
+            return PeerReply.Empty;
+        }
+
         if (request.Payload.Length != 2)
             return PeerReply.Empty;
 
@@ -111,4 +121,7 @@ internal enum AdminQuestion : byte
 
     /// <summary>The answer is a <see cref="NodeMetrics"/>.</summary>
     Metrics = 19,
+
+    /// <summary>No question, but followed by a <see cref="ServiceReport"/>. A node before version 0.5 ignores it.</summary>
+    Services = 20,
 }

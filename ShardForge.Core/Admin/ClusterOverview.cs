@@ -30,6 +30,13 @@ public sealed record ClusterOverview
         init;
     }
 
+    /// <inheritdoc cref="ClusterStatus.LeaderServices"/>
+    public IReadOnlyList<LeaderServiceStatus> LeaderServices
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The shards, in the order of their slots.</summary>
     public IReadOnlyList<ShardOverview> Shards { get; init; } = [];
 

@@ -24,6 +24,9 @@ internal interface IAdminHost
     /// <summary>Reports this node's health, without I/O.</summary>
     NodeHealthReport GetHealth();
 
+    /// <summary>Takes note of the application's services on another node.</summary>
+    void Learn(ServiceReport report);
+
     /// <summary>Asks the other nodes for their reports, which also brings <see cref="GetStatus"/> up to date.</summary>
     Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken);
 

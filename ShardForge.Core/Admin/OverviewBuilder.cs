@@ -50,6 +50,7 @@ internal sealed class OverviewBuilder
             Nodes = nodes,
             ClientNodes = [.. _status.ClientNodes.Select(Describe)
                 .Select(static client => client with { IsConnected = client.Statistics is not null })],
+            LeaderServices = _status.LeaderServices,
             Shards = shards,
             Problems = _status.Problems,
             ProblemDetails = _status.ProblemDetails,

@@ -36,6 +36,8 @@ internal sealed class Instruments
     public const string RoundTrip = "shardforge.link.round_trip", LinkQueued = "shardforge.link.queued";
     public const string NodesDisconnected = "shardforge.nodes.disconnected", CertificateExpiresIn = "shardforge.certificate.expires_in";
     public const string HealthProblems = "shardforge.health.problems";
+    public const string ServiceLeader = "shardforge.service.leader", ServiceFailures = "shardforge.service.failures";
+    public const string ServiceTag = "shardforge.service";
     public const string DisksFailed = "shardforge.disks.failed", ScrubRead = "shardforge.scrub.read";
     public const string ReplicasCorrupt = "shardforge.replicas.corrupt", ReplicasRebuilt = "shardforge.replicas.rebuilt";
 
@@ -70,6 +72,8 @@ internal sealed class Instruments
         RoundTrips = Duration(RoundTrip, "Round-trip time of a ping to another node.");
 
         Gauge(HealthProblems, "{problem}", "Health problems of the cluster that this node knows of.", static now => now.HealthProblems);
+        ServiceGauge(ServiceLeader, "{leader}", "1 if this node leads the service, and 0 if it is a candidate.", static it => it.Leads);
+        ServiceGauge(ServiceFailures, "{failure}", "Failures in a row of a service or consumer on this node.", static it => it.Failures);
         Gauge(ShardsLed, Shards, "Shards that this node leads.", static now => now.ShardsLed);
         Gauge(ShardsLeaderless, Shards, "Shards without a known leader.", static now => now.ShardsLeaderless);
         Gauge(ReplicasFaulted, Replicas, "Replicas on this node that an error has stopped.", static now => now.ReplicasFaulted);
@@ -155,6 +159,21 @@ internal sealed class Instruments
     {
         int number = _gaugeCount++;
         _meter.CreateObservableCounter(name, () => Observe(number, read), unit, description);
+    }
+
+    private void ServiceGauge(string name, string unit, string description, Func<(string Name, long? Leads, long Failures), long?> read)
+    {
+        int number = _gaugeCount++;
+        _meter.CreateObservableGauge(name, ObserveServices, unit, description);
+
+        IEnumerable<Measurement<long>> ObserveServices() =>
+        [
+            .. from node in Volatile.Read(ref _nodes)
+               from service in node.Read(number)?.Services ?? []
+               let value = read(service)
+               where value is not null
+               select new Measurement<long>(value.Value, node.Tag, new(ServiceTag, service.Name)),
+        ];
     }
 
     /// <summary>Returns one measurement for each node that has a value.</summary>

@@ -13,6 +13,9 @@ internal sealed record NodeReadings
 
     public long? HealthProblems { get; init; }
 
+    /// <summary>The application's services on this node. <c>Leads</c> is null for one that runs on every copy.</summary>
+    public IReadOnlyList<(string Name, long? Leads, long Failures)> Services { get; init; } = [];
+
     public long? ReplicasMissing { get; init; }
 
     public long? ReplicasLag { get; init; }

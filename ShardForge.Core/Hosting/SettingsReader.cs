@@ -313,9 +313,9 @@ internal static class SettingsReader
 
         private ConfigurationException Unknown(IReadOnlyCollection<string> known)
         {
-            string key = Key, nearest = known.MinBy(name => Distance(name, key))!;
+            string key = Key, nearest = known.MinBy(name => Spelling.Distance(name, key))!;
             return Refused(
-                Distance(nearest, key) <= Math.Max(2, key.Length / 3) ? $"is not a setting. Did you mean {nearest}?"
+                Spelling.Distance(nearest, key) <= Math.Max(2, key.Length / 3) ? $"is not a setting. Did you mean {nearest}?"
                 : $"is not a setting. The settings are {string.Join(", ", known)}.");
         }
 
@@ -336,24 +336,5 @@ internal static class SettingsReader
 
         private ConfigurationException Refused(string what, Exception? inner = null) =>
             new(section.Key, $"{section.Path} {what} Nothing was opened or changed.", inner);
-
-        /// <summary>The case-insensitive Levenshtein distance between two names.</summary>
-        private static int Distance(string left, string right)
-        {
-            int[] row = [.. Enumerable.Range(0, right.Length + 1)];
-            for (int i = 1; i <= left.Length; i++)
-            {
-                int diagonal = row[0];
-                row[0] = i;
-                for (int j = 1; j <= right.Length; j++)
-                {
-                    int replaced = diagonal + (char.ToUpperInvariant(left[i - 1]) == char.ToUpperInvariant(right[j - 1]) ? 0 : 1);
-                    diagonal = row[j];
-                    row[j] = Math.Min(replaced, Math.Min(row[j], row[j - 1]) + 1);
-                }
-            }
-
-            return row[right.Length];
-        }
     }
 }

@@ -32,4 +32,13 @@ public static class ShardForgeDiagnostics
 
     /// <summary>Gauge, <c>{node}</c>: members to which this node has no link.</summary>
     public const string NodesDisconnected = Instruments.NodesDisconnected;
+
+    /// <summary>Gauge, <c>{leader}</c>: for each leader service, 1 on the node that leads it and 0 on the other candidates.</summary>
+    public const string ServiceLeader = Instruments.ServiceLeader;
+
+    /// <summary>Gauge, <c>{failure}</c>: how often a leader service or a consumer has failed in a row on this node.</summary>
+    public const string ServiceFailures = Instruments.ServiceFailures;
+
+    /// <summary>The tag that holds the name of the service in those two gauges.</summary>
+    public const string ServiceTag = Instruments.ServiceTag;
 }

@@ -6,6 +6,7 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using ShardForge.Hosting.Tables;
 using ShardForge.Node;
 using ShardForge.Sql;
 
@@ -76,12 +77,14 @@ public static class ShardForgeServiceCollectionExtensions
                     "A ShardForge node is registered already; a process shares one. Open further ones with ShardForgeCluster.Open.");
         }
 
-        services.AddSingleton(provider => ShardForgeCluster.Open(
-            WithDefaults(configure(provider), provider), NodeEnvironment.Default with { Meters = provider.GetService<IMeterFactory>() }));
-        services.AddSingleton<IKeyValueStore>(static provider => provider.GetRequiredService<ShardForgeCluster>());
-        services.AddSingleton<ITransactionalStore>(static provider => provider.GetRequiredService<ShardForgeCluster>());
-        services.AddSingleton(static provider => provider.GetRequiredService<ShardForgeCluster>().Sql);
-        services.TryAddSingleton<DbDataSource>(static provider => provider.GetRequiredService<ShardForgeDataSource>());
+        services.AddSingleton(provider =>
+        {
+            NodeEnvironment environment = NodeEnvironment.Default with { Meters = provider.GetService<IMeterFactory>() };
+            ShardForgeCluster node = ShardForgeCluster.Open(WithDefaults(configure(provider), provider), environment);
+            node.Ambient.MayEnlist = provider.GetServices<LeaderConsumerName>().Any();
+            return provider.GetRequiredService<OpenedNode>().Node = node;
+        });
+        services.AddPartsOfNode();
         services.AddSingleton<IHostedService>(provider =>
             new NodeHostedService(provider, options ?? new ShardForgeHostingOptions()));
         return services;
@@ -93,10 +96,11 @@ public static class ShardForgeServiceCollectionExtensions
     /// </summary>
     /// <typeparam name="TService">The service. Each term gets a new instance, in a service scope of its own.</typeparam>
     /// <param name="services">The application's services.</param>
-    /// <param name="name">The name under which the copies elect a leader. The default is the type's name with its namespace, so give
-    /// the old one if you rename the type.</param>
+    /// <param name="name">The name under which the copies elect a leader, and which the cluster's status shows. Give one: the default is
+    /// the type's name with its namespace, so two releases that differ in either would each run the service.</param>
     /// <returns><paramref name="services"/>.</returns>
-    /// <example><code>builder.Services.AddShardForgeLeaderService&lt;InvoiceSender&gt;();</code></example>
+    /// <remarks>An exception never stops the host. A service that keeps failing makes the cluster <c>Degraded</c>.</remarks>
+    /// <example><code>builder.Services.AddShardForgeLeaderService&lt;InvoiceSender&gt;("invoices");</code></example>
     public static IServiceCollection AddShardForgeLeaderService<
         [DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicConstructors)] TService>(
         this IServiceCollection services, string? name = null)
@@ -107,6 +111,23 @@ public static class ShardForgeServiceCollectionExtensions
         ArgumentException.ThrowIfNullOrEmpty(name);
         return services.AddSingleton<IHostedService>(provider =>
             new LeaderHostedService(provider, name, static scoped => ActivatorUtilities.CreateInstance<TService>(scoped)));
+    }
+
+    /// <summary>Registers the other types under which the container's <see cref="ShardForgeCluster"/> is known.</summary>
+    internal static void AddPartsOfNode(this IServiceCollection services)
+    {
+        services.TryAddSingleton<OpenedNode>();
+        services.AddSingleton<IKeyValueStore>(ResolveDisposable);
+        services.AddSingleton<ITransactionalStore>(ResolveDisposable);
+        services.AddSingleton(static provider => provider.GetRequiredService<ShardForgeCluster>().Sql);
+        services.TryAddSingleton<DbDataSource>(static provider => provider.GetRequiredService<ShardForgeDataSource>());
+
+        // A container disposes whatever a factory returns, which must not stop a node that it was given.
+        static ShardForgeCluster ResolveDisposable(IServiceProvider provider)
+        {
+            ShardForgeCluster node = provider.GetRequiredService<ShardForgeCluster>();
+            return node == provider.GetRequiredService<OpenedNode>().Node ? node : node.Lend();
+        }
     }
 
     private static ShardForgeConfig WithDefaults(ShardForgeConfig config, IServiceProvider provider) =>

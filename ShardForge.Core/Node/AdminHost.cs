@@ -44,6 +44,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public NodeHealthReport GetHealth() => node.Monitor.GetHealth();
 
+    public void Learn(ServiceReport report) => node.Services.Learn(report);
+
     public Task<Dictionary<string, NodeReport>> CollectReportsAsync(CancellationToken cancellationToken) =>
         node.Monitor.Peers.CollectReportsAsync(withClientNodes: true, cancellationToken);
 

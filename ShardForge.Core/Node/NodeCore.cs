@@ -15,6 +15,7 @@ using ShardForge.Node.Clients;
 using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
 using ShardForge.Node.Membership;
+using ShardForge.Node.Services;
 using ShardForge.Storage;
 using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Sqlite;
@@ -61,6 +62,7 @@ internal sealed class NodeCore
         Loggers = GuardedLoggers.Of(config.LoggerFactory);
         Logger = Loggers.CreateLogger("ShardForge.Node");
         Gateways = environment.Gateways ?? new();
+        Services = environment.Services ?? new(environment.Timers);
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);
         Tasks = new BackgroundTasks(config.TimeProvider, config.NodeId);
     }
@@ -88,6 +90,9 @@ internal sealed class NodeCore
     public NodeInstruments Instruments { get; }
 
     public NodeGateways Gateways { get; }
+
+    /// <summary>The leader services and consumers of the application.</summary>
+    public ServiceBoard Services { get; }
 
     /// <summary>The registry of the node's background loops, for monitoring.</summary>
     public BackgroundTasks Tasks { get; }

@@ -1,6 +1,7 @@
 using System.Diagnostics.Metrics;
 using ShardForge.Common;
 using ShardForge.Network;
+using ShardForge.Node.Services;
 using ShardForge.Sql.PgWire;
 
 namespace ShardForge.Node;
@@ -30,6 +31,9 @@ internal sealed record NodeEnvironment
 
     /// <summary>The gateways that the node shares with another one of this process, or null if it has its own.</summary>
     public NodeGateways? Gateways { get; init; }
+
+    /// <summary>The application's services, if the node shares them with another node of its process.</summary>
+    public ServiceBoard? Services { get; init; }
 
     /// <summary>The seed of all the node's randomness, or null for a new one at each open.</summary>
     public int? Seed { get; init; }

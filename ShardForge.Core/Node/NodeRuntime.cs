@@ -15,6 +15,7 @@ using ShardForge.Node.Disks;
 using ShardForge.Node.Membership;
 using ShardForge.Node.Monitoring;
 using ShardForge.Node.Repair;
+using ShardForge.Node.Services;
 using ShardForge.Replication;
 using ShardForge.Replication.Reads;
 using ShardForge.Routing;
@@ -137,6 +138,8 @@ internal sealed class NodeRuntime
     public NodeMonitor Monitor { get; private set; } = null!;
 
     public NodeGateways Gateways => _core.Gateways;
+
+    public ServiceBoard Services => _core.Services;
 
     /// <summary>Scrubbing, and the rebuilding, moving and comparison of replicas.</summary>
     public NodeRepair Repair { get; private set; } = null!;

@@ -62,6 +62,12 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             ReplicasFaulted = now.Shards.Sum(static shard => shard.Replicas.Count(static replica => replica.Fault is not null)),
             NodesDisconnected = now.Nodes.Count(static node => !node.IsConnected),
             HealthProblems = now.Problems.Count,
+            Services = !core.IsThisNode(core.Services.NodeId) ? [] :
+            [
+                .. core.Services.Own.GroupBy(static service => service.Name, StringComparer.Ordinal).Select(static all => (all.Key,
+                    all.Max(static it => !it.IsElected ? (long?)null : it.RunsFor is null ? 0 : 1),
+                    all.Sum(static it => (long)it.Failures))),
+            ],
             ReplicasMissing = CountMissing(state),
             ReplicasLag = replicas.Groups.Select(static group => Lag(group.Value)).DefaultIfEmpty().Max(),
             SqlConnections = core.Instruments.SqlConnections,

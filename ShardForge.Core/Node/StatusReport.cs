@@ -39,7 +39,7 @@ internal sealed class StatusReport(
         {
             if (_described is { } described && Stopwatch.GetElapsedTime(described.At) < life)
                 return described.Text;
-            IReadOnlyList<HealthProblem> problems = Get().ProblemDetails;
+            IReadOnlyList<HealthProblem> problems = GetOfDatabase().ProblemDetails;
             string text = string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text));
             if (problems.Count > ProblemsDescribedMax)
                 text += $" And {problems.Count - ProblemsDescribedMax} more.";
@@ -86,7 +86,9 @@ internal sealed class StatusReport(
         }
     }
 
-    public ClusterStatus Get()
+    public ClusterStatus Get() => core.Services.AddTo(GetOfDatabase(), core.IsReachable);
+
+    private ClusterStatus GetOfDatabase()
     {
         List<HealthProblem> problems = [];
         if (core.Metadata.Rejection is { } rejection)

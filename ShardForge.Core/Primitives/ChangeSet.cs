@@ -28,6 +28,9 @@ public sealed class ChangeSet
     /// Whether this element only reports progress: nothing changed between the previous element and <see cref="Position"/>.
     /// </summary>
     public bool IsProgress => Changes.Count == 0;
+
+    /// <summary>Whether the feed has already fetched the next element, and so delivers it without a wait.</summary>
+    internal bool HasMore { get; init; }
 }
 
 /// <summary>A change of one key in the change feed.</summary>

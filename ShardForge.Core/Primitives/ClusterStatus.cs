@@ -56,6 +56,16 @@ public sealed record ClusterStatus
     /// </summary>
     public IReadOnlyList<NodeStatus> ClientNodes { get; init; } = [];
 
+    /// <summary>
+    /// The application's leader services, ordered by name, with the copy that leads each. What other nodes run is known within about two
+    /// seconds, unless they run a version before 0.5.
+    /// </summary>
+    public IReadOnlyList<LeaderServiceStatus> LeaderServices
+    {
+        get => field ?? [];
+        init;
+    }
+
     /// <summary>The shards, in the order of their hash slots.</summary>
     public IReadOnlyList<ShardGroupStatus> Shards { get; init; } = [];
 

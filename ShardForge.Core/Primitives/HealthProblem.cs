@@ -133,4 +133,7 @@ public static class HealthProblemKinds
 
     /// <summary>A background task keeps failing, or has stopped.</summary>
     public const string TaskFailing = "task-failing";
+
+    /// <summary>A leader service, a consumer or a cache of the application keeps failing, or waits for its table.</summary>
+    public const string ServiceFailing = "service-failing";
 }

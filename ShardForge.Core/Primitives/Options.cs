@@ -91,6 +91,8 @@ public sealed record WatchOptions
     /// <exception cref="ArgumentOutOfRangeException">Thrown by the watch if the value is out of range.</exception>
     public TimeSpan ProgressInterval { get; init; } = TimeSpan.FromSeconds(1);
 
+    internal FeedDemand? Demand { get; init; }
+
     internal void Validate()
     {
         if (ProgressInterval < TimeSpan.FromMilliseconds(1) || ProgressInterval > TimeSpan.FromHours(1))

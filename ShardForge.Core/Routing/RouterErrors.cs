@@ -44,12 +44,14 @@ internal static class RouterErrors
         {
             ShardStatus.Conflict => new TransactionConflictException(
                 $"Conflict in shard {route.Shard} on {target}: {response.Message ?? "a newer version was written"}; the first key written is "
-                + $"{FirstKey(request)}. Nothing was written."),
+                + $"{FirstKey(request)}. Nothing was written.")
+            { Key = response.LockedKey },
             ShardStatus.HistoryGone => new TransactionConflictException(
                 $"The transaction began before the history that shard {route.Shard} keeps: {response.Message} Nothing was written."),
             ShardStatus.Locked => new TransactionConflictException(
                 $"Conflict in shard {route.Shard} on {target}: {response.Message} It is older, so waiting for it could deadlock. "
-                + "Nothing was written."),
+                + "Nothing was written.")
+            { Key = response.LockedKey },
             ShardStatus.TooOld => new OutcomeUnknownException(
                 $"The request {request.Id} is older than the results that shard {route.Shard} keeps: {response.Message}")
             {

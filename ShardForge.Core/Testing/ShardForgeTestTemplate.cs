@@ -36,8 +36,9 @@ public sealed class ShardForgeTestTemplate : IAsyncDisposable
         ObjectDisposedException.ThrowIf(_isDisposed, this);
         ShardForgeTestCluster cluster = await _cluster.Value.WaitAsync(cancellationToken).ConfigureAwait(false);
         int number = Interlocked.Increment(ref _count);
-        ShardForgeTestDatabase database = new(cluster[number % cluster.Count], $"test_{number}");
-        await ExecuteAsync(database.Node, $"create database {database.Name} template {Name}", cancellationToken).ConfigureAwait(false);
+        ShardForgeCluster node = cluster[number % cluster.Count];
+        ShardForgeTestDatabase database = new(node, $"test_{number}");
+        await ExecuteAsync(node, $"create database {database.Name} template {Name}", cancellationToken).ConfigureAwait(false);
         return database;
     }
 
@@ -92,13 +93,14 @@ public sealed class ShardForgeTestTemplate : IAsyncDisposable
 }
 
 /// <summary>One test's copy of a <see cref="ShardForgeTestTemplate"/>.</summary>
-public sealed class ShardForgeTestDatabase : IAsyncDisposable
+public sealed class ShardForgeTestDatabase : IAsyncDisposable, IDisposable
 {
+    private readonly ShardForgeCluster _owner;
     private int _isDropped;
 
     internal ShardForgeTestDatabase(ShardForgeCluster node, string name)
     {
-        (Node, Name, Sql) = (node, name, node.Sql.ForDatabase(name));
+        (_owner, Name) = (node, name);
 
         // Npgsql has a pool for each connection string, which would keep the sockets of a dropped database for five minutes.
         ConnectionString = new DbConnectionStringBuilder
@@ -107,6 +109,8 @@ public sealed class ShardForgeTestDatabase : IAsyncDisposable
             ["Database"] = name,
             ["Connection Idle Lifetime"] = 10,
         }.ConnectionString;
+        Node = node.LendFor(name, ConnectionString);
+        Sql = Node.Sql;
     }
 
     /// <summary>The database's name.</summary>
@@ -118,10 +122,16 @@ public sealed class ShardForgeTestDatabase : IAsyncDisposable
     /// <summary>The data source for in-process ADO.NET, and for the changes of tables.</summary>
     public ShardForgeDataSource Sql { get; }
 
-    /// <summary>The node that serves the database. Its keys and roles are shared by all copies of the template.</summary>
+    /// <summary>
+    /// The node as this test sees it: its <c>Sql</c> and <c>ConnectionString</c> lead to this database, and its leaders are elected apart
+    /// from those of other tests. Its keys and roles are shared by all copies of the template. Disposing it does nothing.
+    /// </summary>
     public ShardForgeCluster Node { get; }
 
     /// <summary>Drops the database, and ends the sessions that are still open.</summary>
     public ValueTask DisposeAsync() => Interlocked.Exchange(ref _isDropped, 1) != 0 ? default
-        : new(ShardForgeTestTemplate.ExecuteAsync(Node, $"drop database if exists {Name} with (force)", CancellationToken.None));
+        : new(ShardForgeTestTemplate.ExecuteAsync(_owner, $"drop database if exists {Name} with (force)", CancellationToken.None));
+
+    /// <inheritdoc cref="DisposeAsync"/>
+    public void Dispose() => DisposeAsync().AsTask().GetAwaiter().GetResult();
 }

@@ -237,6 +237,7 @@ internal sealed class StoreClient
             Track = _context.Background.Track,
             TimeProvider = _context.TimeProvider,
             ProgressInterval = options.ProgressInterval,
+            Demand = options.Demand,
             MayOmit = () => mayOmit && _context.Features.AreKnown(FeatureLevels.Locks),
             PageBytesMax = _context.Limits.ScanPageBytesMax,
         }, ranges);

@@ -1,6 +1,5 @@
 // A web shop whose copies are its database. docs/deploying.md says how to run it with Aspire, Docker Compose and Kubernetes.
 using Microsoft.EntityFrameworkCore;
-using Microsoft.Extensions.Caching.Hybrid;
 using ShardForge;
 using ShardForge.Hosting;
 using ShardForge.Samples.Shop;
@@ -10,19 +9,28 @@ WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
 builder.Services.AddShardForge(builder.Configuration);
 builder.Services.AddDbContext<Store>((services, ef) => ef.UseNpgsql(services.GetRequiredService<ShardForgeCluster>().ConnectionString));
 builder.Services.AddHealthChecks().AddShardForgeLiveness(tags: ["live"]).AddShardForge(tags: ["ready"]);
-builder.Services.AddShardForgeLeaderService<Invoicing>();
+builder.Services.AddShardForgeLeaderService<Invoicing>("invoicing");
 // end
-builder.Services.AddHostedService<CacheInvalidation>().AddHybridCache();
+// snippet: table-cache
+builder.Services.AddShardForgeTableCache<string, Product>(
+    "Products", static (services, name, token) => services.GetRequiredService<Store>().Products.FindAsync([name], token));
+// end
 
 WebApplication app = builder.Build();
 app.MapHealthChecks("/live", new() { Predicate = static check => check.Tags.Contains("live") });
 app.MapHealthChecks("/ready", new() { Predicate = static check => check.Tags.Contains("ready") });
 
-app.MapPut("/products/{name}/{price}", static (string name, decimal price, Store store) => store.Database.ExecuteSqlAsync(
-    $"""insert into "Products" values ({name}, {price}) on conflict ("Id") do update set "Price" = {price}"""));
-app.MapGet("/products/{name}", static async (string name, Store store, HybridCache cache) =>
-    await cache.GetOrCreateAsync(name, token => store.Products.FindAsync([name], token), tags: [$"product {name}"]) is { } product
-        ? Results.Ok(product.Price) : Results.NotFound());
+// snippet: table-cache
+app.MapGet("/products/{name}", static async (string name, TableCache<string, Product> cache) =>
+    await cache.GetAsync(name) is { } product ? Results.Ok(product.Price) : Results.NotFound());
+app.MapPut("/products/{name}/{price}", static async (string name, decimal price, Store store, TableCache<string, Product> cache) =>
+{
+    int count = await store.Database.ExecuteSqlAsync(
+        $"""insert into "Products" values ({name}, {price}) on conflict ("Id") do update set "Price" = {price}""");
+    await cache.CatchUpAsync();     // from now on, this copy shows the new price
+    return count;
+});
+// end
 app.MapPost("/orders/{product}", static async (string product, Store store) =>
 {
     Order order = store.Orders.Add(new Order { Product = product }).Entity;

@@ -1,6 +1,7 @@
 using System.Transactions;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Storage;
+using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using ShardForge.Hosting;
 using ShardForge.Sql;
@@ -13,7 +14,9 @@ public static class HostSnippets
     public static async Task SaveInScopeAsync(ShardForgeCluster db, DbContext context)
     {
         // snippet: scope
-        using TransactionScope scope = new(TransactionScopeAsyncFlowOption.Enabled);
+        // ShardForge has a TransactionOptions and an IsolationLevel too, for transactions of keys alone.
+        System.Transactions.TransactionOptions options = new() { IsolationLevel = System.Transactions.IsolationLevel.ReadCommitted };
+        using TransactionScope scope = new(TransactionScopeOption.Required, options, TransactionScopeAsyncFlowOption.Enabled);
         await context.SaveChangesAsync();
         await db.DeleteAsync("cart/42");
         scope.Complete();
@@ -44,10 +47,19 @@ public static class HostSnippets
         // end
     }
 
+    public static HostApplicationBuilder KeepRunning(HostApplicationBuilder builder)
+    {
+        // snippet: ignore-exceptions
+        builder.Services.Configure<HostOptions>(
+            host => host.BackgroundServiceExceptionBehavior = BackgroundServiceExceptionBehavior.Ignore);
+        // end
+        return builder;
+    }
+
     public static HostApplicationBuilder Elect(HostApplicationBuilder builder)
     {
         // snippet: leader-service
-        builder.Services.AddShardForgeLeaderService<Ticker>();
+        builder.Services.AddShardForgeLeaderService<Ticker>("ticker");
         // end
         return builder;
     }

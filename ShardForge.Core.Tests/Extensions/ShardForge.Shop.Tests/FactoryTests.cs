@@ -1,8 +1,11 @@
+using System.Net.Http.Json;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Mvc.Testing;
 using Microsoft.AspNetCore.TestHost;
+using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using ShardForge.Samples.Shop;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Shop;
@@ -31,6 +34,41 @@ public sealed class FactoryTests
 
         Assert.That(folder.GetDirectories().Select(static each => each.Name), Is.EquivalentTo(["a", "b"]));
         folder.Delete(recursive: true);
+    }
+
+    [Test]
+    public async Task Parallel_factories_on_a_template_see_neither_the_rows_nor_the_feeds_nor_the_leaders_of_each_other()
+    {
+        await using ShardForgeTestTemplate template = new(static async connectionString =>
+        {
+            await using Store store = new(new DbContextOptionsBuilder<Store>().UseNpgsql(connectionString).Options);
+            await store.Database.MigrateAsync();
+        });
+        await using (WebApplicationFactory<Program> application = new())
+        {
+            WebApplicationFactory<Program>[] factories = [.. Enumerable.Range(0, 3).Select(_ => application
+                .WithWebHostBuilder(host => host.ConfigureTestServices(services => services.AddShardForgeTestDatabase(template))))];
+            await Task.WhenAll(factories.Select(static (factory, price) => Task.Run(() => ShopAsync(factory, price))));
+        }
+
+        // The application's own thread may be the one that disposes its host.
+        await using ShardForgeTestDatabase last = await template.CreateDatabaseAsync();
+        await Pod.UntilAsync(async () =>
+            await last.Sql.CreateCommand("select count(*) from pg_database where datname ~ '^test_'").ExecuteScalarAsync() is 1L);
+
+        static async Task ShopAsync(WebApplicationFactory<Program> factory, int price)
+        {
+            using HttpClient client = factory.CreateClient();
+            (await client.PutAsync("/products/tea/99", null)).EnsureSuccessStatusCode();
+            Assert.That(await client.GetStringAsync("/products/tea"), Is.EqualTo("99"));
+            ShardForgeTestDatabase database = factory.Services.GetRequiredService<ShardForgeTestDatabase>();
+            await database.Sql.CreateCommand($"""update "Products" set "Price" = {price}""").ExecuteNonQueryAsync();
+            await Pod.UntilAsync(async () => await client.GetStringAsync("/products/tea") == $"{price}");
+
+            (await client.PostAsync("/orders/tea", null)).EnsureSuccessStatusCode();
+            await Pod.UntilAsync(async () => await client.GetFromJsonAsync<Order[]>("/orders") is [{ Invoice: 1 }]);
+            Assert.That(database.Node.GetStatus().LeaderServices.Select(static service => service.Name), Is.EqualTo(["invoicing"]));
+        }
     }
 
     [Test]

@@ -22,6 +22,8 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
         BaseAddress = new Uri($"http://127.0.0.1:{FreePorts.Find(1)[0]}"),
     };
 
+    public string[] Arguments { get; init; } = [];
+
     public ConcurrentQueue<string> Log { get; } = new();
 
     public bool HasDataOnlyOnItsVolume => container.Volume is null ? !Directory.Exists(Root) : Directory.Exists(Root + container.Volume);
@@ -38,7 +40,7 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
     public async Task StartAsync(bool isSecondRelease = false)
     {
         ProcessStartInfo start = new("dotnet",
-            [.. Exec, "Shop.dll", $"--Urls={Http.BaseAddress}", "--Logging:Console:FormatterName=systemd"])
+            [.. Exec, "Shop.dll", $"--Urls={Http.BaseAddress}", "--Logging:Console:FormatterName=systemd", .. Arguments])
         {
             WorkingDirectory = AppContext.BaseDirectory,
             UseShellExecute = false,

@@ -25,7 +25,7 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
     private static readonly TimeSpan s_look = TimeSpan.FromMilliseconds(50), s_pauseAfterFailure = TimeSpan.FromSeconds(5);
 
     private readonly string _path = DataLocation.Find(config, environment).Path;
-    private readonly NodeEnvironment _environment = environment with { Gateways = new() };
+    private readonly NodeEnvironment _environment = environment with { Gateways = new(), Services = new(environment.Timers) };
     private readonly ILogger _logger = GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Node");
     private readonly CancellationTokenSource _stopping = new();
     private readonly Lock _gate = new();

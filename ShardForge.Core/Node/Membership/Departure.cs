@@ -14,16 +14,29 @@ internal sealed class Departure(NodeCore core)
     private static readonly TimeSpan s_recordLimit = TimeSpan.FromSeconds(5);
 
     private volatile IReadOnlyList<ShardId> _awaited = [];
-    private volatile bool _isOutOfTime;
+    private Task _early = Task.CompletedTask;
+    private long _begun;
 
-    /// <summary>Ends the wait, because the host's shutdown time is over. Returns whether groups still need this node.</summary>
-    public bool CutShort()
+    /// <summary>The application's hosted service whose exception has stopped the host, if any.</summary>
+    public string? FailedService { get; set; }
+
+    /// <summary>Starts the moves, and their time limit, while the node still serves a host that is finishing its requests.</summary>
+    public void Begin()
     {
-        _isOutOfTime = true;
-        return _awaited.Count > 0;
+        if (Interlocked.CompareExchange(ref _begun, Stopwatch.GetTimestamp(), 0) == 0)
+            _early = MoveAsync();
     }
 
     public async ValueTask RunAsync()
+    {
+        // Other nodes may have stopped since an early start, and late moves may have ended.
+        Interlocked.CompareExchange(ref _begun, Stopwatch.GetTimestamp(), 0);
+        await _early.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _awaited = [];
+        await MoveAsync().ConfigureAwait(false);
+    }
+
+    private async Task MoveAsync()
     {
         if (!core.BroughtUp.Task.IsCompletedSuccessfully || core.Config.StopTimeout == TimeSpan.Zero || !IsNeeded(core.Metadata.State))
             return;
@@ -42,9 +55,11 @@ internal sealed class Departure(NodeCore core)
         }
     }
 
-    /// <summary>Logs the groups that were not moved in time, if there are any. This is the node's last line.</summary>
+    /// <summary>Logs what the stop means for the cluster, if it may cause an outage. This is the node's last line.</summary>
     public void LogOutage()
     {
+        if (FailedService is { } service)
+            core.Logger.LogStoppedByService(core.NodeId, service);
         if (_awaited.Count > 0)
         {
             core.Logger.LogLeavesShardsDown(core.NodeId,
@@ -77,15 +92,14 @@ internal sealed class Departure(NodeCore core)
 
     private async Task WaitAsync(StopNodeCommand stop)
     {
-        long begun = Stopwatch.GetTimestamp();
         while (core.Metadata is { Rejection: null, State: var state }
             && PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, core.IsReachable))
         {
             // A state that has this stop also has all earlier ones, and each later stop counts this node as gone.
             bool isRecorded = state.FindNode(core.NodeId) is { Stop: not null } own && own.OpenCounter == stop.OpenCounter;
-            TimeSpan waited = Stopwatch.GetElapsedTime(begun);
+            TimeSpan waited = Stopwatch.GetElapsedTime(Volatile.Read(ref _begun));
             _awaited = FindAwaited(state);
-            if (_isOutOfTime || waited >= core.Config.StopTimeout || (_awaited.Count == 0 && (isRecorded || waited >= s_recordLimit)))
+            if (waited >= core.Config.StopTimeout || (_awaited.Count == 0 && (isRecorded || waited >= s_recordLimit)))
                 return;
             await core.Metadata.WaitForNewerStateAsync(state.Version, s_look).ConfigureAwait(false);
         }

@@ -10,6 +10,12 @@ internal static partial class MembershipEvents
             + "Start this node again with its data directory to bring them back")]
     public static partial void LogLeavesShardsDown(this ILogger logger, string node, string shards);
 
+    [LoggerMessage(EventId = 1205, Level = LogLevel.Error,
+        Message = "Node {Node} has stopped because an exception of the hosted service {Service} stopped its host. If that happens on "
+            + "other copies too, the cluster loses its majority and the database is down. To keep the host running, set "
+            + "HostOptions.BackgroundServiceExceptionBehavior to Ignore, or host the work as a leader service or a table consumer")]
+    public static partial void LogStoppedByService(this ILogger logger, string node, string service);
+
     [LoggerMessage(EventId = 1081, Level = LogLevel.Information,
         Message = "Node {Node} was removed from its cluster; it deletes its obsolete files in {Path} and starts as a new node")]
     public static partial void LogStartsAnew(this ILogger logger, string node, string path);

@@ -3,6 +3,7 @@ using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
+using ShardForge.Node.Services;
 using ShardForge.Replication;
 using ShardForge.Routing;
 using ShardForge.Sql.Session;
@@ -31,6 +32,7 @@ internal sealed class NodeMonitor
     private readonly LoadSampler _load;
     private readonly LinkHealth _links;
     private readonly MajorityWatch _majority;
+    private readonly ServiceReporter _services;
     private readonly long _startedAt;
 
     public NodeMonitor(NodeCore core, OpenReplicas replicas, ReplicaFaults faults, Router router, SnapshotWatch snapshots)
@@ -39,6 +41,7 @@ internal sealed class NodeMonitor
         _disk = new DiskHealth(core, replicas, faults);
         _lag = new ReplicaLag(core, replicas);
         _load = new LoadSampler(replicas);
+        _services = new ServiceReporter(core);
         Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
         Peers = new PeerHealth(core, replicas, router);
         Upgrade = new UpgradeWatch(core, Peers);
@@ -88,7 +91,7 @@ internal sealed class NodeMonitor
                     _load.Sample();
                 if (round % RoundsPerCertificateLoad == 0)
                     Own.LoadCertificates();
-                await Peers.PollAsync(_core.Metadata.State).ConfigureAwait(false);
+                await Task.WhenAll(_services.TellAsync(_core.Metadata.State), Peers.PollAsync(_core.Metadata.State)).ConfigureAwait(false);
                 Upgrade.Review(_core.Metadata.State);
                 await _links.ProbeAsync(_core.Metadata.State).ConfigureAwait(false);
                 _core.Tasks.NoteSuccess(TaskName);

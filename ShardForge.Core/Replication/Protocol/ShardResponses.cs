@@ -44,6 +44,7 @@ internal sealed class ShardResponses(ShardId shard, string nodeId, Action<Except
     public ShardResponse Conflict(ReadOnlySpan<byte> key, string with) => new()
     {
         Status = ShardStatus.Conflict,
+        LockedKey = key.IsEmpty ? null : key.ToArray(),
         Message = $"Shard {shard} on {nodeId}: key {Prefix(key)} has {with}. Nothing was written.",
     };
 

@@ -58,6 +58,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             while (true)
             {
                 _news = NewSignal();
+                _settings.Demand?.WakeWith(_news);
                 Timestamp upTo;
                 using (Deadline deadline = _settings.StartDeadline(cancellationToken))
                     upTo = await _settings.TakeTimestamp(deadline).ConfigureAwait(false);
@@ -80,7 +81,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
 
                     // Positions must strictly ascend, so no progress mark is sent unless the position has advanced (a lock can hold it
                     // back).
-                    if (UntilMark() <= TimeSpan.Zero && _position > _told)
+                    if ((UntilMark() <= TimeSpan.Zero || _settings.Demand?.IsBeyond(_told) == true) && _position > _told)
                         yield return Mark();
                 }
 
@@ -263,7 +264,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
                 set[i] = new KeyChange(changes[at + i].Key, changes[at + i].Value) { ExpiresAt = expiresAt };
             }
 
-            yield return new ChangeSet(new FeedPosition(changes[at].Timestamp), set);
+            yield return new ChangeSet(new FeedPosition(changes[at].Timestamp), set) { HasMore = end < changes.Count };
             at = end;
         }
     }
@@ -405,6 +406,8 @@ internal sealed record ChangeFeedSettings
 
     /// <summary>The longest time between two elements; after it, a progress mark is sent.</summary>
     public required TimeSpan ProgressInterval { get; init; }
+
+    public FeedDemand? Demand { get; init; }
 
     public required int PageBytesMax { get; init; }
 

@@ -9,7 +9,8 @@ public sealed partial class ShardForgeDataSource
     /// Streams the committed changes of a table and its partitions or children (change data capture, CDC), in commit order and in whole
     /// transactions, until it is cancelled. It follows schema changes, and waits while a shard is unavailable.
     /// </summary>
-    /// <param name="table">The name as in SQL, such as <c>sales.orders</c>. A name without a schema needs no quotes.</param>
+    /// <param name="table">The name as in SQL, such as <c>sales.orders</c>. Capitals need no quotes. It may be that of a view that only
+    /// selects columns of one table.</param>
     /// <param name="from">The position of the last set that was processed, on any node. After <see cref="FeedPosition.Now"/> and
     /// <see cref="FeedPosition.Beginning"/>, the first set only tells the position.</param>
     /// <param name="options">The options, or null for the defaults.</param>

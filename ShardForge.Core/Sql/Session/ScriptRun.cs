@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Procedures;
 using ShardForge.Sql.Syntax;
@@ -111,7 +112,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     {
         Statement statement = Text.Statements[index].Statement;
         SessionTransaction transaction = session.Transaction;
-        if (transaction.Status == TransactionStatus.Failed && statement is not (Commit or Rollback or RollbackToSavepoint))
+        if (transaction.Status == TransactionStatus.Failed
+            && statement is not (Commit or Rollback or RollbackToSavepoint or PrepareTransaction))
         {
             throw new SqlException(
                 SqlState.FailedTransaction,
@@ -171,12 +173,14 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
 
             // A rollback may undo SET ROLE, so the current user is captured first.
             EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;
+            Exception explained = error is TransactionConflictException conflict && session.Transaction.Shared is not null
+                ? ConflictAdvice.OfStatement(session, conflict) : error;
             Fail();
 
             // A node that stops cancels its background work, such as writing a lease. That is not a request of the user.
             if (error is OperationCanceledException && !Cancellation.IsCancellationRequested)
                 session.Engine.Client.Context.ThrowIfDisposed();
-            if (ErrorTranslation.Translate(error) is { } translated && Authorization.Redact(translated, asked) is var told && told != error)
+            if (ErrorTranslation.Translate(explained) is { } sql && Authorization.Redact(sql, asked) is var told && told != error)
                 throw told;
             throw;
         }

@@ -13,7 +13,7 @@ internal static class SessionStatements
 {
     public static bool CanRun(Statement statement) => statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint
         or RollbackToSavepoint or SetTransaction or SetVariable or ResetVariable or ShowVariable or Discard
-        or Deallocate or Fetch or CloseCursor or Listen or Unlisten or Notify or SetSnapshot;
+        or Deallocate or Fetch or CloseCursor or Listen or Unlisten or Notify or SetSnapshot or PrepareTransaction or EndPrepared;
 
     public static StatementResult Done(string tag) => new() { Tag = tag };
 
@@ -31,6 +31,12 @@ internal static class SessionStatements
                 return await EndAsync(session, commits: true, commit.Chains, cancellationToken).ConfigureAwait(false);
             case Rollback rollback:
                 return await EndAsync(session, commits: false, rollback.Chains, cancellationToken).ConfigureAwait(false);
+            case PrepareTransaction prepare:
+                return await PrepareAsync(session, prepare, cancellationToken).ConfigureAwait(false);
+            case EndPrepared end:
+                string tag = end.Commits ? "COMMIT PREPARED" : "ROLLBACK PREPARED";
+                return transaction.Status == TransactionStatus.Idle ? Done(tag)
+                    : throw new SqlException(SqlState.ActiveTransaction, $"{tag} cannot run inside a transaction block");
             case Savepoint savepoint:
                 await transaction.SetSavepointAsync(savepoint.Name, cancellationToken).ConfigureAwait(false);
                 return Done("SAVEPOINT");
@@ -136,6 +142,20 @@ internal static class SessionStatements
         if (chains)
             transaction.Begin(next, isImplicit: false);
         return Done(isCommitted ? "COMMIT" : "ROLLBACK");
+    }
+
+    // There is no prepared state. But Npgsql prepares every open connection of a scope that has keys, and one that was never used has
+    // nothing to keep. Any other transaction is refused, and ends as in PostgreSQL: Npgsql loses the error if it is still open.
+    private static async ValueTask<StatementResult> PrepareAsync(
+        SqlSession session, PrepareTransaction prepare, CancellationToken cancellationToken)
+    {
+        bool isUnused = prepare.IsOfScope && !session.HasChannelWork
+            && session.Transaction is { Status: TransactionStatus.Open, IsImplicit: false, Store: null, Shared: null };
+        await EndAsync(session, commits: isUnused, chains: false, cancellationToken).ConfigureAwait(false);
+        return isUnused ? Done("PREPARE TRANSACTION")
+            : !prepare.IsOfScope ? throw SqlException.NotSupported("PREPARE TRANSACTION", prepare.Position)
+            : throw new SqlException(SqlState.FeatureNotSupported, "PREPARE TRANSACTION is not supported, so a TransactionScope can have "
+                + "only one SQL session. Use one connection, or close each before the next is opened. Nothing was written.");
     }
 
     private static string OnlyInBlocks(string statement) => $"{statement} can only be used in transaction blocks";

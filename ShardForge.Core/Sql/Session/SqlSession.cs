@@ -560,7 +560,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
     {
         using TransactionRefresh.Call call = Refresh.Enter();
-        bool isSerializable = Transaction.Store?.Level == SqlIsolationLevel.Serializable;
+        bool isSerializable = Transaction.Store?.Level == SqlIsolationLevel.Serializable, isShared = Transaction.Shared is not null;
         try
         {
             bool isOpen = Transaction.Status == TransactionStatus.Open;
@@ -579,9 +579,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
                 await Channels.CompleteCommitAsync(store).ConfigureAwait(false);
             return true;
         }
-        catch (TransactionConflictException error) when (isSerializable)
+        catch (TransactionConflictException error) when (isSerializable || isShared)
         {
-            throw RowVersions.ReadConflict(error);
+            throw ConflictAdvice.OfCommit(this, error, isSerializable, isShared);
         }
         finally
         {

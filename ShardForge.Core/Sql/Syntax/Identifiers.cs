@@ -69,9 +69,12 @@ internal static partial class Identifiers
     /// Splits a dotted name in a string, as in <c>'app."Users"'::regclass</c>. Key words and punctuation need no quotes there.
     /// </summary>
     /// <returns>Null if the text is not such a name.</returns>
-    public static string[]? Split(string text) => DottedName().Match(text) is not { Success: true } match ? null
-        : [.. match.Groups["part"].Captures.Select(static part => part.Value is ['"', .. string quoted, '"']
-            ? Truncate(quoted.Replace("\"\"", "\"", StringComparison.Ordinal)) : Fold(part.Value))];
+    public static string[]? Split(string text) => Split(text, folds: true);
+
+    /// <summary>Splits a dotted name. Unless it <paramref name="folds"/>, parts without quotes keep their capitals too.</summary>
+    public static string[]? Split(string text, bool folds) => DottedName().Match(text) is not { Success: true } match ? null
+        : [.. match.Groups["part"].Captures.Select(part => part.Value is ['"', .. string quoted, '"']
+            ? Truncate(quoted.Replace("\"\"", "\"", StringComparison.Ordinal)) : folds ? Fold(part.Value) : Truncate(part.Value))];
 
     [GeneratedRegex("""\A(?>[ \t-\r]*(?<part>(?:"[^"]*")+|[^ \t-\r."][^ \t-\r.]*)[ \t-\r]*(?:\.(?!\z)|\z))+\z""")]
     private static partial Regex DottedName();

@@ -28,6 +28,7 @@ internal readonly struct OnePhaseCommit(TransactionContext context, CommitSpec s
             return new OnePhaseCommit(context, spec, parts, commit);
         return refusal is ({ Status: ShardStatus.Conflict } answer, var part) && (answer.Lock is null || spec.RollbackWaitsMax == 0)
             ? throw new TransactionConflictException($"Conflict in shard {part.Shard.Id}: {answer.Message} Nothing was written.")
+            { Key = answer.LockedKey }
             : null;
     }
 

@@ -116,6 +116,7 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
             (_, map) => map.Find(shard.Shard, shard.Epoch), deadline).ConfigureAwait(false);
         if (response.Status != ShardStatus.Ok)
             throw new TransactionConflictException(
-                $"Conflict in shard {shard.Shard}: {response.Message ?? "what was read has changed"} Nothing was written.");
+                $"Conflict in shard {shard.Shard}: {response.Message ?? "what was read has changed"} Nothing was written.")
+            { Key = response.LockedKey };
     }
 }

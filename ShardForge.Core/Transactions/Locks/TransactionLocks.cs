@@ -122,7 +122,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                     case ShardStatus.Conflict:
                         throw new TransactionConflictException(
                             $"The lock of key {ByteOrder.Show(key)} would show what the transaction's snapshot does not: "
-                            + $"{response.Message} The lock was not taken.");
+                            + $"{response.Message} The lock was not taken.")
+                        { Key = key };
                     case ShardStatus.Overloaded:
                         throw new OverloadedException(response.Message!) { Reason = response.OverloadReason };
                     case ShardStatus.PessimisticallyLocked when response.Lock!.Transaction == id:

@@ -28,6 +28,8 @@ internal static class ClusterCommands
                 await session.Output.WriteLineAsync(status.Summary);
                 foreach (string problem in status.Problems)
                     await session.Output.WriteLineAsync($"- {problem}");
+                foreach (LeaderServiceStatus service in status.LeaderServices)
+                    await session.Output.WriteLineAsync($"Service \"{service.Name}\" is led by {service.LeaderNodeId ?? "no node"}.");
                 foreach (string recommendation in status.Recommendations)
                     await session.Output.WriteLineAsync(recommendation);
             }

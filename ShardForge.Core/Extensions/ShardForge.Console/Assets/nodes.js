@@ -62,6 +62,14 @@ const clients = nodes => nodes.length > 0 && card('Client nodes', { hint: 'They 
     numeric('Memory', node => node.statistics?.memoryBytes, bytes),
   ], nodes, { key: node => node.id }));
 
+const services = rows => rows.length > 0 && card('Leader services', { hint: 'Each runs on one copy of the application.' },
+  table('Leader services', [
+    { title: 'Service', sort: row => row.name, cell: row => h('b', row.name) },
+    { title: 'Leader', cell: row => row.leaderNodeId ?? badge('None', 'warn') },
+    numeric('Failures', row => row.failures, count),
+    { title: 'Last error', cell: row => row.lastError ?? '–' },
+  ], rows, { key: row => row.name }));
+
 function memory(nodes) {
   const parts = [...new Set(nodes.flatMap(node => node.statistics?.memory.map(part => part.name) ?? []))];
   return card('Memory by part', {}, table('Memory', [
@@ -125,8 +133,8 @@ export default {
   title: 'Nodes',
   icon: 'M4 4h16v7H4zM4 13h16v7H4zM8 7.5h0M8 16.5h0',
   questions: () => ({}),
-  show: ({ status }) => when(status, ({ overview: { nodes, clientNodes = [] } }) =>
-    [members(nodes), clients(clientNodes),
+  show: ({ status }) => when(status, ({ overview: { nodes, clientNodes = [], leaderServices = [] } }) =>
+    [members(nodes), clients(clientNodes), services(leaderServices),
       nodes.length > 0 && [memory(nodes), h('div', { class: nodes.length > 4 ? 'page' : 'columns' }, disks(nodes), trips(nodes))],
       directories(nodes)]),
 };

@@ -1,15 +1,19 @@
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows.Encodings;
-using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.AdoNet.Feed;
 
-/// <summary>Finds the table that a feed watches in the catalog of any timestamp: by its name, or by its OID after a rename.</summary>
+/// <summary>Finds the table that a feed watches in the catalog of any timestamp.</summary>
+/// <remarks>
+/// It is the table that has the name, or else the table behind a view of that name that only selects columns, or else the table that was
+/// found last, by its OID. So a feed follows a rename, and the view that keeps an older release working keeps its consumers working too.
+/// </remarks>
 internal sealed class WatchedTable(SqlSession session, string name, Timestamp openedAt)
 {
     private uint _oid;
@@ -19,87 +23,121 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
 
     public Timestamp OpenedAt => openedAt;
 
-    public static async Task<WatchedTable> OpenAsync(ShardForgeDataSource source, string name, CancellationToken cancellationToken)
+    /// <summary>Opens a table by its name. <paramref name="followed"/> is the OID that an earlier feed has found for it, or 0.</summary>
+    public static async Task<WatchedTable> OpenAsync(
+        ShardForgeDataSource source, string name, uint followed, CancellationToken cancellationToken)
     {
         Timestamp now = await source.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
 
         // Only the session's settings are needed later. An open session would keep DROP DATABASE waiting.
         using SqlSession session = await source.OpenSessionAsync(cancellationToken).ConfigureAwait(false);
-        WatchedTable table = new(session, name, now);
-        table._existedAtOpen = await table.FindAsync(now, cancellationToken).ConfigureAwait(false) is not null;
+        WatchedTable table = new(session, name, now) { _oid = followed };
+        WatchedVersion? present = table.Find(await table.ReadCatalogAsync(now, cancellationToken).ConfigureAwait(false));
+        (table._existedAtOpen, table._oid) = (present is not null, followed != 0 ? followed : present?.Oid ?? 0);
         return table;
     }
 
-    /// <summary>Returns the tables that held the rows at a timestamp. There are none before the table was created.</summary>
-    public async Task<WatchedPart[]> GetPartsAsync(Timestamp at, CancellationToken cancellationToken) =>
-        await FindAsync(at, cancellationToken).ConfigureAwait(false) ?? (_existedAtOpen && at < openedAt ? []
-            : throw new ShardForgeSqlException(new SqlException(SqlState.UndefinedTable, $"table \"{name}\" does not exist")));
-
-    private async Task<WatchedPart[]?> FindAsync(Timestamp at, CancellationToken cancellationToken)
+    /// <summary>Returns the table as it was at a timestamp. It has no parts before it was created.</summary>
+    /// <exception cref="ShardForgeSqlException">42P01: there is no such table then, and none is known to come.</exception>
+    public async Task<WatchedVersion> GetAsync(Timestamp at, CancellationToken cancellationToken)
     {
-        CatalogImage cluster = await ReadCatalogAsync(at, cancellationToken).ConfigureAwait(false);
-        if (cluster.Databases.Find(session.Engine.Database) is null)
-            return null;
-        CatalogImage catalog = session.Engine.Catalogs.Of(cluster, session.Engine.Database);
-        EvaluationContext context = session.CreateContext(catalog);
-        RelationEntry? relation = (Identifiers.Split(name) is { Length: <= 2 } parts ? catalog.Objects.FindRelation(parts, context) : null)
-            ?? catalog.Objects.FindRelation([name], context)
-            ?? (catalog.Objects.TryGetRelation(_oid, out RelationEntry? renamed) ? renamed : null);
-        if (relation is not { Kind: 'r' or 'p' or 'm', Table: { IsSystemTable: false } table })
-            return null;
-        _oid = relation.Oid;
-        return [.. catalog.FamilyOf(table).Where(static each => !each.IsPartitioned).Select(each => new WatchedPart(each, context))];
+        CatalogImage? catalog = await ReadCatalogAsync(at, cancellationToken).ConfigureAwait(false);
+        if (Find(catalog) is not { } version)
+            return _existedAtOpen && at < openedAt ? new WatchedVersion(Client, oid: 0, root: null, []) : throw Missing(catalog);
+        _oid = version.Oid;
+        return version;
     }
 
-    private async Task<CatalogImage> ReadCatalogAsync(Timestamp at, CancellationToken cancellationToken)
+    private WatchedVersion? Find(CatalogImage? catalog)
     {
+        if (catalog is null)
+            return null;
+        EvaluationContext context = session.CreateContext(catalog);
+        RelationEntry? named = FindNamed(catalog, context);
+        (string Shown, string Stored)[]? columns = named is { Kind: 'v', View: { } view } ? FindPlainColumns(view, catalog) : null;
+        RelationEntry? relation = columns is not null ? catalog.Objects.GetRelation(named!.View!.Sources[0])
+            : HasRows(named) ? named
+            : catalog.Objects.TryGetRelation(_oid, out RelationEntry? renamed) ? renamed : null;
+        if (!HasRows(relation))
+            return null;
+        WatchedPart[] parts = [.. catalog.FamilyOf(relation!.Table!).Where(static each => !each.IsPartitioned)
+            .Select(each => new WatchedPart(each, context, columns))];
+        return new WatchedVersion(Client, relation.Oid, new WatchedPart(relation.Table!, context, columns), parts)
+        {
+            IsHidden = named is not null && named != relation && columns is null,
+        };
+    }
+
+    // The name as SQL reads it comes first. After that, its capitals count although they have no quotes.
+    private RelationEntry? FindNamed(CatalogImage catalog, EvaluationContext context)
+    {
+        string[][] spellings = (Identifiers.Split(name), Identifiers.Split(name, folds: false)) switch
+        {
+            ([var table], [var exact]) => [[table], [exact], [name]],
+            ([var schema, var table], [var exactSchema, var exact]) =>
+                [[schema, table], [name], [schema, exact], [exactSchema, table], [exactSchema, exact]],
+            _ => [[name]],
+        };
+        RelationEntry[] found = [.. spellings.Select(parts => catalog.Objects.FindRelation(parts, context)).OfType<RelationEntry>()];
+        return Array.Find(found, static each => HasRows(each) || each.Kind == 'v');
+    }
+
+    private static bool HasRows(RelationEntry? relation) => relation is { Kind: 'r' or 'p' or 'm', Table.IsSystemTable: false };
+
+    /// <returns>Each column of the view with that of its table, or null unless the view only selects columns of all its rows.</returns>
+    private static (string Shown, string Stored)[]? FindPlainColumns(View view, CatalogImage catalog)
+    {
+        if (view.Sources is not [long source] || catalog.FindTable(source) is not { } table
+            || view.Query is not { With: null, Limit: null, Offset: null, Body: SelectBody select }
+            || select is not { IsDistinct: false, DistinctOn: [], Where: null, GroupBy: [], Having: null }
+            || select.From is not [NamedTable { IsOnly: false, Sample: null, Alias: null or { Columns: [] } }])
+        {
+            return null;
+        }
+
+        List<ViewSource?> reads = [];
+        foreach (SelectItem item in select.Items)
+        {
+            if (item.Value is AllColumns)
+                reads.AddRange(view.Reads);
+            else
+                reads.Add(item.Value is ColumnReference column ? view.Reads.FirstOrDefault(read => read.Name == column.Name) : null);
+        }
+
+        Column[] stored = [.. reads.Select(read => table.Columns.FirstOrDefault(column => column.Id == read?.Column)).OfType<Column>()];
+        return stored.Length == reads.Count && stored.Length == view.Columns.Count
+            ? [.. view.Columns.Zip(stored, static (shown, column) => (shown.Name, column.Name))] : null;
+    }
+
+    private ShardForgeSqlException Missing(CatalogImage? catalog)
+    {
+        string written = Identifiers.Split(name, folds: false) is { } parts ? string.Join('.', parts) : name;
+        written = written[..Math.Min(written.Length, 2 * Identifiers.BytesMax)];
+        Table? nearest = catalog?.Tables.Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
+            .MinBy(table => Math.Min(Spelling.Distance(table.Name, written), Spelling.Distance($"{table.Schema}.{table.Name}", written)));
+        string advice = catalog is not null && FindNamed(catalog, session.CreateContext(catalog)) is not null
+            ? ". A view can be watched only if it selects plain columns from all rows of one table."
+            : nearest is null ? ""
+            : $". Did you mean {(nearest.Schema == CatalogImage.PublicSchema ? "" : $"{Identifiers.Quote(nearest.Schema)}.")}"
+                + $"{Identifiers.Quote(nearest.Name)}?";
+        return new(new SqlException(SqlState.UndefinedTable, $"table \"{name}\" does not exist{advice}"));
+    }
+
+    /// <returns>Null if the database does not exist at that time.</returns>
+    private async Task<CatalogImage?> ReadCatalogAsync(Timestamp at, CancellationToken cancellationToken)
+    {
+        SqlEngine engine = session.Engine;
         ClientTransaction past =
             await Client.BeginTransactionAsync(SqlSession.Reading with { AtTimestamp = at }, cancellationToken).ConfigureAwait(false);
         try
         {
-            return await session.Engine.Catalogs.Versions.ReadAsync(new TransactionStore(past, Client), cancellationToken)
+            CatalogImage cluster = await engine.Catalogs.Versions.ReadAsync(new TransactionStore(past, Client), cancellationToken)
                 .ConfigureAwait(false);
+            return cluster.Databases.Find(engine.Database) is null ? null : engine.Catalogs.Of(cluster, engine.Database);
         }
         finally
         {
             past.Rollback();
         }
     }
-}
-
-/// <summary>A watched table, or one of its partitions or children, in one version of the catalog.</summary>
-internal sealed class WatchedPart(Table table, EvaluationContext context)
-{
-    public Table Table => table;
-
-    public EvaluationContext Context => context;
-
-    public PlacedRange Rows { get; } = RowSnapshot.RowsOf(table);
-
-    public IReadOnlyList<string> ColumnNames { get; } =
-        [.. table.Columns.Where(static column => column is { IsHidden: false, IsVirtual: false }).Select(static column => column.Name)];
-
-    public bool HasStorageOf(WatchedPart other) => table.StorageId == other.Table.StorageId;
-
-    /// <summary>Decodes a row, with the large values that it has in a snapshot.</summary>
-    /// <remarks>The versions of a row share the values in <paramref name="known"/>, so that an unchanged one is read once.</remarks>
-    public async ValueTask<TableRow> DecodeAsync(byte[] key, byte[] value, RowSnapshot snapshot,
-        Dictionary<(LargeValue, SqlType), SqlValue> known, CancellationToken cancellationToken)
-    {
-        SqlValue[] row = table.Storage.Read(key, value);
-        for (int i = 0; i < row.Length; i++)
-        {
-            if (row[i].Reference is not UnreadValue(var pointer, var type, _))
-                continue;
-            row[i] = known[(pointer, type)] = known.TryGetValue((pointer, type), out SqlValue read) ? read
-                : (await new LargeValueReader(snapshot, cancellationToken).LoadAsync([row[i]]).ConfigureAwait(false))[0];
-        }
-
-        return new(this, row);
-    }
-
-    /// <summary>Finds a column as a data reader does: by its exact name, or else without regard to case.</summary>
-    public int OrdinalOf(string column) => table.FindColumn(ColumnNames.Contains(column) ? column
-        : ColumnNames.FirstOrDefault(each => each.Equals(column, StringComparison.OrdinalIgnoreCase))
-        ?? throw new KeyNotFoundException($"The row has no column {column}. Its columns are {string.Join(", ", ColumnNames)}."));
 }

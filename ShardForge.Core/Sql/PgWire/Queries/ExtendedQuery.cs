@@ -74,7 +74,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     private void CheckTransaction(PreparedStatement query)
     {
         if (session.Transaction.Status == TransactionStatus.Failed
-            && query.Text.Statements is [{ Statement: not (Commit or Rollback or RollbackToSavepoint) }])
+            && query.Text.Statements is [{ Statement: not (Commit or Rollback or RollbackToSavepoint or PrepareTransaction) }])
         {
             throw new SqlException(SqlState.FailedTransaction,
                 "current transaction is aborted, commands ignored until end of transaction block");

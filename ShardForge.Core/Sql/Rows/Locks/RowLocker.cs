@@ -129,7 +129,7 @@ internal sealed class RowLocker(TransactionStore store)
             if (blocked >= 0 && store.Mode.SkipsLocks)
                 throw new TransactionConflictException("The statement has to wait for a parent row with locks. Nothing was written.");
             if (refusesNewer && HasVersionAfter(results, snapshot))
-                throw RowVersions.Conflict();
+                throw RowVersions.Conflict(keys[0].Item.Key);
             if (blocked < 0 || (stopsAtDuplicate && Array.Exists(results[..open[blocked]], static result => result.IsPresent)))
                 break;
             KeyToLock key = keys[open[blocked]];
@@ -306,7 +306,7 @@ internal sealed class RowLocker(TransactionStore store)
         {
             results[open[i]] = answers[i].IsBlocked ? answers[i] : FindOwn(items[i].Key) ?? answers[i];
             if (!store.Snapshot.IsZero && results[open[i]].Written > snapshot && KeyShareLocks.HasOtherKeys(keys[open[i]], answers[i]))
-                throw RowVersions.Conflict();
+                throw RowVersions.Conflict(items[i].Key);
             if (!answers[i].IsBlocked || (keys[open[i]].Wait == LockWait.SkipLocked && !KeyShareLocks.MustWait(keys[open[i]], answers[i])))
                 continue;
             HashSet<byte[]> kept = new(items.Take(i).Select(static item => item.Key), ByteOrder.Instance);
@@ -356,7 +356,7 @@ internal sealed class RowLocker(TransactionStore store)
                     if (item.ReportsNewer && result.Value is not null)
                     {
                         item = item.Level.Mode == RowLockMode.KeyShare && !KeyShareLocks.HasOtherKeys(key, result)
-                            ? item with { ReportsNewer = false } : throw RowVersions.Conflict();
+                            ? item with { ReportsNewer = false } : throw RowVersions.Conflict(item.Key);
                     }
 
                     result = await Locks.WaitAsync(item, result.Written, knowsValue, s_laterWait, cancellation).ConfigureAwait(false);

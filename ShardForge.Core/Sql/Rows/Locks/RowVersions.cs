@@ -105,8 +105,8 @@ internal static class RowVersions
     private static KeyToLock KeyOf(RowToLock row) =>
         new(row.Table, new RowLockItem(row.Key, row.Level, RowLockKeep.IfPresent), row.Wait) { Read = row.Value };
 
-    public static TransactionConflictException Conflict() =>
-        new("A row has changed since the transaction's snapshot. Nothing was written.");
+    public static TransactionConflictException Conflict(byte[]? key = null) =>
+        new("A row has changed since the transaction's snapshot. Nothing was written.") { Key = key };
 
     /// <summary>Creates the serialization failure for a SERIALIZABLE transaction whose reads were changed by another transaction.</summary>
     public static SqlException ReadConflict(TransactionConflictException cause) => new(SqlState.SerializationFailure,

@@ -9,16 +9,21 @@ internal sealed partial class AmbientState(SqlEngine engine, bool? enlist)
 {
     private readonly ConcurrentDictionary<Transaction, ScopeEnlistment> _scopes = new();
     private readonly AsyncLocal<LeaderTerm?> _term = new();
+    private readonly bool _enlistsAll = enlist == true;
     private bool _mayWarn = enlist is null;
     private volatile bool _hasLed;
 
     /// <summary>The engine with which the node was opened.</summary>
     public SqlEngine Engine => engine;
 
-    public bool Enlists { get; } = enlist == true;
+    /// <summary>Whether the caller takes part in its ambient transaction.</summary>
+    public bool Enlists => _enlistsAll || Term is { Enlists: true };
+
+    /// <summary>Whether any caller may enlist, so that all sessions must stay on <see cref="Engine"/>.</summary>
+    public bool MayEnlist { get => _enlistsAll || field; set; }
 
     /// <summary>Whether any caller can have a transaction or a term that concerns this node.</summary>
-    public bool IsInUse => Enlists || _hasLed;
+    public bool IsInUse => _enlistsAll || _hasLed;
 
     /// <summary>The term of leadership in which the caller runs, if any.</summary>
     public LeaderTerm? Term

@@ -21,6 +21,9 @@ internal sealed class LeaderTerm(SqlSession session, NodeLease lease, string nam
     /// <summary>Cancelled when the node finds that it was deposed, or has been cut off for so long that it must assume so.</summary>
     public CancellationToken Deposed => lease.Ended;
 
+    /// <summary>Whether the leader's work takes part in ambient transactions, whatever the node's setting is.</summary>
+    public bool Enlists { get; set; }
+
     /// <returns>Null if there is another leader, or the cluster is unavailable.</returns>
     public static async Task<LeaderTerm?> TryBeginAsync(SqlEngine engine, string name, CancellationToken cancellationToken)
     {

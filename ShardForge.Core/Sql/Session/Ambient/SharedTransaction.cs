@@ -57,6 +57,14 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
                 ?? (_ofKeys ??= await BeginAsync(cancellationToken).ConfigureAwait(false));
             return await call(new ShardForgeTransaction(transaction, engine.Client.Context)).ConfigureAwait(false);
         }
+        catch (TransactionConflictException conflict)
+        {
+            throw NpgsqlRetries.Translate(ConflictAdvice.OfKeys(conflict, isSerializable));
+        }
+        catch (ShardForgeException error) when (NpgsqlRetries.Translate(error) is var repeated && repeated != error)
+        {
+            throw repeated;
+        }
         finally
         {
             Leave();
@@ -106,7 +114,14 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
         {
             if (Term is not null)
                 await Term.FenceAsync(_ofKeys, CancellationToken.None).ConfigureAwait(false);
-            await _ofKeys.CommitAsync(CancellationToken.None).ConfigureAwait(false);
+            try
+            {
+                await _ofKeys.CommitAsync(CancellationToken.None).ConfigureAwait(false);
+            }
+            catch (TransactionConflictException conflict)
+            {
+                throw ConflictAdvice.OfKeys(conflict, isSerializable);
+            }
         }
     }
 

@@ -11,6 +11,8 @@ namespace ShardForge.Sql.Session.Ambient;
 /// </summary>
 internal sealed class TransactionKeys(StoreClient client, SharedTransaction? shared, LeaderTerm? term) : IKeyValueStore
 {
+    private const int ChecksAtOnce = 64;
+
     private static readonly TransactionOptions s_fenced = new() { MaxAttempts = 100 };
 
     public ValueTask<byte[]?> GetAsync(
@@ -53,10 +55,10 @@ internal sealed class TransactionKeys(StoreClient client, SharedTransaction? sha
 
     public ValueTask PutAsync(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, WriteOptions? options = null,
         CancellationToken cancellationToken = default) =>
-        RunAsync(transaction => transaction.PutAsync(key, value, options, cancellationToken), cancellationToken);
+        WriteAsync([key], transaction => transaction.PutAsync(key, value, options, cancellationToken), cancellationToken);
 
     public ValueTask DeleteAsync(ReadOnlyMemory<byte> key, WriteOptions? options = null, CancellationToken cancellationToken = default) =>
-        RunAsync(transaction => transaction.DeleteAsync(key, options, cancellationToken), cancellationToken);
+        WriteAsync([key], transaction => transaction.DeleteAsync(key, options, cancellationToken), cancellationToken);
 
     public ValueTask<long> DeleteRangeAsync(KeyRange range, CancellationToken cancellationToken) => RunAsync(
         async transaction =>
@@ -67,7 +69,8 @@ internal sealed class TransactionKeys(StoreClient client, SharedTransaction? sha
         },
         cancellationToken);
 
-    public ValueTask WriteAsync(WriteBatch batch, CancellationToken cancellationToken) => RunAsync(
+    public ValueTask WriteAsync(WriteBatch batch, CancellationToken cancellationToken) => WriteAsync(
+        batch?.Operations.Select(static operation => (ReadOnlyMemory<byte>)operation.Key) ?? [],
         async transaction =>
         {
             ArgumentNullException.ThrowIfNull(batch);
@@ -120,6 +123,34 @@ internal sealed class TransactionKeys(StoreClient client, SharedTransaction? sha
             return changed;
         },
         cancellationToken);
+
+    // A write of a key meets its conflict at the commit, where no execution strategy sees it, and that of a row in its statement. So
+    // inside a strategy, a write that can no longer commit fails at once. The snapshot of a transaction that has not read may still move.
+    private ValueTask WriteAsync(
+        IEnumerable<ReadOnlyMemory<byte>> keys, Func<ShardForgeTransaction, ValueTask> write, CancellationToken cancellationToken) =>
+        RunAsync(
+            async transaction =>
+            {
+                if (shared is not null && (shared.IsSerializable || transaction.Inner.HasRead) && NpgsqlRetries.AreRunning)
+                {
+                    foreach (ReadOnlyMemory<byte>[] some in keys.Chunk(ChecksAtOnce))
+                        await Task.WhenAll(some.Select(key => CheckAsync(transaction.Inner, key, cancellationToken))).ConfigureAwait(false);
+                }
+
+                await write(transaction).ConfigureAwait(false);
+            },
+            cancellationToken);
+
+    private async Task CheckAsync(ClientTransaction transaction, ReadOnlyMemory<byte> key, CancellationToken cancellationToken)
+    {
+        if ((await client.Context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false)).Written > transaction.Start)
+        {
+            throw new TransactionConflictException("The key has changed since the transaction's snapshot. Nothing was written.")
+            {
+                Key = key.ToArray(),
+            };
+        }
+    }
 
     /// <summary>Returns the milliseconds that a locked value still has to live, or 0 if it does not expire.</summary>
     private async ValueTask<long> FindLifeAsync(

@@ -17,7 +17,8 @@ internal sealed class UtilityStatements(BlockRunner runner)
 
     public static void Check(ParsedStatement parsed, bool isDynamic, bool mayWrite)
     {
-        if (parsed.Statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint or RollbackToSavepoint)
+        if (parsed.Statement is BeginTransaction or Commit or Rollback or Savepoint or ReleaseSavepoint or RollbackToSavepoint
+            or PrepareTransaction or EndPrepared)
         {
             throw new SqlException(SqlState.FeatureNotSupported,
                 isDynamic ? "EXECUTE of transaction commands is not implemented" : "unsupported transaction command in PL/pgSQL");

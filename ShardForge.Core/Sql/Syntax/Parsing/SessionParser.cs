@@ -81,14 +81,21 @@ internal sealed class SessionParser(Grammar grammar)
         return SqlIsolationLevel.ReadUncommitted;
     }
 
-    public Commit ParseCommit()
+    public Statement ParseCommit()
     {
         int position = _tokens.Take().Position;
-        if (_tokens.Is("prepared"))
-            throw SqlException.NotSupported("COMMIT PREPARED", position);
+        if (_tokens.Accept("prepared"))
+            return ParseEndPrepared(position, commits: true);
         AcceptTransaction();
         return new Commit(position, ParseChain());
     }
+
+    private EndPrepared ParseEndPrepared(int position, bool commits) => IsIdOfScope(_tokens.String()) ? new(position, commits)
+        : throw SqlException.NotSupported(commits ? "COMMIT PREPARED" : "ROLLBACK PREPARED", position);
+
+    // Npgsql joins the transaction's distributed identifier and the backend's process id with a slash.
+    private static bool IsIdOfScope(string id) =>
+        id.Split('/') is [var transaction, [_, ..] process] && Guid.TryParse(transaction, out _) && process.All(char.IsAsciiDigit);
 
     private bool ParseChain()
     {
@@ -102,8 +109,8 @@ internal sealed class SessionParser(Grammar grammar)
     public Statement ParseRollback()
     {
         Token word = _tokens.Take();
-        if (word.Text == "rollback" && _tokens.Is("prepared"))
-            throw SqlException.NotSupported("ROLLBACK PREPARED", word.Position);
+        if (word.Text == "rollback" && _tokens.Accept("prepared"))
+            return ParseEndPrepared(word.Position, commits: false);
         AcceptTransaction();
         if (word.Text != "rollback" || !_tokens.Accept("to"))
             return new Rollback(word.Position, ParseChain());
@@ -277,11 +284,11 @@ internal sealed class SessionParser(Grammar grammar)
 
     // ---- prepared statements and cursors
 
-    public Prepare ParsePrepare()
+    public Statement ParsePrepare()
     {
         int position = _tokens.Take().Position;
-        if (_tokens.Is("transaction"))
-            throw SqlException.NotSupported("PREPARE TRANSACTION", position);
+        if (_tokens.Peek().Kind == TokenKind.String && _tokens.Accept("transaction"))
+            return new PrepareTransaction(position, IsIdOfScope(_tokens.String()));
         string name = _tokens.Name();
         List<TypeReference> types = _tokens.Is("(") ? _tokens.ListInBrackets(_grammar.Types.Parse) : [];
         _tokens.Expect("as");

@@ -25,6 +25,12 @@ internal sealed record Commit(int Position, bool Chains) : Statement(Position);
 
 internal sealed record Rollback(int Position, bool Chains) : Statement(Position);
 
+/// <summary>PREPARE TRANSACTION. <paramref name="IsOfScope"/> is set for an id that Npgsql gives to a TransactionScope.</summary>
+internal sealed record PrepareTransaction(int Position, bool IsOfScope) : Statement(Position);
+
+/// <summary>COMMIT PREPARED or ROLLBACK PREPARED, with an id that Npgsql gives to a TransactionScope.</summary>
+internal sealed record EndPrepared(int Position, bool Commits) : Statement(Position);
+
 internal sealed record Savepoint(int Position, string Name) : Statement(Position);
 
 internal sealed record ReleaseSavepoint(int Position, string Name) : Statement(Position);
