@@ -41,6 +41,8 @@ if (args is ["schema", .. string[] schemaArgs])
     return await SchemaBenchmark.RunAsync(schemaArgs);
 if (args is ["client-nodes"])
     return await ClientNodeBenchmark.RunAsync();
+if (args is ["consumer"])
+    return await ConsumerBenchmark.RunAsync();
 if (args is ["routines", .. string[] routineArgs])
     return await RoutineBenchmark.RunAsync(routineArgs);
 if (args is ["oltp", .. string[] oltpArgs])

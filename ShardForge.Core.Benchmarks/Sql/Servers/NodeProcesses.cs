@@ -103,6 +103,7 @@ internal sealed class NodeProcesses : SqlServers
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ConfigurationBuilder().AddEnvironmentVariables().Build().GetShardForgeConfig());
         await node.WaitUntilReadyAsync();
+        await ConsumerBenchmark.HostAsync(node);
         Console.WriteLine(Ready);
         while (await Task.Factory.StartNew(Console.ReadLine, default, TaskCreationOptions.LongRunning, TaskScheduler.Default) is { } line)
             Console.WriteLine(await Keys.CallAsync(node, line));
