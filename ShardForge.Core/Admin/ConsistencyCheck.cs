@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -119,9 +120,40 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
         await ScanAsync(Storage.LargeValues.Prefix, CheckChunksAsync).ConfigureAwait(false);
         foreach (TableIndex index in _indexes)
         {
+            if (Storage.LayoutOf(index).Vectors is { } vectors)
+            {
+                await CheckVectorsAsync(index, vectors).ConfigureAwait(false);
+                continue;
+            }
+
             byte[]? previous = null;
             await ScanAsync(Storage.PrefixOf(index),
                 async entries => previous = await CheckEntriesAsync(index, entries, previous).ConfigureAwait(false)).ConfigureAwait(false);
+        }
+    }
+
+    private async Task CheckVectorsAsync(TableIndex index, VectorLayout layout)
+    {
+        RowDecoder keys = Storage.CreateDecoder([.. Enumerable.Range(0, table.Columns.Count)]) with { Stored = [] };
+        try
+        {
+            if (await new VectorCheck(layout, snapshot, ReportKey, cancellationToken).RunAsync().ConfigureAwait(false) is { } count)
+                _entryCount += count;
+            else
+                Skip(index.Name, "many rows are still being added to it");
+        }
+        catch (Exception error) when (error is CorruptionException or ArgumentException or IndexOutOfRangeException)
+        {
+            Report(index.Name, "index entry or its row is corrupt and cannot be decoded", error.Message);
+        }
+
+        void ReportKey(string description, byte[] key)
+        {
+            SqlValue[] row = new SqlValue[table.Columns.Count];
+            bool isOfRow = NamespaceKey.BytesOf(key).StartsWith(Storage.PrefixOf(table.PrimaryKey));
+            if (isOfRow)
+                keys.Read(key, [], row);
+            Report(index.Name, description, isOfRow ? Describe(row) : Convert.ToHexString(key));
         }
     }
 

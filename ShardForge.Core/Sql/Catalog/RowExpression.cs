@@ -17,6 +17,8 @@ internal abstract class RowExpression
 
     public abstract SqlType DeclaredType { get; }
 
+    public abstract int Modifier { get; }
+
     /// <summary>The user-defined functions that the expression calls.</summary>
     public abstract IReadOnlyList<Routine> Routines { get; }
 

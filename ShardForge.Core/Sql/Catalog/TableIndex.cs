@@ -1,3 +1,4 @@
+using System.Globalization;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Catalog;
@@ -111,6 +112,11 @@ internal sealed record TableIndex
 
     /// <summary>The texts of the key expressions and of the predicate.</summary>
     public IEnumerable<string> Expressions => Columns.Select(static column => column.Expression).Append(Condition).OfType<string>();
+
+    /// <summary>Returns a storage parameter that is a number, or its default.</summary>
+    public double NumberOption(string name, double otherwise) =>
+        Options.FirstOrDefault(option => option.StartsWith(name + "=", StringComparison.Ordinal)) is { } found
+            ? double.Parse(found.AsSpan(name.Length + 1), CultureInfo.InvariantCulture) : otherwise;
 
     public bool DependsOn(Column column) => Columns.Any(each => each.ColumnId == column.Id) || Included.Contains(column.Id)
         || Expressions.Any(expression => ExpressionColumns.Mentions(expression, column.Name));

@@ -16,7 +16,7 @@ internal static class OrderCheck
         IAsyncEnumerable<List<SqlValue[]>> batches, IReadOnlyList<SortKey> order, StatementRun run)
     {
         // Only plain columns are compared, because an expression could fail for a row that the statement never evaluates it for.
-        SortKey[] keys = [.. order.TakeWhile(static key => key.Value is SlotValue)];
+        SortKey[] keys = [.. order.TakeWhile(static key => key is { Value: SlotValue, Nearest: null })];
         BoundExpression[] values = Array.ConvertAll(keys, static key => key.Value);
         SqlValue[]? previous = null;
         await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))

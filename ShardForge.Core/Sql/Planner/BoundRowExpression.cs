@@ -68,6 +68,8 @@ internal sealed class BoundRowExpression : RowExpression
 
     public override SqlType DeclaredType => Value.DeclaredType;
 
+    public override int Modifier => Value.Modifier;
+
     public override bool UsesRowType { get; }
 
     public override IEnumerable<SqlFunction> Calls => CallsOf(Value);

@@ -182,5 +182,5 @@ internal static class FastPathPlanner
     /// </remarks>
     private static bool HasPushdown(PlanNode root) => root is TableScanNode only ? only.CanPushFilterDown : root.AndAllBelow().Any(
         static node => node is TableScanNode { CanPushFilterDown: true } or TableScanNode { CanPushStagesDown: true } or InvertedScanNode
-            || node.Subplans.Any(subplan => HasPushdown(StackGuard.Descend(subplan))));
+            or VectorScanNode || node.Subplans.Any(subplan => HasPushdown(StackGuard.Descend(subplan))));
 }

@@ -116,6 +116,8 @@ internal sealed class PlanVerifier
                 if (search.Alternatives?.Ordered is { } ordered)
                     Visit(ordered.Node, seed);
                 return Read(node, node.Reads, Visit(search.Fallback, seed));
+            case VectorScanNode nearest:
+                return Read(node, node.Reads, Visit(nearest.Exact, seed));
             case NestedLoopNode:
                 return Visit(inputs[1], Visit(inputs[0], seed));
             case IKeyedJoin join:

@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions.Ids;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
 using ShardForge.Transactions;
@@ -40,6 +41,8 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     /// <summary>This node's leases on tables, or null if it takes none. Set once, before the first statement.</summary>
     public TableLeases? TableLeases { get; set; }
+
+    public VectorUpkeep Vectors { get; } = new(client, new CatalogReader(versions, default));
 
     public RowGuesses Guesses { get; } = new();
 

@@ -52,6 +52,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
                 session.Engine.Guesses.NoteCommitted(guessed.Item.Key, _guessedRow, _store.Transaction.Committed!.Value);
             if (session.HasChannelWork)
                 await session.Channels.CompleteCommitAsync(_store).ConfigureAwait(false);
+            if (_store.VectorNotes is not null)
+                await session.Engine.Vectors.FollowAsync(_store, script.Cancellation).ConfigureAwait(false);
             return result;
         }
         finally

@@ -560,7 +560,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public async ValueTask<bool> CommitAsync(CancellationToken cancellationToken)
     {
         using TransactionRefresh.Call call = Refresh.Enter();
-        bool isSerializable = Transaction.Store?.Level == SqlIsolationLevel.Serializable, isShared = Transaction.Shared is not null;
+        TransactionStore? ending = Transaction.Store;
+        bool isSerializable = ending?.Level == SqlIsolationLevel.Serializable, isShared = Transaction.Shared is not null;
         try
         {
             bool isOpen = Transaction.Status == TransactionStatus.Open;
@@ -586,6 +587,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         finally
         {
             await RollbackAsync().ConfigureAwait(false);
+            if (ending is { VectorNotes: not null, Transaction.Committed: not null })
+                await Engine.Vectors.FollowAsync(ending, cancellationToken).ConfigureAwait(false);
         }
     }
 

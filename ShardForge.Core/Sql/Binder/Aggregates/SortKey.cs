@@ -3,9 +3,15 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Binder.Aggregates;
 
+/// <summary>The LIMIT and OFFSET of a query for the nearest rows, and their estimated sum.</summary>
+internal sealed record NearestLimit(BoundExpression Limit, BoundExpression? Offset, double Rows);
+
 /// <summary>One item of ORDER BY.</summary>
 internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool IsNullsFirst)
 {
+    /// <summary>Set if the consumer takes the first rows and sorts them itself, so that an index may give nearly this order.</summary>
+    public NearestLimit? Nearest { get; init; }
+
     public static SortKey Ascending(BoundExpression value) => new(value, IsDescending: false, IsNullsFirst: false);
 
     public static SortKey OfSlot(SqlType type, int place) => Ascending(new SlotValue(type, TypeModifier.None, place));

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder.Expressions;
@@ -134,6 +135,9 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
 
     public SqlCast Cast => cast;
 
+    /// <summary>Whether this is a cast such as <c>$1::vector</c>, which is computed once for each execution.</summary>
+    public bool IsVectorOfParameter { get; } = operand is ParameterValue && cast.Target.Format is EmbeddingFormat;
+
     public CastValue With(BoundExpression other) => new(other, cast, Modifier, isExplicit);
 
     /// <summary>Whether the cast leaves the value unchanged, because the types are binary-coercible.</summary>
@@ -151,7 +155,20 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {
         CheckStack();
-        SqlValue value = Operand.Evaluate(row, run);
+        return IsVectorOfParameter ? EvaluateOnce(row, run) : Convert(Operand.Evaluate(row, run), run);
+    }
+
+    // Parsing the text of a vector takes a hundred times as long as the distance to it, which every row needs.
+    private SqlValue EvaluateOnce(SqlValue[] row, EvaluationRun run)
+    {
+        (SqlValue given, EvaluationRun.Memo memo) = (Operand.Evaluate(row, run), run.MemoOf(this));
+        if (memo.Value is not Tuple<SqlValue, SqlValue> known || !known.Item1.IsIdentical(given))
+            memo.Value = known = new(given, Convert(given, run));
+        return known.Item2;
+    }
+
+    private SqlValue Convert(SqlValue value, EvaluationRun run)
+    {
         if (value.IsNull)
             return value;
         if (cast.ConvertToLength is { } convert)

@@ -98,7 +98,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["hash_mem_multiplier"] = "2",
         ["xmloption"] = "content",
     }.Concat(FastPathNames.All.Select(static path => KeyValuePair.Create(FastPathNames.SettingOf(path), "on")))
-        .Concat(TrigramFunctions.Defaults)
+        .Concat(TrigramFunctions.Defaults).Concat(VectorSettings.Defaults)
         .ToImmutableSortedDictionary(StringComparer.Ordinal);
 
     private const int SettingsMax = 10_000;
@@ -409,7 +409,7 @@ internal sealed record SettingsView(
         int digits = (int)Math.Min(SettingParser.ParseFloatDigits(values["extra_float_digits"]), 1);
         return new SettingsView(
             $"{values["timezone"]}|{order}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["session_replication_role"]}"
-                + $"|{values["bytea_output"]}|{values["search_path"]}",
+                + $"|{values["bytea_output"]}|{values["enable_indexscan"]}|{values["search_path"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {

@@ -75,6 +75,14 @@ internal static partial class SettingParser
         _ when TrigramFunctions.Defaults.ContainsKey(key) =>
             double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double share) && share is >= 0 and <= 1
                 ? share.ToString(CultureInfo.InvariantCulture) : throw Invalid(key, value),
+        "hnsw.ef_search" => $"{Parse(key, value, [], min: 1, max: 1_000)}",
+        "hnsw.max_scan_tuples" => $"{Parse(key, value, [], min: 1)}",
+        "ivfflat.probes" or "ivfflat.max_probes" => $"{Parse(key, value, [], min: 1, max: 32_768)}",
+        "hnsw.iterative_scan" => OneOf(key, value, "off", "relaxed_order", "strict_order"),
+        "ivfflat.iterative_scan" => OneOf(key, value, "off", "relaxed_order"),
+        "hnsw.scan_mem_multiplier" =>
+            double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double factor) && factor is >= 1 and <= 1_000
+                ? factor.ToString(CultureInfo.InvariantCulture) : throw Invalid(key, value),
         "default_text_search_config" => TextSearchCatalog.NormalizeDefault(value),
         "xmloption" => OneOf(key, value, "content", "document"),
 

@@ -1,7 +1,8 @@
 namespace ShardForge.Sql.Catalog.Sessions;
 
 /// <summary>PostgreSQL's planner, memory, logging and socket settings that scripts and drivers commonly set, with their defaults.</summary>
-/// <remarks>They never change a result in PostgreSQL. Here a session stores and shows them, but they have no effect.</remarks>
+/// <remarks>They never change a result in PostgreSQL. Here a session stores and shows them, but they have no effect, except
+/// that <c>enable_indexscan</c> turns vector indexes off.</remarks>
 internal static class TuningSettings
 {
     private const string Defaults = """

@@ -144,7 +144,9 @@ internal sealed class RowConversion : IScanPushdown
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in Indexes)
         {
-            if (Table.Storage.InvertedOf(index) is { } inverted)
+            if (Table.Storage.LayoutOf(index).Vectors is { } vectors)
+                vectors.AddFirstNote(row, Table.Storage.KeyOf(row), target.Add);
+            else if (Table.Storage.InvertedOf(index) is { } inverted)
                 inverted.AddEntries(row, Table.Storage.KeyOf(row), target.Add);
             else if (index.IsPrimary)
                 AddRow(row, _rewrite == RowRewrite.Unchanged ? new RowReader(stored).Transaction : _run.TransactionId, target);
@@ -219,7 +221,9 @@ internal sealed class RowConversion : IScanPushdown
                 conversion._indexed.Read(key, value, _row);
                 foreach (IndexLayout layout in _layouts)
                 {
-                    if (layout.Inverted is { } inverted)
+                    if (layout.Vectors is { } vectors)
+                        vectors.AddFirstNote(_row, key, Entries.Add);
+                    else if (layout.Inverted is { } inverted)
                         inverted.AddEntries(_row, key, Entries.Add);
                     else if (layout.TryMakeEntry(_row, key, out ReadOnlySpan<byte> entryKey, out ReadOnlySpan<byte> entryValue))
                         Entries.Add(entryKey, entryValue);

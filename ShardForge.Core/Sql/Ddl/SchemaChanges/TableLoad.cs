@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -44,7 +45,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         TableStorage storage = table.Storage;
         int largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_client.Context);
 
-        // The chunks of large values belong to no index.
+        // The chunks of large values and the notes of vector indexes are listed without an index.
         List<(int Row, TableIndex? Index, StoredEntry Entry)> entries = new(rows.Count * table.Indexes.Count);
         List<ReadOnlyMemory<byte>> unique = [];
         for (int i = 0; i < rows.Count; i++)
@@ -68,6 +69,12 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                 entries.Add((i, table.Indexes[at], entry));
                 if (MayCollide(table.Indexes[at]))
                     unique.Add(entry.Key);
+            }
+
+            foreach (VectorLayout index in storage.VectorIndexes)
+            {
+                if (!index.VectorOf(rows[i]).IsNull)
+                    entries.Add((i, null, new StoredEntry(store.TakeNoteKey(index, stored.Key), [])));
             }
 
             foreach (StoredEntry chunk in chunks)

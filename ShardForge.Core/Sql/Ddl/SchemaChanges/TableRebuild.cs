@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
@@ -109,6 +110,8 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         }
 
         await _store.SnapshotCatalog.NoteRebuiltAsync(old, table, _cancellation).ConfigureAwait(false);
+        if (conversion.Indexes.Count(index => table.Storage.LayoutOf(index).Vectors is not null) is > 0 and int count)
+            _store.CountVectorNotes(table, filled is null ? count * _progress.RowsTotal : VectorUpkeep.NotesMin);
         await EnterAsync(RebuildPhase.Committing).ConfigureAwait(false);
         return table;
     }

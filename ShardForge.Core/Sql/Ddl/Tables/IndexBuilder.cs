@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Ddl.Tables;
@@ -179,8 +180,10 @@ internal sealed class IndexBuilder(DdlContext context)
             each is { IsHidden: true, IsPrimary: false, IsPartitionKey: false, Included: [], PlacedBy: [] }
                 && each.Columns.SequenceEqual(index.Columns));
 
-    private static void RejectUnsupported(CreateIndex create)
+    private void RejectUnsupported(CreateIndex create)
     {
+        if (OperatorClasses.IsOfVectors(create.Method) && context.Catalog.Extensions.Find(VectorExtension.Name) is null)
+            throw new SqlException(SqlState.UndefinedObject, $"access method \"{create.Method}\" does not exist");
         if (IndexMethods.IsOther(create.Method))
             IndexMethods.RejectUnsupported(create);
         else if (create.Method is not (null or "btree" or "hash"))
@@ -204,6 +207,9 @@ internal sealed class IndexBuilder(DdlContext context)
             if (item.OperatorClass is { Name: "gin_trgm_ops" or "gist_trgm_ops" or "jsonb_path_ops" } other
                 && !IndexMethods.IsOther(create.Method))
                 throw OperatorClasses.Missing(create.Method ?? "btree", other.ToString());
+            if (!IndexMethods.IsOther(create.Method)
+                && OperatorClasses.All.Any(each => each.Method == OperatorClasses.Hnsw && each.Name == item.OperatorClass?.Name))
+                throw OperatorClasses.Missing(create.Method ?? "btree", item.OperatorClass!.ToString());
             if (item.OperatorClass is { } operators && !operators.Name.EndsWith("_ops", StringComparison.Ordinal))
                 throw SqlException.NotSupported($"Operator class {operators}", item.Position);
         }

@@ -4,25 +4,31 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
-/// <summary>What the definition of a GIN, GiST, SP-GiST or BRIN index, or of an exclusion constraint, may contain.</summary>
+/// <summary>What the definition of an index other than a B-tree or a hash index, or of an exclusion constraint, may contain.</summary>
 /// <remarks>Their storage parameters and the options of their operator classes tune PostgreSQL's pages. They are only stored.</remarks>
 internal static class IndexMethods
 {
     public static bool IsOther(string? method) =>
-        method is OperatorClasses.Gin or OperatorClasses.Gist or OperatorClasses.SpGist or OperatorClasses.Brin;
+        method is OperatorClasses.Gin or OperatorClasses.Gist or OperatorClasses.SpGist or OperatorClasses.Brin
+        || OperatorClasses.IsOfVectors(method);
 
     public static void RejectUnsupported(CreateIndex create)
     {
         string? missing = create switch
         {
             { IsUnique: true } => "unique indexes",
+            { Include.Count: > 0 } when OperatorClasses.IsOfVectors(create.Method) => "included columns",
+            { Items.Count: > 1 } when OperatorClasses.IsOfVectors(create.Method) => "multicolumn indexes",
+            { Operators.Count: > 0 } when OperatorClasses.IsOfVectors(create.Method) => "exclusion constraints",
             { Include.Count: > 0, Method: OperatorClasses.Gin or OperatorClasses.Brin } => "included columns",
             { Items.Count: > 1, Method: OperatorClasses.SpGist } => "multicolumn indexes",
             { Operators.Count: > 0, Method: OperatorClasses.Gin or OperatorClasses.Brin } => "exclusion constraints",
@@ -62,7 +68,25 @@ internal static class IndexMethods
                 KeyEncoding.RequireKeyType(each.Tokens == TokenScheme.Array ? type.Element! : type);
             if (layout.Index.IsExclusion)
                 ExclusionRule.Verify(each, type, layout.Index.Operators[i]);
+            if (type.Format is EmbeddingFormat format && OperatorClasses.IsOfVectors(each.Method))
+                VerifyVectors(layout.Index, format, VectorLayout.DimensionsOf(table, layout));
         }
+    }
+
+    // The limits are pgvector's, so that a dump can be restored there.
+    private static void VerifyVectors(TableIndex index, EmbeddingFormat format, int dimensions)
+    {
+        int dimensionsMax = format.IsHalf ? 4_000 : 2_000;
+        if (dimensions < 0)
+            throw new SqlException(SqlState.InvalidParameterValue, "column does not have dimensions");
+        if (dimensions > dimensionsMax)
+        {
+            throw new SqlException(
+                SqlState.LimitExceeded, $"column cannot have more than {dimensionsMax} dimensions for {index.Method} index");
+        }
+
+        if (index.NumberOption("ef_construction", 64) < 2 * index.NumberOption("m", 16))
+            throw new SqlException(SqlState.InvalidParameterValue, "ef_construction must be greater than or equal to 2 * m");
     }
 
     /// <summary>Refuses a table that a node below feature level 4 would write without its inverted indexes.</summary>
@@ -89,6 +113,9 @@ internal static class IndexMethods
         {
             (OperatorClasses.Gin, "gin_pending_list_limit") => (64, int.MaxValue),
             (OperatorClasses.Gist or OperatorClasses.SpGist, "fillfactor") => (10, 100),
+            (OperatorClasses.Hnsw, "m") => (2, 100),
+            (OperatorClasses.Hnsw, "ef_construction") => (4, 1_000),
+            (OperatorClasses.Ivfflat, "lists") => (1, 32_768),
             (OperatorClasses.Brin, "pages_per_range") => (1, 131_072),
             (OperatorClasses.Gin, "fastupdate") or (OperatorClasses.Gist, "buffering") or (OperatorClasses.Brin, "autosummarize") => null,
             _ => throw Unknown(option),
@@ -103,6 +130,8 @@ internal static class IndexMethods
     {
         if (item.OperatorClass is not { } name)
             return column;
+        if (OperatorClasses.IsOfVectors(method) && name.Name is "bit_hamming_ops" or "bit_jaccard_ops")
+            throw SqlException.NotSupported($"An index with the method {method} on the type bit", item.Position);
         if (OperatorClasses.All.FirstOrDefault(each => each.Method == method && each.Name == name.Name) is not { } named
             || (named.Extension is null ? name.Schema is not (null or SystemRelation.PgCatalog)
                 : context.Catalog.Extensions.FindOperatorClass(name.Name, method, context.CreatePlan().SchemasOf(name)) is null))

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Executor.Aggregates;
@@ -21,6 +22,11 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
     private readonly StatementMemory.Share _memory = run.Memory.OpenForHashTable();
     private readonly Waiting?[] _waiting = new Waiting?[calls.Length];
     private readonly List<Accumulator[]>? _groups = Array.TrueForAll(calls, static call => call.IsPlain) ? null : [];
+
+    // The sums of vectors take up to eight bytes for each dimension.
+    private readonly long _sumsBytes = calls.Where(static call => call.Function.Result.Format is EmbeddingFormat)
+        .Sum(static call => 8L * (call.Arguments is [{ Modifier: > 0 and int known }] ? known : EmbeddingFormat.DimensionsMax / 8));
+
     private bool _isSettled;
 
     /// <summary>Whether the memory budget is used up, so that no more groups should be started.</summary>
@@ -41,7 +47,7 @@ internal sealed class GroupMemory(AggregateCall[] calls, StatementRun run) : IDi
     }
 
     /// <summary>Accounts for a group that stays in memory alongside the other groups.</summary>
-    public void Count(SqlValue[] row) => _memory.Add(StatementMemory.SizeOf(row) + (Accumulator.Bytes * (2 + calls.Length)));
+    public void Count(SqlValue[] row) => _memory.Add(StatementMemory.SizeOf(row) + (Accumulator.Bytes * (2 + calls.Length)) + _sumsBytes);
 
     public void Add(int number, int group, SqlValue[] row)
     {

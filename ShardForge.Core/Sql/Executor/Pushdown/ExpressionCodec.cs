@@ -111,7 +111,7 @@ internal sealed class ExpressionCodec(ArrayBufferWriter<byte> target, SqlType?[]
     private Kind KindOf(BoundExpression expression) => expression switch
     {
         SlotValue place when filled[place.Slot] is not null => Kind.Place,
-        SlotValue or ConstantValue or ParameterValue => Kind.Constant,
+        SlotValue or ConstantValue or ParameterValue or CastValue { IsVectorOfParameter: true } => Kind.Constant,
         FunctionValue call when call.Type == SqlTypes.TsQuery && PureExpressions.NeedsSettings(call)
             && call.Operands.All(each => KindOf(each) == Kind.Constant) => Kind.Constant,
         _ when PureExpressions.NeedsSettings(expression) => Kind.None,

@@ -37,6 +37,8 @@ internal static class SettingRows
             or "log_min_error_statement" or "log_min_messages" or "log_statement" or "password_encryption" or "plan_cache_mode"
             or "session_replication_role" or "stats_fetch_consistency" or "synchronous_commit" or "track_functions"
             or "transaction_isolation" or "wal_compression" or "wal_level" or "xmloption" => "enum",
+        "hnsw.iterative_scan" or "ivfflat.iterative_scan" => "enum",
+        "hnsw.scan_mem_multiplier" => "real",
         "server_version" => "string",
         "geqo_seed" or "geqo_selection_bias" or "hash_mem_multiplier" or "recursive_worktable_factor" or "vacuum_cost_delay" => "real",
         var key when key.EndsWith("_cost", StringComparison.Ordinal) => "real",

@@ -1,5 +1,7 @@
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
+using ShardForge.Sql.Types.Indexing;
 using ShardForge.Sql.Types.Overloads;
 using static ShardForge.Sql.Types.Cell;
 
@@ -27,6 +29,7 @@ internal static class TypeRelations
         new(2, "heap", "heap_tableam_handler", 't'), new(403, "btree", "bthandler", 'i'), new(405, "hash", "hashhandler", 'i'),
         new(783, "gist", "gisthandler", 'i'), new(2742, "gin", "ginhandler", 'i'), new(4000, "spgist", "spghandler", 'i'),
         new(3580, "brin", "brinhandler", 'i'),
+        new(15_040, "hnsw", "hnswhandler", 'i'), new(15_041, "ivfflat", "ivfflathandler", 'i'),
     ];
 
     private static readonly Language[] s_languages =
@@ -111,7 +114,8 @@ internal static class TypeRelations
             ["castcontext"] = static cast => Letter("iae"[(int)cast.Rule.Context]),
             ["castmethod"] = static cast => Letter(cast.Rule.Body is null ? 'b' : 'f'),
         },
-        ["pg_am"] = new SystemRows<Method>(static _ => s_methods)
+        ["pg_am"] = new SystemRows<Method>(static server => s_methods.Where(
+            each => !OperatorClasses.IsOfVectors(each.Name) || server.Catalog.Extensions.Find(VectorExtension.Name) is not null))
         {
             IsCached = true,
             ["oid"] = static method => Number(method.Oid),

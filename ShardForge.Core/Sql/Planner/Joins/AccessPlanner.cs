@@ -9,6 +9,7 @@ using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Joins;
@@ -35,6 +36,15 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     /// </summary>
     public AccessPath Choose(IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
     {
+        StackGuard.Check();
+        if (order is [{ Nearest: not null } distance] && !conditions.Any(VolatilityCheck.IsVolatile)
+            && VectorPath.Find(plan, item, conditions, distance) is { } search)
+        {
+            AccessPath scan = Scan(new IndexPath(item, new IndexMatch(item, item.Table.PrimaryKey), [], []), conditions, []);
+            AccessPath exact = Choose(conditions, []);
+            return search.TryPlan(plan, conditions, scan, exact) ?? exact;
+        }
+
         AccessPath always = ChooseScans(conditions, order);
         if (always.Node is TableScanNode { IsKeyLookup: true } || conditions.Any(VolatilityCheck.IsVolatile))
             return always;

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Binder;
+using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
@@ -100,7 +101,7 @@ internal sealed class JoinPlanner
     {
         List<JoinOrder> starts = [];
         bool isAlone = _graph.Relations.Count == 1;
-        foreach (JoinRelation relation in firsts.Where(relation => goal.Order.All(key => relation.Item!.IsOwn(key.Value))))
+        foreach (JoinRelation relation in firsts.Where(relation => goal.Order.All(key => CanGive(relation, key))))
         {
             // A subquery that stays one has a cheap way to its first rows only if it knows how many are read.
             double needed = isAlone || goal.Order.Count == 0 || relation.Item is not DerivedItem ? double.PositiveInfinity
@@ -128,6 +129,11 @@ internal sealed class JoinPlanner
 
         return starts.Count == 0 ? null : Search(starts, streams: true);
     }
+
+    // The vector that a search starts from may be a column of an outer query, or the result of a subquery that has run before.
+    private bool CanGive(JoinRelation relation, SortKey key) => relation.Item!.IsOwn(key.Value)
+        || (key.Nearest is not null && relation.Item is TableItem
+            && !_graph.Relations.Exists(other => other != relation && other.Item is { } item && SlotFinder.Any(key.Value, item.Owns)));
 
     private AccessPath Search(List<JoinOrder> orders, bool streams)
     {

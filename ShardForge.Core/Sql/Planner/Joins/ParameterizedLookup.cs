@@ -24,7 +24,7 @@ internal sealed class ParameterizedLookup
         _direct = item.Plan(plan, conditions, goal);
         if (stopsAtFirst)
             _direct = _direct.Then(RowLimit.Any.PushDown(_direct.Node));
-        if (item.IsCorrelated || item.HasSideEffects)
+        if (item.IsCorrelated || item.HasSideEffects || goal.Order.Any(static key => key.Nearest is not null))
             return;
         BoundExpression[] own = [.. conditions.Where(condition => item.IsOwn(condition) && !VolatilityCheck.IsVolatile(condition))];
         JoinKeys keys = new(item, conditions.Except(own));

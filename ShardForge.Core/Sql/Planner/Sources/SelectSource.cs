@@ -137,16 +137,21 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public override AccessPath PushDown(IReadOnlyList<BoundExpression> pushed, RowGoal goal)
     {
+        // Groups, windows and DISTINCT would rely on an order that a vector index gives only nearly.
+        if (goal.Order is [{ Nearest: not null }] && (!output.Streams || IsDistinct))
+            goal = RowGoal.All;
         IReadOnlyList<SortKey> order = output.Order.Count > 0 ? output.Order : goal.Order;
         RowGoal wanted = !output.Streams || order.Any(key => SlotFinder.Any(key.Value, IsPinned)) ? RowGoal.All
             : IsDistinct ? new RowGoal(order) : new RowGoal(order, Limit?.Rows ?? goal.Rows);
         ILookup<bool, BoundExpression> having = (output.Having is null ? [] : Conjunction.Split(output.Having)).ToLookup(AppliesToRows);
         BoundExpression[] added = [.. pushed, .. having[true]];
         AccessPath access = Join.Plan(added, wanted);
-        FastStart? start = TryFastStart(added, access, order, Limit?.Rows ?? goal.Rows);
-        int presorted = start?.Presorted ?? (access.IsOrdered ? order.Count : 0);
-        access = start?.Access ?? access;
         SubquerySet pending = new(queries);
+        AccessPath? nearest = Limit is null || access.IsOrdered || IsDistinct || IsVolatile || _pinned.Count > 0 || Locks?.IsEmpty == false
+            ? null : new NearestRows(plan, output, Limit, IsOwned).TryPlan(near => Join.Plan(added, near), pending);
+        FastStart? start = nearest is null ? TryFastStart(added, access, order, Limit?.Rows ?? goal.Rows) : null;
+        int presorted = start?.Presorted ?? (access.IsOrdered ? order.Count : 0);
+        access = nearest ?? start?.Access ?? access;
         if (output.IsGrouped)
             access = Group(TryMinMaxIndexScan(added, access) ?? access, pending);
         access = access.Compute(pending.Take(having[false])).Filter([.. having[false]], Selectivity.Unknown);

@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Indexing;
@@ -88,6 +89,7 @@ internal sealed class IndexLayout
         _storedIds = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Id);
         _storedTypes = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Type);
         Inverted = index.Method is null ? null : InvertedLayout.TryCreate(table, this, _primary);
+        Vectors = VectorLayout.TryCreate(table, this, _primary);
     }
 
     public TableIndex Index { get; }
@@ -111,6 +113,9 @@ internal sealed class IndexLayout
 
     /// <summary>The layout that replaces this one's entries in an inverted index, or null if a row has at most one entry.</summary>
     public InvertedLayout? Inverted { get; }
+
+    /// <summary>The layout of a vector index, or null. To all code that does not ask, that is an inverted index without tokens.</summary>
+    public VectorLayout? Vectors { get; }
 
     /// <summary>The Unicode and time zone data with which this node computes entries, or null if it needs none.</summary>
     public string? DataVersion { get; }
@@ -328,6 +333,8 @@ internal sealed class IndexLayout
     /// <summary>Computes the slot of a row or an entry from its key, whichever slot that ends with.</summary>
     public Slot SlotOfEntry(ReadOnlySpan<byte> key)
     {
+        if (Vectors is not null)
+            return Vectors.SlotOfEntry(key);
         if (Inverted is not null)
             return _primary.SlotOfEntry(Inverted.RowKeyOf(key));
         ReadOnlySpan<byte> columns = ColumnsIn(key), rest = Skip(columns, Columns.Length);

@@ -4,6 +4,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Tables;
@@ -65,6 +66,9 @@ internal sealed class TableStorage
     public ExclusionRule[] Exclusions => field ??=
         [.. Table.Indexes.Where(static index => index is { IsExclusion: true, Timing: ConstraintTiming.Immediate })
             .Select(index => new ExclusionRule(Table, index))];
+
+    public VectorLayout[] VectorIndexes => field ??=
+        [.. Table.Indexes.Where(static index => index.Method is not null).Select(index => LayoutOf(index).Vectors).OfType<VectorLayout>()];
 
     public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
 

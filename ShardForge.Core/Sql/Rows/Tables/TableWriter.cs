@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions.Locks;
@@ -125,6 +126,7 @@ internal sealed class TableWriter
         if (_leavesTraces)
             RowTraces.Enter(_store.Transaction, row.Key);
         PutRow(row.Key, old: null, row.Values);
+        NoteVectors(row.Key, row.Values);
         for (int i = 0; i < _table.Indexes.Count; i++)
         {
             if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
@@ -155,6 +157,7 @@ internal sealed class TableWriter
             if (_leavesTraces)
                 _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, key, to: null);
             PutRow(key, stored, row: null);
+            NoteVectors(key, row);
             for (int i = 0; i < _table.Indexes.Count; i++)
             {
                 if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
@@ -216,6 +219,13 @@ internal sealed class TableWriter
         {
             if (Storage.InvertedOf(index) is { } inverted)
             {
+                if (Storage.LayoutOf(index).Vectors is { } vectors && (replaced is null || !inverted.IsUntouched(row.Old, row.New)))
+                {
+                    // One note tells of both the old vector and the new one, unless the row has moved.
+                    if (!NoteVector(vectors, key, row.New) || replaced is null)
+                        NoteVector(vectors, row.Key, row.Old);
+                }
+
                 foreach (StoredEntry change in inverted.ChangesOf(row, key))
                     _store.WriteDerived(change.Key, change.Value);
                 continue;
@@ -227,6 +237,22 @@ internal sealed class TableWriter
             if (written is { } entry)
                 Put(index, entry.Key, entry.Value);
         }
+    }
+
+    private void NoteVectors(byte[] rowKey, SqlValue[] row)
+    {
+        foreach (VectorLayout index in Storage.VectorIndexes)
+            NoteVector(index, rowKey, row);
+    }
+
+    /// <returns>False if the index excludes the row, which then needs no note.</returns>
+    private bool NoteVector(VectorLayout index, byte[] rowKey, SqlValue[] row)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        if (index.VectorOf(row).IsNull)
+            return false;
+        _store.WriteDerived(_store.TakeNoteKey(index, rowKey), []);
+        return true;
     }
 
     private void PutEntries(InvertedLayout index, byte[] rowKey, SqlValue[] row, bool deletes)

@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions.Ids;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Storage;
@@ -123,6 +124,9 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>The keys that were freed after the snapshot and that the transaction has asked for, or null if there are none.</summary>
     public FreedKeys? FreedKeys { get; set; }
+
+    /// <summary>The number of notes that the transaction has added to vector indexes, by table id, or null if there are none.</summary>
+    public Dictionary<long, long>? VectorNotes { get; private set; }
 
     /// <summary>The constraint checks that wait for the commit, or null before the first statement that could defer one.</summary>
     public IDeferredChecks? DeferredChecks { get; set; }
@@ -378,6 +382,16 @@ internal sealed class TransactionStore : StoreView
         BinaryPrimitives.WriteUInt32BigEndian(bytes[8..], Id);
         BinaryPrimitives.WriteUInt32BigEndian(bytes[12..], _rowCount++);
         return new Guid(bytes, bigEndian: true);
+    }
+
+    public void CountVectorNotes(Table table, long count) =>
+        (VectorNotes ??= [])[table.Id] = VectorNotes.GetValueOrDefault(table.Id) + count;
+
+    /// <summary>Returns the key with which this transaction tells a vector index that a row has changed.</summary>
+    public byte[] TakeNoteKey(VectorLayout index, byte[] rowKey)
+    {
+        CountVectorNotes(index.Table, 1);
+        return index.NoteKeyOf(rowKey, TakeRowId());
     }
 
     /// <returns>The rollback action, which undoes all writes and releases all row locks after this call (R53).</returns>

@@ -17,11 +17,22 @@ internal enum TokenScheme
     Interval,
 }
 
-/// <summary>An operator class of GIN, GiST, SP-GiST or BRIN. <paramref name="Type"/> is the name of the type that it is for.</summary>
+/// <summary>The distance in whose order a vector index finds rows.</summary>
+internal enum VectorMetric
+{
+    None,
+    Euclidean,
+    InnerProduct,
+    Cosine,
+}
+
+/// <summary>An operator class of a method other than B-tree and hash. <paramref name="Type"/> is the name of its type.</summary>
 internal sealed record OperatorClass(string Method, string Name, string Type, TokenScheme Tokens, bool IsDefault = true)
 {
     /// <summary>The extension that brings the class, or null if it is built in.</summary>
     public string? Extension { get; init; }
+
+    public VectorMetric Metric { get; init; }
 
     /// <summary>The OID of a built-in class.</summary>
     public uint Oid { get; init; }
@@ -47,7 +58,7 @@ internal sealed record OperatorClass(string Method, string Name, string Type, To
 /// <summary>The operator classes of all index methods other than B-tree and hash.</summary>
 internal static class OperatorClasses
 {
-    public const string Gin = "gin", Gist = "gist", SpGist = "spgist", Brin = "brin";
+    public const string Gin = "gin", Gist = "gist", SpGist = "spgist", Brin = "brin", Hnsw = "hnsw", Ivfflat = "ivfflat";
 
     private const uint FirstBrinOid = 10_200;
 
@@ -88,6 +99,7 @@ internal static class OperatorClasses
         new(Gist, "gist_cube_ops", "cube", TokenScheme.None) { Extension = "cube" },
         .. Scalars(Gin, "btree_gin", "", ["varchar", "name", "char"]),
         .. Scalars(Gist, "btree_gist", "gist_", []),
+        .. VectorClasses(),
     ];
 
     public static BuiltInExtension BtreeGin { get; } = new("btree_gin", "1.3", "GIN operator classes for scalar types", static _ => { })
@@ -99,6 +111,8 @@ internal static class OperatorClasses
     {
         OperatorClasses = Of("btree_gist"),
     };
+
+    public static bool IsOfVectors(string? method) => method is Hnsw or Ivfflat;
 
     public static ExtensionOperatorClass[] Of(string extension) => [.. All.Where(each => each.Extension == extension)
         .Select(static each => new ExtensionOperatorClass(each.Name, each.Method, each.InputType, each.IsDefault))];
@@ -132,6 +146,20 @@ internal static class OperatorClasses
         from type in (string[])[.. s_fixed, .. s_strings, "bool", "inet", "cidr", "bit", "varbit", "anyenum", .. more]
         let name = type == "anyenum" ? "enum" : type == "varbit" && method == Gist ? "vbit" : type
         select new OperatorClass(method, $"{prefix}{name}_ops", type, TokenScheme.Scalar) { Extension = extension };
+
+    // The taxicab distance has a class, but no index serves it.
+    private static IEnumerable<OperatorClass> VectorClasses() =>
+        from method in (string[])[Hnsw, Ivfflat]
+        from type in (string[])["vector", "halfvec"]
+        from each in ((string Name, VectorMetric Metric)[])
+            [("l2", VectorMetric.Euclidean), ("ip", VectorMetric.InnerProduct), ("cosine", VectorMetric.Cosine), ("l1", VectorMetric.None)]
+        where method == Hnsw || each.Metric != VectorMetric.None
+        select new OperatorClass(method, $"{type}_{each.Name}_ops", type, TokenScheme.None)
+        {
+            IsDefault = (method, type, each.Name) is (Ivfflat, "vector", "l2"),
+            Extension = "vector",
+            Metric = each.Metric,
+        };
 
     private static IEnumerable<OperatorClass> BrinClasses()
     {

@@ -1,0 +1,170 @@
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Vectors;
+using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Embeddings;
+using ShardForge.Sql.Types.Indexing;
+
+namespace ShardForge.Sql.Executor.Search;
+
+/// <summary>One search of a vector index, through the statement's view. It returns each row at most once.</summary>
+/// <remarks><code>
+/// notes ─► their rows' exact scores ─┐
+/// lists ─► estimated scores ─────────┴─► the best candidates ─► rows ─► filter ─► held until no candidate can be nearer
+/// </code>
+/// If the consumer wants more rows than a round's candidates give, the next round starts again with several times as many.
+/// </remarks>
+internal sealed class VectorSearch(VectorScanNode node, float[] point, StatementRun run, SqlValue[] seed)
+{
+    // Fetching a row costs about as much as scanning eight, so a search gives way to the exact plan at that share of the rows.
+    private const int FetchCost = 8, FetchesMin = 1_024, FetchesMax = 65_536, CandidateBytes = 160;
+    private const int RowsAtOnce = 128, HeldRowsMin = 96, HeldRowsMax = 512;
+
+    // A query that reads notes counts as adding this share of them, so a few that are left over get moved too.
+    private const int NoteShare = 8;
+
+    private readonly VectorLayout _layout = node.Layout;
+    private readonly IRowStore _view = ViewOf(run, node.Layout);
+    private readonly PriorityQueue<SqlValue[], double> _held = new();
+    private readonly HashSet<byte[]> _fetched = new(ByteOrder.Instance);
+
+    // The exact score of each row with a note, or NaN if it has no vector any more.
+    private readonly Dictionary<byte[], float> _noted = new(ByteOrder.Instance);
+
+    private VectorStore Store => field ??= new VectorStore(_layout, _view, run.Cancellation);
+
+    private bool IsOfProducts => _layout.Metric == VectorMetric.InnerProduct;
+
+    // Any write to the table could change the result, so a serializable transaction validates its rows, and not the keys of the upkeep.
+    private static IRowStore ViewOf(StatementRun run, VectorLayout layout) =>
+        run.Store.ForAllOf(RowSnapshot.RowsOf(layout.Table)) is var view ? view.Freeze() ?? view : run.Store;
+
+    /// <param name="wanted">The number of rows that the query's limit and offset need.</param>
+    /// <param name="breadth">See <see cref="VectorSettings.BreadthOf"/>.</param>
+    /// <param name="memory">The account for the candidates.</param>
+    public async IAsyncEnumerable<List<SqlValue[]>> RunAsync(long wanted, int breadth, StatementMemory.Share memory)
+    {
+        (VectorList? root, VectorTotals totals) = await Store.ReadRootAsync().ConfigureAwait(false);
+        double tableRows = Math.Max(totals.Rows, node.Rows.Estimate?.Cost ?? 0);
+        int fetchesMax = (int)Math.Clamp(Math.Min(tableRows * node.ExactShare / FetchCost, run.Memory.WorkBytes / CandidateBytes),
+            Math.Max(FetchesMin, 2 * breadth), FetchesMax);
+        if (!await TryReadNotesAsync(fetchesMax).ConfigureAwait(false))
+            yield break;
+        (long passed, long heldMax) = (0, Math.Min(HeldRowsMin + wanted, HeldRowsMax));
+        for (long count = Math.Max(2 * breadth, 3 * wanted); count <= fetchesMax;
+            count = Math.Max(4 * count, 2 * count * wanted / (passed + 1)))
+        {
+            memory.Add((count + _noted.Count) * CandidateBytes);
+            Candidate[] candidates = await FindAsync(root, (int)count, breadth).ConfigureAwait(false);
+            bool isLast = candidates.Length < count;
+            for (int next = 0; next < candidates.Length;)
+            {
+                List<ReadOnlyMemory<byte>> keys = [];
+                long batchRows = Math.Min(_fetched.Count == 0 ? wanted + 2 : 2 + (_fetched.Count / 6), RowsAtOnce);
+                for (; next < candidates.Length && keys.Count < batchRows; next++)
+                {
+                    if (!IsOutdated(candidates[next]) && _fetched.Add(candidates[next].Member))
+                        keys.Add(_layout.RowKeyOf(candidates[next].Member));
+                }
+
+                passed += await FetchAsync(keys).ConfigureAwait(false);
+                double frontier = isLast && next == candidates.Length ? double.PositiveInfinity
+                    : candidates[Math.Min(next, candidates.Length - 1)].Bound;
+                List<SqlValue[]> rows = [];
+                while (_held.TryPeek(out _, out double score) && (score <= frontier || _held.Count > heldMax))
+                    rows.Add(_held.Dequeue());
+                if (rows.Count > 0)
+                    yield return rows;
+            }
+
+            if (isLast)
+                yield break;
+        }
+    }
+
+    private bool IsOutdated(Candidate candidate) => _noted.TryGetValue(candidate.Member, out float score) && score != candidate.Bound;
+
+    /// <returns>False if so many rows have notes that the exact plan is faster.</returns>
+    private async ValueTask<bool> TryReadNotesAsync(int countMax)
+    {
+        ScanOptions options = new() { Limit = countMax };
+        List<KeyValuePair<byte[], byte[]>> notes = await _view.ScanAsync(_layout.Notes, options, run.Cancellation)
+            .ToListAsync(run.Cancellation).ConfigureAwait(false);
+        if (notes.Count == 0)
+            return true;
+        RowServices engine = run.Session.Engine;
+        _ = engine.Vectors.Count(
+            engine.Database, _layout.Table.Id, notes.Count < VectorUpkeep.NotesMin ? notes.Count / NoteShare : VectorUpkeep.NotesMin);
+        if (notes.Count == countMax)
+            return false;
+        foreach (byte[][] members in notes.Select(note => _layout.MemberOfNote(note.Key)).Distinct(ByteOrder.Instance).Chunk(RowsAtOnce))
+        {
+            await run.YieldIfDue(members.Length);
+            foreach ((byte[] member, float[]? other) in members.Zip(await Store.ReadPointsAsync(members).ConfigureAwait(false)))
+            {
+                _noted[member] =
+                    other is null ? float.NaN : IsOfProducts ? -VectorMath.Dot(point, other) : VectorMath.SquaredDistance(point, other);
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>Returns the best <paramref name="count"/> rows, or all if the index has fewer.</summary>
+    private async ValueTask<Candidate[]> FindAsync(VectorList? root, int count, int breadth)
+    {
+        NearestMembers nearest = new(point, IsOfProducts, count);
+        foreach ((byte[] member, float score) in _noted)
+            nearest.Add(member, score);
+        if (root is not null)
+            await nearest.SearchAsync(root, ReadListsAsync, breadth).ConfigureAwait(false);
+        Candidate[] found = nearest.Finish();
+        if (Array.TrueForAll(found, static each => ListMember.IsRow(each.Member)))
+            return found;
+        List<Candidate> rows = [];
+        foreach (Candidate each in found.TakeWhile(_ => rows.Count < count))
+        {
+            if (ListMember.IsRow(each.Member))
+            {
+                rows.Add(each);
+                continue;
+            }
+
+            long id = ListMember.IdOf(each.Member);
+            await foreach ((byte[] key, _) in _view
+                .ScanAsync(_layout.TwinsOf(id), new ScanOptions { Limit = count - rows.Count }, run.Cancellation).ConfigureAwait(false))
+            {
+                rows.Add(each with { Member = _layout.MemberOfTwin(id, key) });
+            }
+        }
+
+        // Twins whose rows were all deleted must not make the index seem to have ended.
+        return [.. rows, .. Enumerable.Repeat(rows.LastOrDefault(), rows.Count == 0 ? 0 : Math.Max(found.Length - rows.Count, 0))];
+    }
+
+    private async ValueTask<VectorList[]> ReadListsAsync(IReadOnlyList<long> ids)
+    {
+        await run.YieldIfDue(16 * ids.Count);
+        run.Work += ids.Count * CostModel.ScanOfAllShards;
+        return await Store.ReadListsAsync(ids).ConfigureAwait(false);
+    }
+
+    /// <returns>The number of rows that have passed the filter, and are held now.</returns>
+    private async ValueTask<int> FetchAsync(List<ReadOnlyMemory<byte>> keys)
+    {
+        await run.YieldIfDue(keys.Count);
+        byte[]?[] values = await _view.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+        int before = _held.Count;
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (values[i] is { } value && await node.Rows.RowOfAsync(keys[i].ToArray(), value, run, seed).ConfigureAwait(false) is { } row
+                && node.Distance.Evaluate(row, run) is { IsNull: false, Float: not double.NaN and var distance })
+            {
+                _held.Enqueue(row, _layout.ScoreOf(distance));
+            }
+        }
+
+        return _held.Count - before;
+    }
+}
