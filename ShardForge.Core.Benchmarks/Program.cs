@@ -9,6 +9,7 @@ using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Benchmarks.Sql.Space;
 using ShardForge.Benchmarks.Sql.Tpch;
+using ShardForge.Benchmarks.Sql.Vectors;
 using ShardForge.Benchmarks.Startup;
 using ShardForge.Benchmarks.Telemetry;
 using ShardForge.Benchmarks.TiKv;
@@ -37,6 +38,8 @@ if (args is ["bulk", .. string[] bulkArgs])
     return await BulkBenchmark.RunAsync(bulkArgs);
 if (args is ["search", .. string[] searchArgs])
     return await SearchBenchmark.RunAsync(searchArgs);
+if (args is ["vectors", .. string[] vectorArgs])
+    return await new VectorBenchmark(vectorArgs).RunAsync();
 if (args is ["schema", .. string[] schemaArgs])
     return await SchemaBenchmark.RunAsync(schemaArgs);
 if (args is ["client-nodes"])
