@@ -235,6 +235,27 @@ public sealed class ClientNodeTests
 
     [Category("Slow")]
     [Test]
+    public async Task R28_A_paused_client_node_keeps_its_snapshot_after_it_was_forgotten([Values(1, 3)] int nodes)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(nodes, clients: 1, new() { HistoryWindow = TimeSpan.Zero });
+        await cluster[0].PutAsync("k", "old");
+        await using ShardForgeTransaction reader = await cluster[nodes].BeginTransactionAsync(new() { Timeout = SqlCalls.Limit });
+        await reader.GetStringAsync("other");
+        FeedPosition later = await cluster[nodes].GetFeedPositionAsync();
+        await cluster.PauseAsync(nodes);
+        await cluster[0].PutAsync("k", "new");
+
+        int[] storage = [.. Enumerable.Range(0, nodes)];
+        await UntilHealthyAsync(clients: 0, [.. storage.Select(node => cluster[node])]);
+        foreach (int node in storage)
+            await cluster[node].GetFeedPositionAsync();
+        Assert.That(storage.Max(node => cluster[node].Node.Metadata.OldestSnapshotInCluster().Value), Is.LessThan(later.Timestamp.Value));
+        await cluster.ResumeAsync(nodes);
+        Assert.That(await reader.GetStringAsync("k"), Is.EqualTo("old"));
+    }
+
+    [Category("Slow")]
+    [Test]
     public async Task The_first_client_node_of_an_upgraded_cluster_raises_the_feature_level()
     {
         await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 0,

@@ -78,14 +78,18 @@ internal sealed class RaftFollowerTests
         Assert.That((await candidate.AskVoteAsync(term: 2, lastIndex: 0, lastTerm: 0)).IsGranted, Is.True, "the same again");
     }
 
-    [Test]
-    public async Task Rule06_A_rejected_append_is_told_the_commit_index()
+    [TestCase(12, 9)]
+    [TestCase(9, 8)]
+    [TestCase(7, 5)]
+    [TestCase(5, 3)]
+    public async Task Rule06_A_rejected_append_is_told_the_end_of_the_log_and_then_earlier_entries_down_to_the_commit_index(
+        int previous, int next)
     {
         await using HandMadeLeader leader = await HandMadeLeader.CreateAsync();
-        await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 3, [2, 2, 2, 2, 2]);
+        await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 3, [2, 2, 2, 2, 2, 2, 2, 2, 2]);
         (_, RaftAppendResult result, LogIndex last) = await leader.AppendAsync(
-            term: 3, previous: 9, previousTerm: 3, commit: 3, [], sender: 2);
-        Assert.That((result, last), Is.EqualTo((RaftAppendResult.Rejected, new LogIndex(3))));
+            term: 3, previous, previousTerm: 3, commit: 3, [], sender: 2);
+        Assert.That((result, last), Is.EqualTo((RaftAppendResult.Rejected, new LogIndex(next))));
     }
 
     [Test]

@@ -17,6 +17,26 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class RaftSnapshotTests
 {
     [Test]
+    public async Task A_killed_replica_whose_log_reaches_that_of_a_new_leader_gets_no_snapshot()
+    {
+        await using DotNextHarness group = await CreateAsync(logTailBytesMax: 1024 * 1024, snapshotChunkBytes: 100);
+        int first = await group.WaitForLeaderAsync(), away = (first + 1) % 3, other = (first + 2) % 3;
+        await group.WaitForAppliedAsync(await WriteManyAsync(group, 50));
+        await group.WaitForAppliedAsync(await WriteManyAsync(group, 5));
+        await CompactAsync(group, first, other);
+        await group.KillAsync(away);
+        await WriteManyAsync(group, 5);
+
+        // The new leader knows nothing of the replica, whose state machine has flushed nothing.
+        await group.KillAsync(first);
+        await group.RestartAsync(first);
+        LogIndex last = await group.WriteAsync("more");
+        await group.RestartAsync(away);
+        await group.WaitForAppliedAsync(last, away);
+        Assert.That(group.Machine(away).SnapshotsInstalled, Is.Zero, group.Describe());
+    }
+
+    [Test]
     public async Task A_follower_behind_the_start_of_the_log_gets_a_snapshot_and_continues()
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);

@@ -5,8 +5,9 @@ using ShardForge.Tests.Cluster;
 namespace ShardForge.Tests.Processes;
 
 /// <summary>
-/// A seeded operator does to real processes under traffic whatever one may do to a web service, and never administers the database.
-/// <c>SHARDFORGE_OPERATOR_SECONDS</c> sets the length of each run, and <c>SHARDFORGE_SEED</c> repeats its steps.
+/// A seeded operator does to real processes under traffic whatever one may do to a web service, and never administers the database. It
+/// trusts readiness alone, starts nodes with wrong volumes and settings, and undoes that later.
+/// <c>SHARDFORGE_OPERATOR_SECONDS</c> sets the least length of each run, and <c>SHARDFORGE_SEED</c> repeats its steps.
 /// </summary>
 [Category("Slow")]
 [Platform(Exclude = "Win", Reason = "It sends Unix signals.")]
@@ -52,12 +53,19 @@ public sealed class RandomOperatorTests
                 ("scale in", true, _ => ScaleAsync(random.Next(_listed, _copies.Count))),
                 ("deploy", true, _ => DeployAsync()),
                 ("overlap", true, OverlapAsync),
-                ("kill", false, copy => KillAsync(copy, wipes: false)),
-                ("wipe", false, copy => KillAsync(copy, wipes: true)),
+                ("kill", false, KillAsync),
+                ("replace machines", false, ReplaceMachinesAsync),
                 ("pause", false, PauseAsync),
+                ("no volume", false, copy => ForgetVolumeAsync(copy % _listed)),
+                ("another node's volume", false, copy => ErrAsync(copy % _listed, DirectoryOf((copy + 1) % _listed))),
+                ("an old copy", false, copy => RestoreOldCopyAsync(copy % _listed)),
+                ("a stranger's volume", false, copy => MountStrangerAsync(copy % _listed)),
+                ("older settings", false, copy => UseOlderSettingsAsync(copy % _listed)),
             ];
+
+            // Every step is taken at least once.
             Stopwatch clock = Stopwatch.StartNew();
-            for (int turn = 0; clock.Elapsed < length; turn = (turn + 1) % steps.Length)
+            for (int turn = 0, taken = 0; clock.Elapsed < length || taken < steps.Length; turn = ++taken % steps.Length)
             {
                 if (turn == 0)
                     random.Shuffle(steps);
@@ -99,8 +107,9 @@ public sealed class RandomOperatorTests
             _listed = growsByJoin ? CopiesMin : random.Next(CopiesMin, _copies.Count + 1);
             for (int copy = _copies.Count - 1; copy >= 0; copy--)
             {
+                await UntilReadyAsync();
                 await StopAsync(_copies[copy]);
-                await (_copies[copy] = Start(copy)).UntilServingAsync();
+                _copies[copy] = Start(copy);
             }
         }
 
@@ -114,21 +123,94 @@ public sealed class RandomOperatorTests
             await UntilAsync(status => !status.Contains($"Node n{copy} is not connected", StringComparison.Ordinal));
         }
 
-        private async Task KillAsync(int copy, bool wipes)
+        private async Task KillAsync(int copy)
         {
-            if (wipes)
-                await UntilHealthyAsync();
             await EndAsync(_copies[copy]);
-            if (wipes && Directory.Exists(DirectoryOf(copy)))
-                Directory.Delete(DirectoryOf(copy), recursive: true);
             _copies[copy] = Start(copy);
         }
+
+        private async Task ReplaceMachinesAsync(int first)
+        {
+            foreach (int copy in Enumerable.Range(first, CopiesMin).Select(each => each % _listed))
+            {
+                await UntilReadyAsync();
+                await EndAsync(_copies[copy]);
+                Directory.Delete(DirectoryOf(copy), recursive: true);
+                _copies[copy] = Start(copy);
+            }
+        }
+
+        /// <summary>Starts a node without its volume, and sometimes while another node is down.</summary>
+        private async Task ForgetVolumeAsync(int copy)
+        {
+            await UntilReadyAsync();
+            int? down = random.Next(2) == 0 ? (copy + 1) % _listed : null;
+            if (down is { } other)
+                await EndAsync(_copies[other]);
+            await ErrAsync(copy, NewFolder(), beforeUndo: () =>
+            {
+                if (down is { } back)
+                    _copies[back] = Start(back);
+            });
+        }
+
+        private async Task RestoreOldCopyAsync(int copy)
+        {
+            await UntilReadyAsync();
+            await EndAsync(_copies[copy]);
+            string old = NewFolder();
+            foreach (string file in Directory.EnumerateFiles(DirectoryOf(copy), "*", SearchOption.AllDirectories))
+            {
+                string target = Path.Combine(old, Path.GetRelativePath(DirectoryOf(copy), file));
+                Directory.CreateDirectory(Path.GetDirectoryName(target)!);
+                File.Copy(file, target);
+            }
+
+            await (_copies[copy] = Start(copy)).UntilServingAsync();
+            await UntilReadyAsync();
+            await ErrAsync(copy, old);
+        }
+
+        private async Task MountStrangerAsync(int copy)
+        {
+            string stranger = NewFolder();
+            await using (ServiceProcess alone = new([$"{++_runs}", $"n{copy}", stranger, "alone"], static _ => { }, static _ => { }, log))
+                await alone.UntilServingAsync();
+            await UntilReadyAsync();
+            await ErrAsync(copy, stranger);
+        }
+
+        private Task UseOlderSettingsAsync(int copy) =>
+            ErrAsync(copy, DirectoryOf(copy), random.Next(2) == 0 ? ["alone"] : ["list", ListOf(random.Next(1, _listed))]);
+
+        /// <summary>Runs a node with a wrong directory or wrong settings for a while. Whatever it acknowledges counts.</summary>
+        private async Task ErrAsync(int copy, string directory, string[]? settings = null, Action? beforeUndo = null)
+        {
+            await EndAsync(_copies[copy]);
+            ServiceProcess mistaken = Start(copy, directory, settings);
+            await mistaken.WatchAsync(TimeSpan.FromSeconds(random.Next(5, 15)));
+            await EndAsync(mistaken);
+            beforeUndo?.Invoke();
+
+            // A directory that was replaced meanwhile refuses to open until the others have every shard, and is then restarted.
+            for (int starts = 1; !await (_copies[copy] = Start(copy)).ServesAsync(); starts++)
+                Assert.That(starts, Is.LessThan(10), "the node does not return");
+        }
+
+        private string NewFolder() => _folder.CreateSubdirectory($"volume-{++_runs}").FullName;
 
         private async Task PauseAsync(int copy)
         {
             await _copies[copy].SignalAsync("STOP");
             await Task.Delay(random.Next(500, 10_000));
             await _copies[copy].SignalAsync("CONT");
+        }
+
+        private async Task UntilReadyAsync()
+        {
+            await HealthWaits.EventuallyAsync(
+                async () => (await Task.WhenAll(_copies.Select(static copy => copy.IsReadyAsync()))).All(static isReady => isReady),
+                "all copies to be ready");
         }
 
         private Task UntilHealthyAsync() => UntilAsync(static status => status.Split(' ')[1] == nameof(ClusterHealth.Healthy));
@@ -154,14 +236,16 @@ public sealed class RandomOperatorTests
             Assert.That(acknowledged.Except(found.Split(' ')), Is.Empty, "acknowledged orders are lost");
         }
 
-        private ServiceProcess Start(int copy)
+        private ServiceProcess Start(int copy, string? directory = null, string[]? settings = null)
         {
-            IEnumerable<int> listed = Enumerable.Range(0, _listed);
-            string[] settings = growsByJoin && copy >= _listed ? ["join", AddressOf(copy), .. listed.Select(AddressOf)]
-                : ["list", string.Join(',', listed.Select(each => $"n{each}={AddressOf(each)}"))];
-            _alive.Add(new([$"{++_runs}", $"n{copy}", DirectoryOf(copy), .. settings], _orders.Enqueue, _failures.Enqueue, log));
+            settings ??= growsByJoin && copy >= _listed
+                ? ["join", AddressOf(copy), .. Enumerable.Range(0, _listed).Select(AddressOf)] : ["list", ListOf(_listed)];
+            directory ??= DirectoryOf(copy);
+            _alive.Add(new([$"{++_runs}", $"n{copy}", directory, .. settings], _orders.Enqueue, _failures.Enqueue, log));
             return _alive[^1];
         }
+
+        private string ListOf(int count) => string.Join(',', Enumerable.Range(0, count).Select(each => $"n{each}={AddressOf(each)}"));
 
         private async Task StopAsync(params ServiceProcess[] processes)
         {

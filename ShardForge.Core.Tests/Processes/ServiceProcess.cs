@@ -10,6 +10,7 @@ internal sealed class ServiceProcess : IAsyncDisposable
     private readonly Process _process;
     private readonly Channel<string> _answers = Channel.CreateUnbounded<string>();
     private int _acknowledged;
+    private bool _isDisposed;
 
     public ServiceProcess(string[] arguments, Action<string> acknowledged, Action<string> failed, TestLog log)
     {
@@ -44,12 +45,24 @@ internal sealed class ServiceProcess : IAsyncDisposable
     }
 
     /// <summary>Waits until an order that began after this call is acknowledged.</summary>
-    public async Task UntilServingAsync()
+    public async Task UntilServingAsync() => Assert.That(await ServesAsync(), "a copy has crashed");
+
+    /// <summary>Like <see cref="UntilServingAsync"/>, but returns false if the process ends first.</summary>
+    public async Task<bool> ServesAsync()
     {
         int goal = Volatile.Read(ref _acknowledged) + 2;
         await TestData.UntilAsync(() => Volatile.Read(ref _acknowledged) >= goal || _process.HasExited, HealthWaits.Patience, "an order");
-        Assert.That(_process.HasExited, Is.False, "a copy has crashed");
+        return !_process.HasExited;
     }
+
+    /// <summary>Waits until the process has acknowledged some orders or has ended, or the time is over.</summary>
+    public async Task WatchAsync(TimeSpan time)
+    {
+        for (Stopwatch clock = Stopwatch.StartNew(); clock.Elapsed < time && Volatile.Read(ref _acknowledged) < 5 && !_process.HasExited;)
+            await Task.Delay(100);
+    }
+
+    public async Task<bool> IsReadyAsync() => bool.Parse(await AskAsync("ready"));
 
     public async Task<string> AskAsync(string command)
     {
@@ -72,6 +85,9 @@ internal sealed class ServiceProcess : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
+        if (_isDisposed)
+            return;
+        _isDisposed = true;
         _process.Kill();
         await _process.WaitForExitAsync();
         _process.Dispose();

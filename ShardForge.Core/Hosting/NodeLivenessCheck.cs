@@ -3,8 +3,8 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace ShardForge.Hosting;
 
 /// <summary>
-/// The liveness check: fails only if restarting the process would help, because the node was stopped, its write-ahead log has failed,
-/// or it was removed and would return as a client node. Failures of other nodes do not affect it.
+/// The liveness check: fails only if the node will not serve again without a restart, because it was stopped, its write-ahead log has
+/// failed, or its cluster has removed or refused it. It passes while the node waits for other nodes or catches up.
 /// </summary>
 internal sealed class NodeLivenessCheck(ShardForgeCluster cluster) : IHealthCheck
 {
@@ -22,8 +22,8 @@ internal sealed class NodeLivenessCheck(ShardForgeCluster cluster) : IHealthChec
         try
         {
             cluster.GetStatus();
-            if (cluster.Node is { Config.Role: { List.Count: > 0, Own: null, IsClient: false }, Metadata.Rejection: { } rejection })
-                return rejection.Message;
+            if (cluster.Node.FinalFailure is { } final)
+                return final.Message;
             return cluster.Node.LogFailure is { } failure
                 ? $"The log of {cluster.NodeId} accepts no writes until a restart: {failure.Message}"
                 : null;

@@ -1,3 +1,4 @@
+using System.Net;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Members;
 using ShardForge.Metadata.Formats;
@@ -93,6 +94,20 @@ internal sealed record ClusterState
     /// <summary>The nodes that are not removed, except for <paramref name="nodeId"/>.</summary>
     public IEnumerable<NodeInfo> NodesExcept(string nodeId) =>
         Nodes.Where(node => !node.IsRemoved && !string.Equals(node.NodeId, nodeId, StringComparison.Ordinal));
+
+    /// <summary>The registered addresses of the nodes that are not removed, except for <paramref name="nodeId"/>.</summary>
+    public IEnumerable<EndPoint> AddressesExcept(string nodeId) =>
+        NodesExcept(nodeId).Select(static node => EndPointText.Parse(node.Address)).OfType<EndPoint>();
+
+    /// <summary>Whether more than one node is not removed.</summary>
+    public bool HasSeveralNodes => Nodes.Count(static node => !node.IsRemoved) > 1;
+
+    /// <summary>Whether a node, even a removed one, has registered this address.</summary>
+    public bool Knows(EndPoint address) => Nodes.Any(node => node.IsAt(address));
+
+    /// <summary>The metadata group, and then the groups of all shards.</summary>
+    public IEnumerable<(ShardId Shard, GroupInfo Group)> Groups =>
+        Shards.Select(static shard => (shard.Shard, shard.Group)).Prepend((ShardId.Metadata, MetadataGroup));
 
     /// <summary>Whether a node may have replicas and votes: one in memory may not, if another has a disk (R137).</summary>
     public bool MayHoldReplicas(NodeInfo node) =>
@@ -302,6 +317,11 @@ internal sealed record NodeInfo
 
     /// <summary>The graceful stop of the node's last registered run, or null if it has announced none.</summary>
     public NodeStop? Stop { get; init; }
+
+    /// <summary>Whether a replica is on this node, and was not lost with an earlier data directory.</summary>
+    public bool Has(RaftMember replica) => replica.NodeId == NodeId && replica.Replica.Value >= FirstReplica.Value;
+
+    public bool IsAt(EndPoint address) => string.Equals(Address, EndPointText.Format(address), StringComparison.OrdinalIgnoreCase);
 }
 
 /// <summary>A graceful stop that a node has announced (R138).</summary>

@@ -48,6 +48,20 @@ internal sealed record MetadataOptions
     /// </summary>
     public Task<IReadOnlyList<EndPoint>>? FormerPeers { get; init; }
 
+    /// <summary>The members that the node knew before it emptied its obsolete directory. It joins their cluster (R139).</summary>
+    public IReadOnlyList<EndPoint> FormerMembers { get; init; } = [];
+
+    /// <summary>
+    /// Tells from the stored state and the formation record whether a member must wait for <see cref="MetadataService.Resume"/> (R162).
+    /// </summary>
+    public Func<ClusterState, ClusterState, bool>? IsInDoubt { get; init; }
+
+    /// <summary>Whether the groups' leaders carry out placement steps, without which no replica can be taken out of its group.</summary>
+    public bool RunsPlacement { get; init; }
+
+    /// <summary>Waits until the handshakes that are in progress have ended. It is null for a node without a network.</summary>
+    public Func<CancellationToken, Task>? WaitForHandshakes { get; init; }
+
     /// <summary>The number of nodes that form a new cluster with these options.</summary>
     public int FounderCount => Math.Max(1, Role.Own is null ? Members.Count : Role.List.Count);
 
@@ -81,6 +95,9 @@ internal sealed record MetadataOptions
 
     /// <summary>The link to the other nodes, or null if there are none.</summary>
     public IMetadataLink? Link { get; init; }
+
+    /// <summary>The link for inquiries, which a node without a listener has too.</summary>
+    public IMetadataLink? InquiryLink { get => field ?? Link; init; }
 
     /// <summary>
     /// For a client node, fetches the cluster's state in place of forming or joining, and reports why an address has not given it yet.
@@ -137,7 +154,7 @@ internal sealed record MetadataOptions
         if (ShardCount is < 1 or > Slot.Count)
             throw new ConfigurationException("ShardCount", $"ShardCount is {ShardCount:N0}; 1 to {Slot.Count:N0} are allowed.");
         int members = FounderCount;
-        if (Join.Count == 0 && ReplicationFactor is { } factor && (factor < 1 || factor > members))
+        if (Join.Count == 0 && FormerMembers.Count == 0 && ReplicationFactor is { } factor && (factor < 1 || factor > members))
             throw new ConfigurationException("ReplicationFactor",
                 $"ReplicationFactor is {factor}; with {members} initial member(s) 1 to {members} are allowed.");
         if (KnownClusterId != Guid.Empty && members == 1)

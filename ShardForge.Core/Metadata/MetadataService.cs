@@ -23,7 +23,7 @@ namespace ShardForge.Metadata;
 /// <remarks>
 /// This type wires the components, each of which owns its state, and it manages joining and the replica's lifetime.
 /// <code>
-/// Formation/ClusterFormation, ClusterJoin   form a cluster with the other initial members, or join one
+/// Formation/ClusterFormation, ClusterJoin   form a cluster with the other initial members, or join one that JoinSearch has found
 /// MetadataReplica → TimestampOracle         this node's replica of the metadata group ("group 0"), driven by an IRaftGroup
 /// KnownClusterState ← StateFollower         the latest known state; a node without a replica polls others for it
 /// MetadataClient ← TimestampClient          route commands and timestamp requests to the metadata group's leader
@@ -73,6 +73,8 @@ internal sealed class MetadataService : IAsyncDisposable
     private readonly ConcurrentDictionary<EndPoint, string> _joinWaits = new();     // why each address has not admitted this node
     private ClusterFormation _formation;
     private ClusterState? _record;
+    private volatile JoinSearch? _search;
+    private volatile bool _wasAskedToAdmit;
     private volatile ClientNodeList _clientNodes = new(state: null, LockLeases.None);
     private Task _entering = Task.CompletedTask, _upkeep = Task.CompletedTask, _placement = Task.CompletedTask;
 
@@ -119,7 +121,16 @@ internal sealed class MetadataService : IAsyncDisposable
     public ClusterState State => _known.State;
 
     /// <summary>The client nodes, as of this node's last timestamp from the oracle.</summary>
-    public ClientNodeList ClientNodes => _clientNodes = _clientNodes.For(Current, _timestamps.Leases);
+    public ClientNodeList ClientNodes => _clientNodes = _clientNodes.For(Current, _timestamps.Leases, _options.TimeProvider, HasClientLeft);
+
+    /// <summary>Tells whether a client node has said that it has stopped.</summary>
+    public Func<string, bool> HasClientLeft { get; set; } = static _ => false;
+
+    /// <summary>The stored state of a member for which <see cref="Resume"/> has not been called yet, or else null.</summary>
+    public ClusterState? InDoubt { get; private set; }
+
+    /// <summary>Whether an empty node has asked this one to admit it.</summary>
+    public bool WasAskedToAdmit => _wasAskedToAdmit;
 
     /// <summary>The source of timestamps for this node.</summary>
     public ITimestampSource Timestamps => _timestamps;
@@ -149,6 +160,8 @@ internal sealed class MetadataService : IAsyncDisposable
         {
             if (Current is not null || Rejection is not null)
                 return [];
+            if (_search?.Wait is { } replacing)
+                return [replacing];
             string[] joining = [.. _joinWaits.Select(static wait => $"It asks to join at {wait.Key}: {wait.Value}")];
             if (joining.Length > 0 && _options.FormerPeers is not null)
                 return [.. joining, "Those nodes know it as a member. To form a new cluster instead, stop them and restart this node."];
@@ -179,17 +192,27 @@ internal sealed class MetadataService : IAsyncDisposable
         {
             ClusterState latest = service._files.LoadTopology(record) ?? record;
             await service._addresses.FindOwnAsync(latest, cancellationToken).ConfigureAwait(false);
-            service.BecomeMember(record, latest);
-        }
-        else
-        {
-            service._entering = options.Join.Count > 0 ? service.JoinAsync(options.Join) : service.FormAsync();
+            (service._record, service.InDoubt) = (record, latest);
+            service._formation.SetCurrent(latest);
+            if (options.IsInDoubt?.Invoke(latest, record) != true)
+                service.Resume();
+            return service;
         }
 
+        service._entering = options.Join.Count > 0 ? service.JoinAsync(options.Join)
+            : options.FormerMembers.Count > 0 ? service.JoinAsync(service.OtherFounders) : service.FormAsync();
+
         // A single node only has to write a file, so return with the cluster formed.
-        if (options is { FounderCount: 1, Join.Count: 0, FormerPeers: null })
+        if (options is { FounderCount: 1, Join.Count: 0, FormerPeers: null, FormerMembers.Count: 0 })
             await service.Formed.WaitAsync(cancellationToken).ConfigureAwait(false);
         return service;
+    }
+
+    /// <summary>Makes the node a member of its stored cluster. Until then it only answers inquiries, and dials no peer.</summary>
+    public void Resume()
+    {
+        BecomeMember(Record, InDoubt!);
+        InDoubt = null;
     }
 
     /// <summary>Opens this node's metadata replica with a known id.</summary>
@@ -269,8 +292,7 @@ internal sealed class MetadataService : IAsyncDisposable
         if (Replica is not { } replica)
             return Timestamp.Zero;
         replica.Oracle.Report(NodeId, _forwarded.With(_timestamps.OldestOpenSnapshot()));
-        ClusterState state = State;
-        return replica.Oracle.HistoryNeededFrom([.. state.Nodes, .. ClientNodes.Nodes], state.HistoryWindow);
+        return replica.Oracle.HistoryNeededFrom(SnapshotHolders, State.HistoryWindow);
     }
 
     /// <summary>Like <see cref="HistoryNeededFrom"/>, but for the open snapshots alone.</summary>
@@ -279,14 +301,16 @@ internal sealed class MetadataService : IAsyncDisposable
         if (Replica is not { } replica)
             return Timestamp.Zero;
         replica.Oracle.Report(NodeId, _forwarded.With(_timestamps.OldestOpenSnapshot()));
-        return replica.Oracle.OldestSnapshot([.. State.Nodes, .. ClientNodes.Nodes]);
+        return replica.Oracle.OldestSnapshot(SnapshotHolders);
     }
+
+    private NodeInfo[] SnapshotHolders => [.. State.Nodes, .. ClientNodes.WithSnapshots(_options.TimeProvider)];
 
     /// <summary>Builds this node's handshake message.</summary>
     /// <param name="logEnd">The node log's durable position.</param>
     public HandshakeHello Hello(ulong logEnd) => new()
     {
-        ClusterId = Current?.ClusterId ?? Guid.Empty,
+        ClusterId = (InDoubt ?? Current)?.ClusterId ?? Guid.Empty,
         ClusterName = _options.ClusterName,
         NodeId = NodeId,
         InstanceId = _options.InstanceId,
@@ -298,22 +322,28 @@ internal sealed class MetadataService : IAsyncDisposable
         AdvertisedEndPoint = _addresses.Own,
     };
 
-    /// <summary>Adopts the state of the first seed that answers, without needing a link. Returns false if none has answered.</summary>
+    /// <summary>Adopts the state of a member or a seed, without needing a link. Returns false if none has answered.</summary>
     public async Task<bool> InquireAsync(CancellationToken cancellationToken)
     {
-        ClusterInquiry inquiry = new(_options);
-        if (await inquiry.AskAnyAsync(_options.Seeds, State.ClusterId, cancellationToken).ConfigureAwait(false) is not { } state)
+        ClusterState own = State;
+        ClusterSurvey survey = await new ClusterInquiry(_options).SurveyAsync(
+            [.. _options.Seeds, .. own.AddressesExcept(NodeId)], cancellationToken,
+            isEnough: answers => answers.Find(own.ClusterId)?.IsServing == true).ConfigureAwait(false);
+        if (survey.Find(own.ClusterId)?.State is not { } state)
             return false;
         Publish(state);
         return true;
     }
 
+    /// <inheritdoc cref="ClusterInquiry.SurveyAsync"/>
+    public Task<ClusterSurvey> SurveyAsync(IEnumerable<EndPoint> addresses, CancellationToken cancellationToken) =>
+        new ClusterInquiry(_options).SurveyAsync(addresses, cancellationToken);
+
     /// <inheritdoc cref="LocalMembership.Reject"/>
     public void Reject(ConfigurationException rejection)
     {
         if (Rejection is null)
-            MetadataLog.Refused(_options.Logger, NodeId, rejection.Message);
-        _membership.Reject(rejection);
+            FailEntering(rejection);
     }
 
     /// <summary>Handles <c>PeerNetwork.PeerRefused</c>: a handshake with a peer was refused.</summary>
@@ -338,9 +368,8 @@ internal sealed class MetadataService : IAsyncDisposable
     {
         FormationMessage answer = FormationMessage.Decode(request.Span) switch
         {
-            FormationView question => await Volatile.Read(ref _formation).AnswerAsync(question, cancellationToken).ConfigureAwait(false),
-            JoinRequest join =>
-                await _joins.AnswerAsync(join, _formed.Task.IsCompletedSuccessfully, cancellationToken).ConfigureAwait(false),
+            FormationView question => await AnswerAsync(question, cancellationToken).ConfigureAwait(false),
+            JoinRequest join => await AnswerAsync(join, cancellationToken).ConfigureAwait(false),
             FormationMessage other => throw new InvalidDataException($"{other.GetType().Name} from {from} is not a request."),
         };
         return answer.Encode();
@@ -376,6 +405,27 @@ internal sealed class MetadataService : IAsyncDisposable
         new(FormationSettings.Of(_options, _addresses.OwnText, hasRecord: record is not null), record, _options.Link,
             _files.SaveRecordAsync, _options.Logger);
 
+    private IReadOnlyList<EndPoint> OtherFounders =>
+        [.. _options.Role.Others, .. _options.Members.Where(member => member.Key != NodeId).Select(static member => member.Value)];
+
+    private async ValueTask<FormationView> AnswerAsync(FormationView question, CancellationToken cancellationToken)
+    {
+        FormationView answer = await Volatile.Read(ref _formation).AnswerAsync(question, cancellationToken).ConfigureAwait(false);
+        if (question.Standing != FormationStatus.Inquiring || answer.Standing != FormationStatus.Formed)
+            return answer;
+        bool isServing = Current is { } state && PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, _client.IsReachable);
+        return answer with
+        {
+            Standing = Rejection is not null ? FormationStatus.Refused : isServing ? FormationStatus.Formed : FormationStatus.Waiting,
+        };
+    }
+
+    private ValueTask<JoinAnswer> AnswerAsync(JoinRequest join, CancellationToken cancellationToken)
+    {
+        _wasAskedToAdmit = true;
+        return _joins.AnswerAsync(join, isMember: _formed.Task.IsCompletedSuccessfully && Rejection is null, cancellationToken);
+    }
+
     private async Task FormAsync()
     {
         try
@@ -391,16 +441,16 @@ internal sealed class MetadataService : IAsyncDisposable
             ClusterState record = await _formation.Completed.ConfigureAwait(false);
             BecomeMember(record, record);
         }
-        catch (ReplacementException) when (_options.Role.Own is not null)
-        {
-            await JoinAsync(_options.Role.Others).ConfigureAwait(false);
-        }
         catch (ReplacementException replaced)
         {
             // An initial member that lost its data directory rejoins as a replacement, through the other configured members.
-            MetadataLog.Replaces(_options.Logger, NodeId, replaced.Message);
-            await JoinAsync([.. _options.Members.Where(member => member.Key != NodeId).Select(static member => member.Value)])
-                .ConfigureAwait(false);
+            if (_options.Role.Own is null)
+                MetadataLog.Replaces(_options.Logger, NodeId, replaced.Message);
+            await JoinAsync(OtherFounders).ConfigureAwait(false);
+        }
+        catch (ConfigurationException otherName) when (otherName.Setting == nameof(_options.ClusterName))
+        {
+            await JoinPastStrayAsync(otherName).ConfigureAwait(false);
         }
         catch (Exception error)
         {
@@ -408,21 +458,26 @@ internal sealed class MetadataService : IAsyncDisposable
         }
     }
 
+    /// <summary>One named node has another cluster name. That keeps this node out only if no other is a member of its cluster.</summary>
+    private async Task JoinPastStrayAsync(ConfigurationException otherName)
+    {
+        Task<ClusterSurvey> asking = SurveyAsync(OtherFounders, _stop.Token);
+        await ((Task)asking).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (asking.IsCompletedSuccessfully && (await asking.ConfigureAwait(false)).Clusters.Any(static each => each.State is not null))
+            await JoinAsync(OtherFounders).ConfigureAwait(false);
+        else
+            FailEntering(otherName);
+    }
+
     private async Task JoinAsync(IReadOnlyList<EndPoint> addresses)
     {
         try
         {
-            ClusterInquiry inquiry = new(_options);
-            await inquiry.RequireOneClusterAsync(_options.Role.Others, _stop.Token).ConfigureAwait(false);
-            while (!await _addresses.TryFindOwnToJoinAsync(addresses, NoteJoinWait).ConfigureAwait(false))
+            while (!await _addresses.TryFindOwnToJoinAsync([.. addresses, .. _options.FormerMembers], NoteJoinWait).ConfigureAwait(false))
                 await Task.Delay(MetadataClient.Backoff.Longest, _stop.Token).ConfigureAwait(false);
-
-            // If a founder's former peers have returned empty too, they wait for it to form a cluster.
-            async Task<bool> IsGoneAsync() =>
-                _options.FormerPeers is not null && await inquiry.AreAllEmptyAsync(addresses, _stop.Token).ConfigureAwait(false);
             ClusterState? state = await ClusterJoin.RunAsync(
-                new() { ClusterName = _options.ClusterName, Node = _registration.Describe() }, addresses, _options.Link!, NoteJoinWait,
-                _options.Logger, IsGoneAsync, _stop.Token).ConfigureAwait(false);
+                new() { ClusterName = _options.ClusterName, Node = _registration.Describe() }, _search = new(_options, addresses),
+                _options.Link!, NoteJoinWait, _options.Logger, _stop.Token).ConfigureAwait(false);
             if (state is null)
                 return;
             await _files.SaveRecordAsync(state).ConfigureAwait(false);

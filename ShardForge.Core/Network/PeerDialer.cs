@@ -8,6 +8,10 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
 {
     private readonly Lock _gate = new();
     private readonly Random _random = new(options.Seed);
+    private int _hellosUnderWay;
+
+    /// <summary>Whether a connection that this node has dialled is in its handshake.</summary>
+    public bool IsShakingHands => Volatile.Read(ref _hellosUnderWay) > 0;
 
     /// <summary>Opens a connection, which the caller owns.</summary>
     /// <exception cref="PeerRefusedException">One side refused the other.</exception>
@@ -28,11 +32,8 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             connection = await options.Transport.ConnectAsync(endPoint, limit.Token).ConfigureAwait(false);
             time.CancelAfter(options.ConnectTimeout);
             connection = await SecureAsync(connection, LinkDirection.Outgoing, limit.Token).ConfigureAwait(false);
-            HandshakeHello hello = options.LocalHello();
-            HandshakeSide local = Side(hello with { Purpose = purpose, Role = options.IsClient ? PeerRole.Client : hello.Role });
-            if (provesSecret)
-                await Handshake.ProveAsync(connection, local, limit.Token).ConfigureAwait(false);
-            HandshakeOutcome outcome = await Handshake.DialAsync(connection, local, expectedNodeId, limit.Token).ConfigureAwait(false);
+            HandshakeOutcome outcome = await ShakeHandsAsync(connection, expectedNodeId, purpose, provesSecret, limit.Token)
+                .ConfigureAwait(false);
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, endPoint, isDialled: true);
             return new EstablishedConnection(connection, outcome with { Remote = remote });
         }
@@ -47,6 +48,31 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             string step = connection is null ? "accept a connection" : "finish its handshake";
             await EndAsync(connection).ConfigureAwait(false);
             throw Translate(error, endPoint, step, cancellationToken) ?? error;
+        }
+    }
+
+    private async ValueTask<HandshakeOutcome> ShakeHandsAsync(
+        ITransportConnection connection, string expectedNodeId, HandshakePurpose purpose, bool provesSecret,
+        CancellationToken cancellationToken)
+    {
+        Interlocked.Increment(ref _hellosUnderWay);
+        try
+        {
+            // A single call may ask a node for its cluster, so it names none, and the caller compares the ids.
+            HandshakeHello hello = options.LocalHello();
+            HandshakeSide local = Side(hello with
+            {
+                ClusterId = purpose == HandshakePurpose.Call ? Guid.Empty : hello.ClusterId,
+                Purpose = purpose,
+                Role = options.IsClient ? PeerRole.Client : hello.Role,
+            });
+            if (provesSecret)
+                await Handshake.ProveAsync(connection, local, cancellationToken).ConfigureAwait(false);
+            return await Handshake.DialAsync(connection, local, expectedNodeId, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _hellosUnderWay);
         }
     }
 

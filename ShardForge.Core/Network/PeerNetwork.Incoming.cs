@@ -13,6 +13,14 @@ internal sealed partial class PeerNetwork
     /// <summary>Whether an incoming connection is still in its handshake.</summary>
     public bool IsShakingHands => Volatile.Read(ref _handshakes) > 0;
 
+    /// <summary>Waits until every handshake that is in progress now, in either direction, has ended or timed out.</summary>
+    public async Task WaitForHandshakesAsync(CancellationToken cancellationToken)
+    {
+        TimeSpan look = TimeSpan.FromMilliseconds(20);
+        for (TimeSpan waited = default; (IsShakingHands || Dialer.IsShakingHands) && waited <= Options.ConnectTimeout; waited += look)
+            await Task.Delay(look, cancellationToken).ConfigureAwait(false);
+    }
+
     /// <summary>Serves a connection that has not come through the listener, until it ends. The task never fails.</summary>
     public Task ServeLocalAsync(ITransportConnection accepted)
     {

@@ -2,6 +2,7 @@ using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
+using ShardForge.Node.Membership;
 
 namespace ShardForge.Node;
 
@@ -30,6 +31,21 @@ internal sealed class BringUp(
             await RunAsync(cancellationToken).ConfigureAwait(false);
         else
             _running = RunWhenFormedAsync();
+    }
+
+    /// <summary>Resumes a member that was in doubt about its cluster, if the nodes that its settings name allow it (R162).</summary>
+    public async Task TryResumeAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            if (core.Metadata is { InDoubt: { } stored, Rejection: null }
+                && await core.Check.TryConfirmAsync(stored, core.Metadata.Record, cancellationToken).ConfigureAwait(false))
+                core.Metadata.Resume();
+        }
+        catch (ConfigurationException otherCluster)
+        {
+            core.Metadata.Reject(otherCluster);
+        }
     }
 
     /// <summary>Completes when the bring-up and the loops have ended, after the node was told to stop.</summary>
@@ -136,6 +152,12 @@ internal sealed class BringUp(
     {
         try
         {
+            while (core.Metadata is { InDoubt: not null, Rejection: null })
+            {
+                await Task.Delay(ClusterCheck.PauseAtStart, core.Stopping).ConfigureAwait(false);
+                await TryResumeAsync(core.Stopping).ConfigureAwait(false);
+            }
+
             await core.Metadata.Formed.WaitAsync(core.Stopping).ConfigureAwait(false);
             await RunAsync(core.Stopping).ConfigureAwait(false);
         }

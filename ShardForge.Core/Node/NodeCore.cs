@@ -65,6 +65,7 @@ internal sealed class NodeCore
         Services = environment.Services ?? new(environment.Timers);
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);
         Tasks = new BackgroundTasks(config.TimeProvider, config.NodeId);
+        Check = new ClusterCheck(this, environment.NamedNodes ?? (IsClient ? NamedNodes.None : ClusterCheck.NamedBy(Config)));
     }
 
     /// <summary>The settings, with the limits that follow from <see cref="Memory"/>.</summary>
@@ -114,6 +115,8 @@ internal sealed class NodeCore
 
     public SoleFounder Founder { get; private set; } = null!;
 
+    public ClusterCheck Check { get; }
+
     /// <summary>The data directory, which has the node log.</summary>
     public DataDirectory Directory { get; private set; } = null!;
 
@@ -158,11 +161,15 @@ internal sealed class NodeCore
     {
         // Validate the directory, bind the port, and only then lock the directory, so that a refused start leaves nothing behind.
         Location = DataLocation.Inspect(Config, _environment, Random);
-        if (!Location.IsFormed)
+        if (!Location.IsFormed && _environment.FormerMembers.Count == 0)
             Config.ValidateForming();
         ColdStore = await ColdStart.CheckAsync(Config, Location, cancellationToken).ConfigureAwait(false);
-        MembershipPolicy policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys], () => Metadata?.Current);
-        Founder = new SoleFounder(this, policy) { Waits = !Location.IsFormed && !_environment.IsNewAddress && SoleFounder.Is(Config) };
+        MembershipPolicy policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys],
+            () => Metadata?.InDoubt ?? Metadata?.Current);
+        Founder = new SoleFounder(this, policy)
+        {
+            Waits = !Location.IsFormed && _environment is { IsNewAddress: false, FormerMembers.Count: 0 } && SoleFounder.Is(Config),
+        };
         ITransport transport = _environment.Transport ?? new TcpTransport();
         PeerNetworkOptions defaults = new() { Transport = transport, LocalHello = Hello, Policy = Founder };
         Network = PeerNetwork.Open(defaults with
@@ -224,6 +231,10 @@ internal sealed class NodeCore
             Members = Config.Members,
             Role = Config.Role,
             FormerPeers = Founder.FormerPeers,
+            FormerMembers = _environment.FormerMembers,
+            RunsPlacement = true,
+            IsInDoubt = Check.IsInDoubt,
+            WaitForHandshakes = Network.WaitForHandshakesAsync,
             Join = Location.IsFormed ? [] : Config.Join,
             Seeds = Config.Role.List.Count > 0 ? Config.Role.Others : Location.IsFormed ? Config.Join : [],
             Own = Own,
@@ -237,6 +248,7 @@ internal sealed class NodeCore
             Directory = Directory.Path,
             FileSystem = Location.Files,
             Link = Config.ListenEndPoint is null && !IsClient ? null : _metadataLink,
+            InquiryLink = _metadataLink,
             EnterAsClient = IsClient ? EnterAsClientAsync : null,
             OldestOpenSnapshot = oldestOpenSnapshot,
             TimeProvider = Config.TimeProvider,
@@ -260,7 +272,10 @@ internal sealed class NodeCore
     private async Task<ClusterState> EnterAsClientAsync(Action<EndPoint, string> note, CancellationToken cancellationToken)
     {
         await _linksStarted.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
-        return await ClientEntry.RunAsync(Network, Config.Role.Others, note, cancellationToken).ConfigureAwait(false);
+        ClusterState state = await ClientEntry.RunAsync(Network, Config.Role.Others, note, cancellationToken).ConfigureAwait(false);
+        if (Check.IsInDoubt(state, state))
+            await Check.ConfirmAsync(state, state, cancellationToken).ConfigureAwait(false);
+        return state;
     }
 
     private ColdTier? CreateColdTier() => ColdStore is null ? null : new(

@@ -1,5 +1,7 @@
 using System.Diagnostics.Metrics;
+using System.Net;
 using ShardForge.Common;
+using ShardForge.Metadata.Members;
 using ShardForge.Network;
 using ShardForge.Node.Services;
 using ShardForge.Sql.PgWire;
@@ -22,6 +24,12 @@ internal sealed record NodeEnvironment
 
     /// <summary>Whether no cluster can know the node's address, so that a sole founder need not listen for former peers.</summary>
     public bool IsNewAddress { get; init; }
+
+    /// <inheritdoc cref="Metadata.MetadataOptions.FormerMembers"/>
+    public IReadOnlyList<EndPoint> FormerMembers { get; init; } = [];
+
+    /// <summary>For the client node of a shared directory, the nodes that the process's own settings name. Otherwise it is null.</summary>
+    public NamedNodes? NamedNodes { get; init; }
 
     /// <summary>The source of the timers of peer links and Raft heartbeats. Its clock must be the real one.</summary>
     public TimeProvider Timers { get; init; } = TimeProvider.System;

@@ -168,6 +168,9 @@ internal sealed class NodeRuntime
     /// <summary>The failure that stopped the node's write-ahead log, or null if the log works.</summary>
     public Exception? LogFailure => _core.Directory.Log.Failure;
 
+    /// <summary>The refusal or the failure to open its replicas with which the node has given up for this run, or null.</summary>
+    public Exception? FinalFailure => _core.Metadata.Rejection ?? _core.BroughtUp.Task.Exception?.InnerException;
+
     public IdleShardMaintenance IdleShardMaintenance => _quiet;
 
     /// <summary>The loops of cold storage, or null if the node has none.</summary>
@@ -209,6 +212,7 @@ internal sealed class NodeRuntime
         {
             if (await node.StartAsync(cancellationToken).ConfigureAwait(false))
                 return node;
+            environment = environment with { FormerMembers = [.. node.ClusterState.AddressesExcept(node.Config.NodeId)] };
         }
         catch
         {
@@ -220,7 +224,7 @@ internal sealed class NodeRuntime
         return await OpenCoreAsync(config, environment, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <returns>False if the cluster has removed this node, which then has to start over with an empty directory.</returns>
+    /// <returns>False if the cluster has removed or replaced this node, which then has to start over with an empty directory.</returns>
     private async Task<bool> StartAsync(CancellationToken cancellationToken)
     {
         await _core.StartAsync(_snapshots.Oldest, cancellationToken).ConfigureAwait(false);
@@ -266,7 +270,8 @@ internal sealed class NodeRuntime
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
         await _core.Founder.ListenAsync(cancellationToken).ConfigureAwait(false);
-        if (await RemovedDirectory.MarkIfRemovedAsync(_core, cancellationToken).ConfigureAwait(false))
+        await _bringUp.TryResumeAsync(cancellationToken).ConfigureAwait(false);
+        if (await RemovedDirectory.MarkIfObsoleteAsync(_core, cancellationToken).ConfigureAwait(false))
             return false;
         await _bringUp.StartAsync(cancellationToken).ConfigureAwait(false);
         _core.Logger.LogOpened(Config.NodeId, Config.ClusterName, _core.Directory.Identity.OpenCount, (object?)ListenEndPoint ?? "no port");
@@ -286,6 +291,7 @@ internal sealed class NodeRuntime
         Monitor.Own.Add(Repair.FindProblems);
         if (!Config.Role.IsClient)
             Monitor.Own.Add(_list.FindProblems);
+        Monitor.Own.Add(_core.Check.FindProblems);
         _core.Network.Register(PeerService.ReplicaReads, reads);
     }
 
@@ -437,6 +443,7 @@ internal sealed class NodeRuntime
             Sql.SweepLeasesAsync(),
             Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
             _core.Tasks.Watch(NodeMonitor.TaskName, Monitor.RunAsync()),
+            _core.Check.RunAsync(),
             _core.Tasks.Watch(ClientMembership.TaskName, _clients.RunAsync(Monitor.Peers)),
             _core.Tasks.Watch("idle scan check", _snapshotWatch.RunAsync(_core.Stopping)));
         if (_core.IsClient)
@@ -451,6 +458,7 @@ internal sealed class NodeRuntime
             Repair.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
             _list.RunAsync(),
+            Monitor.CatchUp.RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
             _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),
             _core.Tasks.Watch(HomeBalancer.TaskName, homes.RunAsync()),
@@ -481,6 +489,7 @@ internal sealed class NodeRuntime
             await WaitForLeadersAsync(static _ => true, cancellationToken).ConfigureAwait(false);
             if (_core.IsClient)
                 await Transactions.LockLease!.BeginAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
+            await Monitor.CatchUp.SettleAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error) when (cancellationToken.IsCancellationRequested)
         {

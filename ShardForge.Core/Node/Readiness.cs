@@ -148,8 +148,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
     private IEnumerable<EndPoint> OtherNodes()
     {
         if (core.Metadata.Current is { } state)
-            return state.Nodes.Where(node => !node.IsRemoved && !core.IsThisNode(node.NodeId))
-                .Select(static node => EndPointText.Parse(node.Address)).OfType<EndPoint>();
+            return state.AddressesExcept(core.NodeId);
         if (core.Config.Role.List.Count > 0)
             return core.Config.Role.Others;
         return core.Config.Join.Count > 0 ? core.Config.Join

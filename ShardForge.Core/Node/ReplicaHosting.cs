@@ -95,7 +95,10 @@ internal sealed class ReplicaHosting(
         if (core.Metadata.Rejection is null)
             await CloseStoppedAsync().ConfigureAwait(false);
         foreach (ReplicaId gone in state.GoneOf(core.Directory.Log.Replicas.Select(static log => log.Replica)))
-            await RemoveReplicaAsync(gone).ConfigureAwait(false);
+        {
+            if (MayDelete(state, gone))
+                await RemoveReplicaAsync(gone).ConfigureAwait(false);
+        }
 
         if (core.Metadata.Rejection is null)
         {
@@ -218,6 +221,16 @@ internal sealed class ReplicaHosting(
             core.Stopping).ConfigureAwait(false);
         await replicas.OpenAsync(log, record, isNew: true, core.Stopping).ConfigureAwait(false);
         core.Logger.LogAdded(core.NodeId, added.Replica, added.Shard);
+    }
+
+    /// <summary>Whether a replica that its group has given up is not the last copy, and not part of a refused directory (R160).</summary>
+    private bool MayDelete(ClusterState state, ReplicaId gone)
+    {
+        if (state.FindNode(core.NodeId) is { IsRemoved: true } own && own.InstanceId == core.Directory.Identity.InstanceId)
+            return true;
+        GroupInfo? group = state.FindGroup(ReplicaDescriptor.Decode(core.Directory.Log.GetDescriptor(gone).Span).Shard);
+        return core.Metadata.Rejection is null
+            && (group is null || group.IsOn(core.NodeId) || group.Replicas.Any(replica => core.IsReachable(replica.NodeId)));
     }
 
     /// <summary>

@@ -95,15 +95,18 @@ internal sealed class StatusReport(
         {
             problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId, rejection.Message,
                 "Stop the node, and correct its configuration or its data directory."));
-            if (core.Metadata.Current is null)
-                return With(problems, new ClusterStatus { NodeId = core.NodeId, ClusterName = core.Config.ClusterName });
         }
 
         if (core.Metadata.Current is not { } state)
         {
-            problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId,
-                string.Join(' ', core.Metadata.MembershipWaits.Prepend($"Node {core.NodeId} is not a member of a formed cluster yet.")),
-                "Start the nodes in StorageNodes, Members or Join, and check that they can reach each other."));
+            if (problems.Count == 0)
+            {
+                problems.Add(core.Check.Wait ?? HealthProblem.Unhealthy(HealthProblemKinds.NotMember, core.NodeId,
+                    string.Join(' ', core.Metadata.MembershipWaits.Prepend($"Node {core.NodeId} is not a member of a formed cluster yet.")),
+                    "Start the nodes in StorageNodes, Members or Join, and check that they can reach each other."));
+            }
+
+            problems.AddRange(core.Check.FindProblems());
             return With(problems, new ClusterStatus { NodeId = core.NodeId, ClusterName = core.Config.ClusterName });
         }
 
@@ -121,6 +124,7 @@ internal sealed class StatusReport(
             : metadata.LeaderNodeId is null && !clusterProblems.Links.IsRelayed(ShardId.Metadata, out _))
             leaderless.Insert(0, metadata.ShardId);
         problems.AddRange(clusterProblems.Find(state, leaderless));
+        isReady &= !problems.Exists(static each => each is { Kind: HealthProblemKinds.CatchingUp, Severity: ClusterHealth.Unhealthy });
         if (readiness.IsOracleMissed)
         {
             string members = string.Join(", ", state.MetadataGroup.Replicas.Select(static replica => replica.NodeId));

@@ -18,6 +18,7 @@ public sealed record ClusterStatus
 
     /// <summary>
     /// Whether this node should get clients: it knows a leader for every shard, and it is neither drained nor being removed.
+    /// After its start, a storage node is ready only when the replicas that it is to hold have caught up, so the next node may be stopped.
     /// </summary>
     public bool IsReady { get; init; }
 

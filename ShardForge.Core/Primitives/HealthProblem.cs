@@ -44,7 +44,7 @@ public static class HealthProblemKinds
     /// <summary>The node has not joined its cluster yet, or the cluster has refused it.</summary>
     public const string NotMember = "not-member";
 
-    /// <summary>A node in <c>StorageNodes</c> belongs to another cluster.</summary>
+    /// <summary>A node that <c>StorageNodes</c>, <c>Members</c> or <c>Join</c> names belongs to another cluster.</summary>
     public const string OtherCluster = "other-cluster";
 
     /// <summary>A node is not connected.</summary>
@@ -64,6 +64,9 @@ public static class HealthProblemKinds
 
     /// <summary>Shards have fewer working replicas than they should have.</summary>
     public const string TooFewReplicas = "too-few-replicas";
+
+    /// <summary>A node has started, and the replicas that it is to hold have not caught up yet. It is not ready until then.</summary>
+    public const string CatchingUp = "catching-up";
 
     /// <summary>Replicas are far behind their leaders.</summary>
     public const string ReplicaLagging = "replica-lagging";

@@ -1,6 +1,8 @@
 using System.Collections.Concurrent;
 using System.Net;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
 using NUnit.Framework.Interfaces;
+using ShardForge.Hosting;
 
 namespace ShardForge.Tests.Cluster.Deployment;
 
@@ -37,6 +39,24 @@ internal sealed class ServiceCopies : IAsyncDisposable
 
     public Func<int, ShardForgeConfig> Listing(params int[] listed) =>
         copy => Alone(copy) with { StorageNodes = string.Join(", ", listed.Select(each => $"n{each}={AddressOf(each)}")) };
+
+    public Func<int, ShardForgeConfig> Members(params int[] members) =>
+        copy => Listening(copy) with { Members = members.ToDictionary(static each => $"n{each}", EndPoint (each) => AddressOf(each)) };
+
+    /// <summary>Gives the settings another data directory, as when the usual volume is not mounted.</summary>
+    public Func<int, ShardForgeConfig> OnVolume(string name, Func<int, ShardForgeConfig> settings) =>
+        copy => settings(copy) with { DataDirectory = $"{DirectoryOf(copy)}-{name}" };
+
+    public async Task<bool> IsAliveAsync(int copy)
+    {
+        NodeLivenessCheck check = new(this[copy]);
+        HealthCheckContext context = new() { Registration = new("live", check, HealthStatus.Unhealthy, tags: null) };
+        return (await check.CheckHealthAsync(context)).Status == HealthStatus.Healthy;
+    }
+
+    public Task UntilReadyAsync() => TestData.UntilAsync(
+        () => _running.Values.All(static node => node.GetStatus() is { IsReady: true, Health: not ClusterHealth.Unhealthy }),
+        HealthWaits.Patience, "all copies to be ready");
 
     public async Task<ShardForgeCluster> OpenAsync(Func<int, ShardForgeConfig> settings, int copy) =>
         _running[copy] = await Task.Run(() => ShardForgeCluster.Open(settings(copy)));

@@ -96,7 +96,8 @@ public sealed class StorageNodesTests
         await copies.StartAsync(copies.Alone, 1, 2);
         await copies[1].PutAsync("k", "1");
         await copies[2].PutAsync("k", "2");
-        await copies.DeployAsync(copies.Listing(1, 2, 3), 1, 2);
+        await copies.DeployAsync(copies.Listing(1, 2, 3), 1);
+        await Assert.ThatAsync(() => copies.DeployAsync(copies.Listing(1, 2, 3), 2), Throws.TypeOf<ConfigurationException>());
 
         ShardForgeCluster empty = await copies.OpenAsync(copies.Listing(1, 2, 3), 3);
         await empty.UntilProblemAsync(HealthProblemKinds.NotMember, static problem => problem.Text.Contains("different clusters"));
@@ -105,10 +106,11 @@ public sealed class StorageNodesTests
         await Assert.ThatAsync(() => empty.Sql.CreateCommand("create table t (n int)").ExecuteNonQueryAsync(),
             Throws.Exception.With.Message.Contains("different clusters"));
         foreach (int copy in new[] { 1, 2 })
-        {
             await copies[copy].UntilProblemAsync(HealthProblemKinds.OtherCluster);
-            Assert.That(await copies[copy].GetStringAsync("k"), Is.EqualTo($"{copy}"));
-            Assert.That(copies[copy].GetStatus().Nodes, Has.Count.EqualTo(1));
-        }
+
+        // The node that started later has given up, and keeps its data.
+        Assert.That((await copies[1].GetStringAsync("k"), copies[1].GetStatus().Nodes.Count), Is.EqualTo(("1", 1)));
+        await copies.DeployAsync(copies.Alone, 2);
+        Assert.That(await copies[2].GetStringAsync("k"), Is.EqualTo("2"));
     }
 }

@@ -53,13 +53,13 @@ public sealed class DirectoryTests
 
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, s_c] }, "ShardDirectories", "stranger");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, s_a] }, "ShardDirectories", "twice");
-        await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/var"] }, "ShardDirectories", "Empty it");
+        await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/var"] }, "ShardDirectories", "Move them away");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/data/node"] }, "ShardDirectories", "is a file");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, s_b, "/new", "/data/node/x"] }, "ShardDirectories", "below the file");
         await RefusedAsync(s_plain with { DataDirectory = "/data/node/x" }, "DataDirectory", "below the file");
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, " "] }, "ShardDirectories", "blank");
         await RefusedAsync(s_spread with { LogDirectory = "/data/log" }, "LogDirectory", "overlaps");
-        await RefusedAsync(s_spread with { LogDirectory = "/other" }, "LogDirectory", "Empty it");
+        await RefusedAsync(s_spread with { LogDirectory = "/other" }, "LogDirectory", "Move them away");
         await RefusedAsync(s_spread with { DataDirectory = null }, "LogDirectory", "in memory");
         foreach ((string disk, ShardForgeConfig config, string setting, string text) in new[]
         {

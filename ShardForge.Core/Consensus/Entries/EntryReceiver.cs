@@ -73,11 +73,7 @@ internal sealed class EntryReceiver(RaftGroup group)
             }
 
             if (outcome.Result == RaftAppendResult.Rejected)
-            {
-                // Return an index that certainly matches the leader's log, so that the leader finds the match point in one step.
-                LogIndex committed = group.Log.Committed;
-                return Answer(outcome.Term, outcome.Result, outcome.Last < committed ? outcome.Last : committed);
-            }
+                return Answer(outcome.Term, outcome.Result, NextProbe(head.Previous));
 
             // Entries after those of this request were not compared with the leader's log.
             LogIndex end = new(head.Previous.Value + count), last = outcome.Last < end ? outcome.Last : end;
@@ -199,6 +195,18 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
 
         OnDurable();
+    }
+
+    /// <summary>Returns the index at which the leader should compare the logs next, after they did not match at an index.</summary>
+    /// <remarks>
+    /// The commit index would always match, but after a crash it is only what the state machine had flushed. The leader would then resend
+    /// all entries since, or the whole shard if it has compacted them. So it tries this log's end first, and then doubles the distance.
+    /// </remarks>
+    private LogIndex NextProbe(LogIndex rejected)
+    {
+        long last = _log.LastIndex.Value;
+        long next = rejected.Value > last ? last : rejected.Value - Math.Max(1, last - rejected.Value);
+        return new(Math.Max(next, Math.Min(group.Log.Committed.Value, last)));
     }
 
     /// <summary>

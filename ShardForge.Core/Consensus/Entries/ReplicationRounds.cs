@@ -117,8 +117,7 @@ internal sealed class ReplicationRounds(RaftGroup group)
         }
         else if (result == RaftAppendResult.Rejected && answer.Term <= term && last < previous)
         {
-            // The follower returned its commit index, up to which the logs match, so the next round succeeds. Retry at once only if that is
-            // a step back, to avoid spinning.
+            // The follower has said where to compare the logs next. Retry at once only if that is a step back, to avoid spinning.
             group.Election.RequestRound();
         }
 
@@ -196,6 +195,6 @@ internal sealed class ReplicationRounds(RaftGroup group)
 /// <summary>A follower's response to an append.</summary>
 /// <param name="Term">The follower's term.</param>
 /// <param name="Result">Whether the follower accepted the entries.</param>
-/// <param name="Last">The last accepted entry or, after a rejection, an index up to which the two logs certainly match.</param>
+/// <param name="Last">The last accepted entry or, after a rejection, the index at which to compare the logs next.</param>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct AppendOutcome(Term Term, RaftAppendResult Result, LogIndex Last);

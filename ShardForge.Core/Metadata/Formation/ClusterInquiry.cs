@@ -8,49 +8,38 @@ internal sealed class ClusterInquiry(MetadataOptions options)
 {
     private static readonly TimeSpan s_timeout = TimeSpan.FromSeconds(3);
 
-    /// <summary>Returns the first state of the given cluster that arrives, or null if no node has answered with one.</summary>
-    public async Task<ClusterState?> AskAnyAsync(IReadOnlyList<EndPoint> addresses, Guid clusterId, CancellationToken cancellationToken)
+    /// <summary>Asks all addresses in parallel, until each has answered or failed, or until the answers so far are enough.</summary>
+    public async Task<ClusterSurvey> SurveyAsync(
+        IEnumerable<EndPoint> addresses, CancellationToken cancellationToken, Func<ClusterSurvey, bool>? isEnough = null)
     {
-        using CancellationTokenSource answered = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        ClusterState? first = null;
-        await foreach (Task<ClusterState?> asked in
-            Task.WhenEach(addresses.Select(address => AskAsync(address, answered.Token))).ConfigureAwait(false))
+        using CancellationTokenSource ended = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task<SurveyAnswer?>[] asking = [.. addresses.Distinct().Select(address => AskAsync(address, ended.Token))];
+        ClusterSurvey survey = ClusterSurvey.None;
+        try
         {
-            if (first is null && await asked.ConfigureAwait(false) is { } state && state.ClusterId == clusterId)
+            await foreach (Task<SurveyAnswer?> asked in Task.WhenEach(asking).ConfigureAwait(false))
             {
-                first = state;
-                await answered.CancelAsync().ConfigureAwait(false);
+                if (await asked.ConfigureAwait(false) is not { } answer)
+                    continue;
+
+                // Join may have this node's own address.
+                survey = answer.View?.InstanceId == options.InstanceId
+                    ? survey with { ReachedItself = true }
+                    : survey with { Answers = [.. survey.Answers, answer] };
+                if (isEnough?.Invoke(survey) == true)
+                    break;
             }
         }
-
-        return first;
-    }
-
-    /// <summary>Keeps an empty node from joining while its list names nodes of different clusters (R135).</summary>
-    /// <exception cref="ConfigurationException">Two of the nodes that answer belong to different clusters.</exception>
-    public async Task RequireOneClusterAsync(IReadOnlyList<EndPoint> addresses, CancellationToken cancellationToken)
-    {
-        ClusterState?[] states =
-            await Task.WhenAll(addresses.Select(address => AskAsync(address, cancellationToken))).ConfigureAwait(false);
-        string[] clusters = [.. addresses.Zip(states).Where(static each => each.Second is not null)
-            .DistinctBy(static each => each.Second!.ClusterId)
-            .Select(static each => $"{EndPointText.Format(each.First)} is in cluster {each.Second!.ClusterId}")];
-        if (clusters.Length > 1)
+        finally
         {
-            throw new ConfigurationException("StorageNodes", $"StorageNodes names different clusters: {string.Join(", and ", clusters)}. "
-                + $"Node {options.NodeId} joins none of them. Correct the list, and restart the node.");
+            await ended.CancelAsync().ConfigureAwait(false);
+            await ((Task)Task.WhenAll(asking)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
+
+        return survey;
     }
 
-    /// <summary>Whether every one of the nodes answers that it has no data.</summary>
-    public async Task<bool> AreAllEmptyAsync(IReadOnlyList<EndPoint> addresses, CancellationToken cancellationToken) =>
-        (await Task.WhenAll(addresses.Select(address => AskForViewAsync(address, cancellationToken))).ConfigureAwait(false))
-            .All(static view => view?.Standing == FormationStatus.Empty);
-
-    private async Task<ClusterState?> AskAsync(EndPoint address, CancellationToken cancellationToken) =>
-        (await AskForViewAsync(address, cancellationToken).ConfigureAwait(false))?.Record;
-
-    private async Task<FormationView?> AskForViewAsync(EndPoint address, CancellationToken cancellationToken)
+    private async Task<SurveyAnswer?> AskAsync(EndPoint address, CancellationToken cancellationToken)
     {
         FormationView question = new()
         {
@@ -64,11 +53,13 @@ internal sealed class ClusterInquiry(MetadataOptions options)
         };
         try
         {
-            byte[] answer = await options.Link!.AskAddressAsync(address, question.Encode(), s_timeout, cancellationToken)
+            byte[] answer = await options.InquiryLink!.AskAddressAsync(address, question.Encode(), s_timeout, cancellationToken)
                 .ConfigureAwait(false);
-
-            // Join may have this node's own address.
-            return FormationMessage.Decode(answer) is FormationView view && view.InstanceId != options.InstanceId ? view : null;
+            return FormationMessage.Decode(answer) is FormationView view ? new(address, view) : null;
+        }
+        catch (PeerUnavailableException error) when (error.InnerException is PeerRefusedException { Code: RefusalCode.WrongCluster } no)
+        {
+            return new(address, View: null, no.Text);
         }
         catch (Exception error) when (error is PeerUnavailableException or OverloadedException or InvalidDataException)
         {

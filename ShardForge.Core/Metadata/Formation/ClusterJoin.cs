@@ -9,7 +9,7 @@ using ShardForge.Network;
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>
-/// Joins an empty node to an existing cluster, by asking the given addresses in turn until one admits it. The node starts without replicas,
+/// Joins an empty node to an existing cluster, by asking its members in turn until one admits it. The node starts without replicas,
 /// and placement assigns some later.
 /// </summary>
 internal static class ClusterJoin
@@ -24,36 +24,37 @@ internal static class ClusterJoin
     private static readonly TimeSpan s_takenPatience = TimeSpan.FromSeconds(5);
 
     /// <param name="request">The joining node's identity.</param>
-    /// <param name="addresses">The addresses of one or more members.</param>
+    /// <param name="search">Finds the addresses to ask in each round.</param>
     /// <param name="link">The link to those addresses.</param>
     /// <param name="note">Receives the reason whenever an address has not admitted the node yet.</param>
     /// <param name="logger">Receives reports of invalid responses.</param>
-    /// <param name="isGone">Tells after a round without success whether the cluster no longer exists.</param>
     /// <param name="cancellationToken">Ends the attempts.</param>
     /// <returns>A cluster state that includes the node, or null if the cluster is gone.</returns>
     /// <exception cref="ConfigurationException">The cluster name differs, the node id is in use, or the node's build is too
     /// old.</exception>
     public static async Task<ClusterState?> RunAsync(
-        JoinRequest request, IReadOnlyList<EndPoint> addresses, IMetadataLink link, Action<EndPoint, string> note, ILogger logger,
-        Func<Task<bool>> isGone, CancellationToken cancellationToken)
+        JoinRequest request, JoinSearch search, IMetadataLink link, Action<EndPoint, string> note, ILogger logger,
+        CancellationToken cancellationToken)
     {
         byte[] question = request.Encode();
-        long begun = Stopwatch.GetTimestamp();
-        int rounds = 0;
-        for (int i = 0; ; i = (i + 1) % addresses.Count)
+        long begun = 0;
+        for (int rounds = 1; await search.NextAsync(cancellationToken).ConfigureAwait(false) is { } addresses; rounds++)
         {
-            bool mayBeTaken = Stopwatch.GetElapsedTime(begun) < s_takenPatience;
-            if (await AskAsync(request, question, addresses[i], mayBeTaken, link, note, logger,
-                    cancellationToken).ConfigureAwait(false) is { } state)
-                return state;
-            if (i < addresses.Count - 1)
-                continue;
-            if (await isGone().ConfigureAwait(false))
-                return null;
+            if (begun == 0 || addresses.Count == 0)
+                begun = Stopwatch.GetTimestamp();
+            foreach (EndPoint address in addresses)
+            {
+                bool mayBeTaken = Stopwatch.GetElapsedTime(begun) < s_takenPatience;
+                if (await AskAsync(request, question, address, mayBeTaken, link, note, logger, cancellationToken).ConfigureAwait(false)
+                    is { } state)
+                    return state;
+            }
 
             // Use real time, so that a frozen test clock does not stop the join.
-            await s_backoff.WaitAsync(++rounds, TimeProvider.System, cancellationToken).ConfigureAwait(false);
+            await s_backoff.WaitAsync(rounds, TimeProvider.System, cancellationToken).ConfigureAwait(false);
         }
+
+        return null;
     }
 
     private static async Task<ClusterState?> AskAsync(

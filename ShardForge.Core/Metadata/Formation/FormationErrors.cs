@@ -44,13 +44,17 @@ internal static class FormationErrors
         FormationRefusal.OtherInstance =>
             new("DataDirectory",
                 $"Node {nodeId} is known to the cluster with another data directory: {reason}. Two nodes have one id: the one with the "
-                + "other directory is connected, or has replaced this node. This node does not join, and forms no cluster of its own."),
+                + "other directory is connected, or has replaced this node. This node does not join, and forms no cluster of its own. "
+                + "Give it another NodeId, or stop the other. A replaced directory is emptied at its next start, if every shard has a "
+                + "replica on a running node."),
         FormationRefusal.RestoredCopy =>
             new("DataDirectory",
                 $"Node {nodeId} runs on an older copy of its data directory: {reason}. The copy lacks acknowledged writes, so the node "
-                + "does not take part."),
+                + "does not take part, and nothing was erased. Start it with its current directory. If that is lost, move the copy away, "
+                + "start the node with an empty directory, and keep the copy until the node is ready."),
         FormationRefusal.NodeRemoved => new("DataDirectory",
-            $"Node {nodeId} was removed from the cluster: {reason}. Restarted with Join or StorageNodes, it starts as a new node."),
+            $"Node {nodeId} was removed from the cluster: {reason}. Restarted with Join or StorageNodes, it starts as a new node, if every "
+            + "shard has a replica on a running node."),
         FormationRefusal.FeatureLevel =>
             new("DataDirectory", $"Node {nodeId} is too old for the cluster's feature level: {reason}. Open it with a newer build."),
         _ => new("Members", $"Node {nodeId} was refused for a reason that this build does not know ({(byte)refusal}): {reason}."),

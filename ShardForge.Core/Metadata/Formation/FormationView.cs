@@ -24,6 +24,9 @@ internal enum FormationStatus : byte
 
     /// <summary>The node only asks for the current cluster state, which the response has in place of the record.</summary>
     Inquiring = 6,
+
+    /// <summary>In the response to an inquiry, the node is a member that takes no writes for now.</summary>
+    Waiting = 7,
 }
 
 /// <summary>The reason why a node cannot be a member. The values are sent on the wire and must never be reused.</summary>

@@ -1,15 +1,19 @@
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Metadata.Formation;
 
 /// <summary>
-/// Handles join requests: has the metadata group register the new node, or replace the node's earlier data directory (R38).
+/// Handles join requests: has the metadata group register the new node, or replace the node's earlier data directory (R38, R160).
 /// </summary>
 /// <remarks>The class is thread-safe.</remarks>
 internal sealed class JoinHandler(MetadataOptions options, KnownClusterState known, MetadataClient client, CancellationToken stop)
 {
+    /// <summary>The most removals that are proposed at once. They copy no data.</summary>
+    private const int StepsMax = 32;
+
     private static readonly TimeSpan s_timeout = TimeSpan.FromSeconds(2);
 
     /// <param name="request">The joining node's identity.</param>
@@ -41,6 +45,8 @@ internal sealed class JoinHandler(MetadataOptions options, KnownClusterState kno
                 // A replacement voids the old directory, and one in memory could not even take over its replicas (R137).
                 if (client.IsInUse(replace) || (earlier is { HasDisk: true, IsRemoved: false } && InMemoryInstance.Is(node.InstanceId)))
                     return notYet with { Refusal = FormationRefusal.OtherInstance };
+                if (!earlier.IsInMemory && !await TryRetireAsync(earlier, bound.Token).ConfigureAwait(false))
+                    return notYet;
                 command = replace;
             }
 
@@ -61,5 +67,25 @@ internal sealed class JoinHandler(MetadataOptions options, KnownClusterState kno
         {
             return notYet;
         }
+    }
+
+    /// <summary>Takes the replicas of a node's registered directory out of their groups, unless one of the groups needs it.</summary>
+    /// <returns>Whether the directory may be voided.</returns>
+    private async Task<bool> TryRetireAsync(NodeInfo earlier, CancellationToken cancellationToken)
+    {
+        // A new run of that directory means that it has returned.
+        while (known.State is var state && state.FindNode(earlier.NodeId) is { } node && node.InstanceId == earlier.InstanceId
+            && node.OpenCounter == earlier.OpenCounter && options.Link?.IsConnected(node.NodeId, node.InstanceId) != true)
+        {
+            if (Replacement.FindNeeded(state, node, client.IsReachable).Count > 0)
+                return false;
+            if (!options.RunsPlacement || Replacement.IsRetired(state, node, client.IsReachable))
+                return true;
+            await Task.WhenAll(Replacement.Plan(state, node).Take(StepsMax)
+                .Select(step => client.ProposeAsync(step, cancellationToken).AsTask())).ConfigureAwait(false);
+            await known.WaitForAsync(newer => newer.Version > state.Version, cancellationToken).ConfigureAwait(false);
+        }
+
+        return false;
     }
 }

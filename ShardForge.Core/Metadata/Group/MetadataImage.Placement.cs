@@ -89,7 +89,7 @@ internal sealed partial record MetadataImage
     {
         if (Idle(command.Shard, command.PlacementEpoch, out outcome) is not { } group)
             return null;
-        if (State.FindNode(command.NodeId) is not { IsActive: true } node || group.Replicas.Any(replica => IsOn(node, replica)))
+        if (State.FindNode(command.NodeId) is not { IsActive: true } node || group.Replicas.Any(node.Has))
         {
             outcome = MetadataOutcome.Outdated;
             return null;
@@ -221,9 +221,6 @@ internal sealed partial record MetadataImage
             : MetadataOutcome.Ok;
         return outcome == MetadataOutcome.Ok ? group : null;
     }
-
-    private static bool IsOn(NodeInfo node, RaftMember replica) =>
-        replica.Replica.Value >= node.FirstReplica.Value && string.Equals(replica.NodeId, node.NodeId, StringComparison.Ordinal);
 
     /// <summary>The next shard id. Ids are never reused, so a cached route cannot refer to the wrong shard.</summary>
     private static int NextShard(ClusterState state)

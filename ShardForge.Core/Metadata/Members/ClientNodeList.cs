@@ -1,3 +1,4 @@
+using ShardForge.Metadata.History;
 using ShardForge.Replication.Locks;
 
 namespace ShardForge.Metadata.Members;
@@ -21,7 +22,25 @@ internal sealed class ClientNodeList(ClusterState? state, LockLeases leases)
 
     public bool Contains(string nodeId) => _ids.Contains(nodeId);
 
+    /// <summary>The client nodes that were forgotten without a goodbye, and when.</summary>
+    private IReadOnlyList<(NodeInfo Node, long At)> Silent { get; init; } = [];
+
+    /// <summary>The client nodes whose snapshots hold history: the members, and for a while those that may only be paused (R28).</summary>
+    public IEnumerable<NodeInfo> WithSnapshots(TimeProvider time) => Nodes.Concat(StillSilent(time).Select(static each => each.Node));
+
     /// <summary>Returns the list for a state and its leases, which is this one if neither has changed.</summary>
-    public ClientNodeList For(ClusterState? newState, LockLeases newLeases) =>
-        ReferenceEquals(state, newState) && ReferenceEquals(leases, newLeases) ? this : new(newState, newLeases);
+    public ClientNodeList For(ClusterState? newState, LockLeases newLeases, TimeProvider time, Func<string, bool> hasLeft)
+    {
+        if (ReferenceEquals(state, newState) && ReferenceEquals(leases, newLeases))
+            return this;
+        HashSet<string> live = [.. newLeases.Live.Select(static lease => lease.NodeId)];
+        IEnumerable<(NodeInfo Node, long At)> known = StillSilent(time).Concat(Nodes.Select(node => (node, time.GetTimestamp())));
+        return new(newState, newLeases)
+        {
+            Silent = [.. known.Where(each => !live.Contains(each.Node.NodeId) && !hasLeft(each.Node.NodeId))],
+        };
+    }
+
+    private IEnumerable<(NodeInfo Node, long At)> StillSilent(TimeProvider time) =>
+        Silent.Where(each => time.GetElapsedTime(each.At) < SnapshotReports.SilenceMax);
 }

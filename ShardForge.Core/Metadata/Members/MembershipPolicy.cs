@@ -38,7 +38,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         if (!string.Equals(remote.ClusterName, clusterName, StringComparison.Ordinal))
             return HandshakeVerdict.Refuse(RefusalCode.WrongCluster,
                 $"node {nodeId} is of cluster '{clusterName}', not of '{remote.ClusterName}'");
-        if (state is not null && remote.ClusterId != Guid.Empty && remote.ClusterId != state.ClusterId)
+        bool isOwnCall = direction == LinkDirection.Outgoing && remote.Purpose == HandshakePurpose.Call;
+        if (state is not null && !isOwnCall && remote.ClusterId != Guid.Empty && remote.ClusterId != state.ClusterId)
             return HandshakeVerdict.Refuse(RefusalCode.WrongCluster,
                 $"node {nodeId} is of the cluster with the id {state.ClusterId}, not of {remote.ClusterId}");
         if (remote.Role == PeerRole.Client && remote.FeatureLevel < state?.FeatureLevel)

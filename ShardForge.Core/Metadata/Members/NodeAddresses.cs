@@ -37,7 +37,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     {
         if (!options.Own.IsWildcard || options.Link is not { } link)
             return;
-        EndPoint[] others = [.. AddressesOf(state.NodesExcept(options.NodeId)), .. options.Members.Values, .. options.Seeds];
+        EndPoint[] others = [.. state.AddressesExcept(options.NodeId), .. options.Members.Values, .. options.Seeds];
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(s_ownAddressLimit);
         try
@@ -92,7 +92,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         if (!WildcardAddress.Is(Own) || options.Link is not { } link)
             return null;
         ClusterState state = await known.WaitForAsync(state => state.NodesExcept(options.NodeId).Any(), stop).ConfigureAwait(false);
-        IPEndPoint? found = await options.Own.FindAsync(AddressesOf(state.NodesExcept(options.NodeId)), link, stop).ConfigureAwait(false);
+        IPEndPoint? found = await options.Own.FindAsync(state.AddressesExcept(options.NodeId), link, stop).ConfigureAwait(false);
         return found is not null && !IPAddress.IsLoopback(found.Address) ? found : null;
     }
 
@@ -148,7 +148,4 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
             }
         }
     }
-
-    private static IEnumerable<EndPoint> AddressesOf(IEnumerable<NodeInfo> nodes) =>
-        nodes.Select(static node => EndPointText.Parse(node.Address)).OfType<EndPoint>();
 }

@@ -115,12 +115,20 @@ internal sealed class NodeRegistration(
 
     private async Task ReportLogEndsAsync()
     {
+        // A report after each start reveals a copy from before that start, also when all peers have restarted since.
+        if (options.WaitForHandshakes is not null && known.State.HasSeveralNodes)
+            OnSegmentBegan();
         while (true)
         {
             await _segmentBegan.WaitAsync(stop).ConfigureAwait(false);
             ulong end = options.LogEnd();
             if (end <= membership.ReportedLogEnd)
                 continue;
+
+            // A report that overtook one of this node's own handshakes would make the peer take the node for an old copy.
+            if (options.WaitForHandshakes is { } waitForHandshakes)
+                await waitForHandshakes(stop).ConfigureAwait(false);
+
             // Set this before proposing, because the new state may arrive and be checked against it before the response does.
             membership.ReportedLogEnd = end;
             if (!await TryProposeAsync(LogEnd(end)).ConfigureAwait(false))

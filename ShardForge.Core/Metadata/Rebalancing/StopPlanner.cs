@@ -31,15 +31,12 @@ internal sealed class StopPlanner(ClusterState state, Func<string, bool> isReach
 
     private readonly PlacementRules _rules = PlacementRules.Of(state);
 
-    private IEnumerable<(ShardId Shard, GroupInfo Group)> Groups =>
-        state.Shards.Select(static shard => (shard.Shard, shard.Group)).Prepend((ShardId.Metadata, state.MetadataGroup));
-
     /// <summary>Whether a node is up, and is not stopping.</summary>
     public bool Stays(string nodeId) => isReachable(nodeId) && state.FindNode(nodeId) is { IsRemoved: false, Stop: null };
 
     /// <summary>Finds the groups that still need a stopping node for their majority, and that moves can save.</summary>
     public IReadOnlyList<ShardId> FindAwaited(string nodeId) =>
-        [.. Groups.Where(each => each.Group.IsOn(nodeId) && IsToSave(each.Shard, each.Group)).Select(static each => each.Shard)];
+        [.. state.Groups.Where(each => each.Group.IsOn(nodeId) && IsToSave(each.Shard, each.Group)).Select(static each => each.Shard)];
 
     public IReadOnlyList<MetadataCommand> Plan()
     {
@@ -47,8 +44,8 @@ internal sealed class StopPlanner(ClusterState state, Func<string, bool> isReach
         if (!state.Nodes.Any(node => node is { IsRemoved: false, Stop: not null } && isReachable(node.NodeId)))
             return steps;
         Dictionary<string, int> loads = new(
-            Groups.SelectMany(static each => each.Group.Replicas).CountBy(static replica => replica.NodeId), StringComparer.Ordinal);
-        foreach ((ShardId shard, GroupInfo group) in Groups.Where(each => IsToSave(each.Shard, each.Group)).Take(ChangesMax))
+            state.Groups.SelectMany(static each => each.Group.Replicas).CountBy(static replica => replica.NodeId), StringComparer.Ordinal);
+        foreach ((ShardId shard, GroupInfo group) in state.Groups.Where(each => IsToSave(each.Shard, each.Group)).Take(ChangesMax))
         {
             if (group.Change is { Kind: MemberChange.Add, Replica: var added } && !isReachable(added.NodeId))
                 steps.Add(new CancelAddCommand(shard, added.Replica));

@@ -45,6 +45,7 @@ internal sealed class ClientMembership : IPeerRequestHandler
     {
         (_core, _features, _lease, _peers) = (core, context.Features, context.LockLease!, peers);
         core.Network.Clients.IsMember = node => core.Metadata.ClientNodes.Contains(node);
+        core.Metadata.HasClientLeft = HasLeft;
         core.Network.Register(PeerService.ClientNodes, this);
         if (!core.IsClient)
             return;

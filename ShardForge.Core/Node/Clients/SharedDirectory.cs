@@ -35,6 +35,7 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
     private Task _takingOver = Task.CompletedTask;
     private Task? _stop;
     private volatile string? _failure;
+    private volatile bool _hasTakenOver;
 
     private DirectoryEndPoint Owner => field ??= new(_path);
 
@@ -54,9 +55,14 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
             return storage;
         _client = await NodeRuntime.OpenAsync(
             config with { StorageNodes = null, Role = new NodeRole([new("owner", Owner, IsNamed: true)], Own: null, IsClient: true) },
-            _environment with { Transport = new DirectoryTransport(_environment.Transport ?? new Network.TcpTransport()) },
+            _environment with
+            {
+                Transport = new DirectoryTransport(_environment.Transport ?? new Network.TcpTransport()),
+                NamedNodes = ClusterCheck.NamedBy(LocalHost.WithRole(config, _environment)),
+            },
             cancellationToken).ConfigureAwait(false);
         _client.Monitor.Own.Add(FindProblems);
+        _client.Monitor.Own.Add(FindTakeover);
         LogSharing(_logger, _client.Config.NodeId, _path);
         return _client;
     }
@@ -106,7 +112,9 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
 
                 client.Network.RedialNow();
                 await storage.WaitUntilReadyAsync(stopping).ConfigureAwait(false);
+                RequireSameCluster(storage.ClusterState.ClusterId);
                 use(storage);
+                _hasTakenOver = true;
                 _failure = null;
                 LogTakenOver(_logger, storage.Config.NodeId, _path);
                 return;
@@ -136,6 +144,10 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
                     return null;
             }
 
+            // An empty directory can return to a cluster that has other nodes, but would otherwise become a new one.
+            Guid stored = StoredNode.Read(config, _environment)?.ClusterId ?? Guid.Empty;
+            if (stored != Guid.Empty || _client?.Metadata.Current is { HasSeveralNodes: false })
+                RequireSameCluster(stored);
             NodeRuntime storage = await NodeRuntime.OpenAsync(config, _environment, cancellationToken).ConfigureAwait(false);
 
             // A node that is not listed any more has found that it was removed, and has no use for the directory.
@@ -153,6 +165,25 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
                 ownership.Dispose();
         }
     }
+
+    /// <summary>Keeps the process's callers from continuing, without a word, on other data (R162).</summary>
+    private void RequireSameCluster(Guid found)
+    {
+        if (_client?.Metadata.Current is not { } used || used.ClusterId == found)
+            return;
+        string now = found == Guid.Empty ? "is empty" : $"has cluster {found}";
+        throw new ConfigurationException(nameof(config.DataDirectory),
+            $"This process has used cluster {used.ClusterId}, but {_path} now {now}. The process takes no writes, and nothing was erased. "
+            + "Put the earlier directory back, or restart the process to use this one.");
+    }
+
+    // The process stands for a storage node, so it is not ready while that node is down (R161).
+    private IEnumerable<HealthProblem> FindTakeover() =>
+        _hasTakenOver || (_storage is null && _client!.Network.FailureAt(Owner) is null) ? [] :
+        [
+            HealthProblem.Unhealthy(HealthProblemKinds.CatchingUp, _client!.Config.NodeId,
+                $"The owner of {_path} has ended, and no process has finished taking it over.", "Stop no other node until then."),
+        ];
 
     private IEnumerable<HealthProblem> FindProblems() => _failure is not { } why ? [] :
     [

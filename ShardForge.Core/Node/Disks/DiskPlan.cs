@@ -104,7 +104,9 @@ internal sealed class DiskPlan
         if (found is not null && found.InstanceId != _identity?.InstanceId)
         {
             throw Refused(setting, $"names {path}, which belongs to another data directory, of node {found.NodeId}. " + (_identity is null
-                ? "DataDirectory is empty: mount its disk, or empty all directories to replace the node" : "Correct the path"));
+                ? "DataDirectory is empty: mount its disk. If that is lost, move the files of the other directories away, and keep them "
+                    + "until the node is ready"
+                : "Correct the path"));
         }
 
         if (found is not null && _disks.Find(disk => disk.Id == found.DiskId) is { } same)
@@ -125,7 +127,7 @@ internal sealed class DiskPlan
         if (_files.FileExists(Path.Combine(path, "node")) || (found is null && NodeFiles.FindInTheWay(_files, path) is not null)
             || s_ownNames.Select(name => Path.Combine(path, name))
                 .Any(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0))
-            throw Refused(setting, $"names {path}, which is new to this node and already has files under a node's names. Empty it first");
+            throw Refused(setting, $"names {path}, which is new to this node and already has files under a node's names. Move them away");
         if (found is null)
             Blank.Add(added);
         return added;

@@ -17,6 +17,6 @@ internal static partial class MembershipEvents
     public static partial void LogStoppedByService(this ILogger logger, string node, string service);
 
     [LoggerMessage(EventId = 1081, Level = LogLevel.Information,
-        Message = "Node {Node} was removed from its cluster; it deletes its obsolete files in {Path} and starts as a new node")]
+        Message = "Node {Node} was removed or replaced; it deletes its obsolete files in {Path} and starts as a new node")]
     public static partial void LogStartsAnew(this ILogger logger, string node, string path);
 }

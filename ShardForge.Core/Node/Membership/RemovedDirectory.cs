@@ -1,11 +1,12 @@
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formation;
 using ShardForge.Metadata.Formats;
 
 namespace ShardForge.Node.Membership;
 
-/// <summary>Empties the directories of a node that its cluster has removed, so that it can return as a new node (R139).</summary>
+/// <summary>Empties the directories of a removed or replaced node, so that it can return as a new node (R139).</summary>
 /// <remarks><code>
 /// step                                              after a crash at this point
 /// 1. write node.removed, with the instance id       the next open continues
@@ -24,26 +25,42 @@ internal static class RemovedDirectory
     /// <summary>Whether the settings tell an empty node where its cluster is.</summary>
     public static bool MayRejoin(ShardForgeConfig config) => config.Join.Count > 0 || config.Role.Others.Count > 0;
 
-    /// <summary>Asks the cluster whether it has removed a starting node, and marks the directory for <see cref="Empty"/> if so.</summary>
-    public static async Task<bool> MarkIfRemovedAsync(NodeCore core, CancellationToken cancellationToken)
+    /// <summary>Asks the cluster whether a starting node's directory is obsolete, and marks it for <see cref="Empty"/> if so.</summary>
+    public static async Task<bool> MarkIfObsoleteAsync(NodeCore core, CancellationToken cancellationToken)
     {
-        if (!core.Location.IsFormed || !MayRejoin(core.Config) || core.Config.ListenEndPoint is null)
+        if (!core.Location.IsFormed || core.Config.ListenEndPoint is null || core.Metadata.Current is not { Nodes.Count: > 1 })
             return false;
         NodeIdentity identity = core.Directory.Identity;
         for (int i = 0; i < InquiriesMax && await core.Metadata.InquireAsync(cancellationToken).ConfigureAwait(false) && IsInDoubt(); i++)
             await Task.Delay(s_pause, cancellationToken).ConfigureAwait(false);
 
-        // A refusal proves nothing, because an outdated peer may mean an earlier directory. The removal of this very instance is final,
-        // and is recorded only after its last replica has left.
-        if (core.Metadata.State.FindNode(core.NodeId) is not { IsRemoved: true } node || node.InstanceId != identity.InstanceId)
+        // A refusal proves nothing, because an outdated peer may mean an earlier directory. This node's own state is at least as new as
+        // its admission, so a removal or a replacement that it shows is final.
+        ClusterState state = core.Metadata.State;
+        if (state.FindNode(core.NodeId) is not { } node
+            || !(node.IsRemoved ? MayRejoin(core.Config) : node.InstanceId != identity.InstanceId && node.InstanceId != Guid.Empty)
+            || !await IsSpareAsync(core, state, cancellationToken).ConfigureAwait(false))
             return false;
         Mark(core.Location, identity.InstanceId);
         core.Logger.LogStartsAnew(core.NodeId, core.Location.Path);
         return true;
 
         // A node without replicas can be forgotten at any moment, until this run is registered.
-        bool IsInDoubt() => core.Metadata is { Rejection: null, State: ClusterState state } && !state.HasReplicasOn(core.NodeId)
-            && state.FindNode(core.NodeId)?.OpenCounter < (ulong)identity.OpenCount;
+        bool IsInDoubt() => MayRejoin(core.Config) && core.Metadata is { Rejection: null, State: ClusterState known }
+            && !known.HasReplicasOn(core.NodeId) && known.FindNode(core.NodeId)?.OpenCounter < (ulong)identity.OpenCount;
+    }
+
+    /// <summary>Whether no group has one of the directory's replicas any more, and none of them may be the last copy (R160).</summary>
+    private static async Task<bool> IsSpareAsync(NodeCore core, ClusterState state, CancellationToken cancellationToken)
+    {
+        ReplicaId[] replicas = [.. core.Directory.Log.Replicas.Select(static log => log.Replica)];
+        if (state.GoneOf(replicas).Count() < replicas.Length)
+            return false;
+        ClusterSurvey survey = await core.Metadata.SurveyAsync(state.AddressesExcept(""), cancellationToken).ConfigureAwait(false);
+
+        // While its replacement runs, the node could not join.
+        return !survey.IsUp(state, core.NodeId) && (replicas.Length == 0 || state.Groups.All(each =>
+            each.Group.Replicas.Any(replica => state.FindNode(replica.NodeId)!.Has(replica) && survey.IsUp(state, replica.NodeId))));
     }
 
     public static void Mark(DataLocation location, Guid instanceId) =>
@@ -53,7 +70,7 @@ internal static class RemovedDirectory
     /// <exception cref="ConfigurationException">The directory is in use, or a file cannot be deleted.</exception>
     public static void Empty(ShardForgeConfig config, NodeEnvironment environment)
     {
-        if (config.DataDirectory is null || config.Role.IsClient || (config.Join.Count == 0 && config.StorageNodes is null))
+        if (config.DataDirectory is null || config.Role.IsClient || (config.ListenEndPoint is null && config.StorageNodes is null))
             return;
         (IFileSystem files, string home) = DataLocation.Find(config, environment);
         string marker = Path.Combine(home, MarkerName);

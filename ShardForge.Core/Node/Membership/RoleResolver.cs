@@ -14,13 +14,22 @@ internal static class RoleResolver
     /// <param name="config">Validated settings that have a list.</param>
     /// <param name="hostNames">The machine's host name and IP addresses.</param>
     /// <param name="stored">What the data directory says, or null if it is empty.</param>
-    /// <exception cref="ConfigurationException">Several entries could mean this process.</exception>
+    /// <exception cref="ConfigurationException">Several entries could mean this process, or it has the directory of another.</exception>
     public static ShardForgeConfig Resolve(ShardForgeConfig config, IReadOnlyList<string> hostNames, StoredNode? stored)
     {
         ListedNode[] list = ListedNode.ParseList(config.StorageNodes!);
         ListedNode? own = FindOwn(config, list, hostNames, stored);
         if (own is null && stored is not { IsMember: true })
             return config with { Role = new(list, Own: null, IsClient: true) };
+
+        // A copy of another node's directory would run as that node, and could get the original refused as an old copy.
+        if (config.HasNodeId && own?.Name == config.NodeId && stored is { IsMember: true } && stored.NodeId != own.Name
+            && stored.ListedAs != own.Name && list.Any(node => node.Name == stored.NodeId))
+        {
+            throw new ConfigurationException(nameof(config.DataDirectory),
+                $"DataDirectory {config.DataDirectory} belongs to node {stored.NodeId} of StorageNodes, and this is node {own.Name}. Mount "
+                + "this node's own directory, or correct NodeId. Nothing was opened or changed.");
+        }
 
         EndPoint? address = own?.Address ?? config.AdvertisedEndPoint ?? stored!.Address;
         return config with

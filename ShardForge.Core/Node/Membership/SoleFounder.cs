@@ -17,7 +17,7 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
     private const ulong StopMagic = 0x444E4F4345534653;         // "SFSECOND"; the content is the reason, in UTF-8
 
     /// <summary>The time that a former peer gets to connect, on top of its pause between two attempts.</summary>
-    private static readonly TimeSpan s_connectTime = TimeSpan.FromMilliseconds(250), s_look = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan s_connectTime = TimeSpan.FromMilliseconds(250);
 
     private readonly ConcurrentDictionary<string, HandshakeHello> _callers = new(StringComparer.Ordinal);
     private readonly TaskCompletionSource<IReadOnlyList<EndPoint>> _found = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -30,7 +30,7 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
     public Task<IReadOnlyList<EndPoint>>? FormerPeers => Waits ? _found.Task : null;
 
     // With the cluster's id in its name, a file that is left over cannot stop a later cluster in the same directory.
-    private string StopFile => Path.Combine(core.Location.Path, $"second-cluster-{core.Metadata.State.ClusterId}");
+    private string StopFile => Path.Combine(core.Location.Path, $"second-cluster-{core.Metadata.Record.ClusterId}");
 
     /// <summary>Whether the settings make an empty node form a cluster alone, at an address that other nodes may remember.</summary>
     public static bool Is(ShardForgeConfig config) =>
@@ -44,7 +44,8 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
             // A cluster that was formed without a listener, as by a recovery, is not the accident of a returning founder.
             if (Waits && !_found.Task.IsCompleted)
                 _callers.TryAdd(remote.NodeId, remote);
-            else if (core.Metadata is { Current: { } own, Record.Nodes: [{ Address: not "" }] } && own.ClusterId != remote.ClusterId)
+            else if (core.Metadata is { Current: { } own, Record.Nodes: [{ Address: not "" }] } && own.ClusterId != remote.ClusterId
+                && IsOutnumbered(own, remote))
                 Stop(own, remote);
         }
 
@@ -70,8 +71,7 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
         await Task.Delay(network.Options.ReconnectDelayMax + s_connectTime, cancellationToken).ConfigureAwait(false);
 
         // The first handshake of a new process can be slow.
-        for (TimeSpan waited = default; network.IsShakingHands && waited < network.Options.ConnectTimeout; waited += s_look)
-            await Task.Delay(s_look, cancellationToken).ConfigureAwait(false);
+        await network.WaitForHandshakesAsync(cancellationToken).ConfigureAwait(false);
         network.PeerRefused -= CompleteAddress;
         EndPoint[] peers = [.. _callers.Values.Select(static hello => hello.AdvertisedEndPoint).OfType<EndPoint>()];
         _found.SetResult(peers);
@@ -84,6 +84,13 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
     {
         if (refusal.NodeId is { } id && _callers.TryGetValue(id, out HandshakeHello? hello))
             _callers[id] = WildcardAddress.Replace(hello, refusal.Remote, isDialled: false);
+    }
+
+    // One stray node does not stop the founder of a cluster that has grown.
+    private bool IsOutnumbered(ClusterState own, HandshakeHello remote)
+    {
+        _callers[remote.NodeId] = remote;
+        return _callers.Values.Count(caller => caller.ClusterId == remote.ClusterId) >= own.Nodes.Count(static node => !node.IsRemoved);
     }
 
     private void Stop(ClusterState own, HandshakeHello remote)

@@ -13,6 +13,12 @@ namespace ShardForge.Node.Membership;
 /// <param name="Address">The address that the node has registered, or null.</param>
 internal sealed record StoredNode(string NodeId, bool IsMember, EndPoint? Address)
 {
+    /// <summary>The id of the node's cluster, or empty if it has none.</summary>
+    public Guid ClusterId { get; init; }
+
+    /// <summary>The name of the entry in <c>StorageNodes</c> under which the node last ran, if it has recorded one.</summary>
+    public string? ListedAs { get; init; }
+
     /// <summary>Returns null if there is no directory, or no node has used it.</summary>
     public static StoredNode? Read(ShardForgeConfig config, NodeEnvironment environment)
     {
@@ -24,7 +30,11 @@ internal sealed record StoredNode(string NodeId, bool IsMember, EndPoint? Addres
             ClusterState? state = Load(files, Path.Combine(path, MetadataFile.TopologyName), MetadataFile.TopologyMagic)
                 ?? Load(files, Path.Combine(path, MetadataFile.FormationName), MetadataFile.FormationMagic);
             return new(identity.NodeId, state is not null || identity.ClusterId != Guid.Empty,
-                EndPointText.Parse(state?.FindNode(identity.NodeId)?.Address ?? ""));
+                EndPointText.Parse(state?.FindNode(identity.NodeId)?.Address ?? ""))
+            {
+                ClusterId = state?.ClusterId ?? identity.ClusterId,
+                ListedAs = state?.FindNode(identity.NodeId)?.Listing.Name,
+            };
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {

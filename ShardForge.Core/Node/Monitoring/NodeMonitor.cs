@@ -45,6 +45,8 @@ internal sealed class NodeMonitor
         Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
         Peers = new PeerHealth(core, replicas, router);
         Upgrade = new UpgradeWatch(core, Peers);
+        CatchUp = new CatchUp(core, replicas, Peers);
+        Own.Add(CatchUp.FindProblems);
         _links = new LinkHealth(core, replicas, router, Peers);
         Own.Add(_links.FindProblems);
         Problems = new ClusterProblems(core, Own, Peers, Upgrade, _links);
@@ -65,6 +67,8 @@ internal sealed class NodeMonitor
     public PeerHealth Peers { get; }
 
     public UpgradeWatch Upgrade { get; }
+
+    public CatchUp CatchUp { get; }
 
     public ClusterProblems Problems { get; }
 

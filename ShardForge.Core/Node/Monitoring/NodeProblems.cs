@@ -90,8 +90,8 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
     private HealthProblem DescribeStopped(int[] shards, string why) => HealthProblem.Unhealthy(
         HealthProblemKinds.ReplicaStopped, core.NodeId,
         $"{ProblemText.Replicas(shards, core.NodeId, "has stopped", "have stopped")}: {ProblemText.Sentence(why)}",
-        "Remove the cause, and restart the node unless it recovers by itself. If its files are corrupt, restart it with an empty "
-        + "directory, or restore a backup if it has the only copy.") with
+        "Remove the cause, and restart the node unless it recovers by itself. If its files are corrupt, move its directory away, "
+        + "start it with an empty one, and keep the old one until the node is ready. If it has the only copy, restore a backup.") with
     { Shards = shards };
 
     private IEnumerable<HealthProblem> FindFailingTasks()
