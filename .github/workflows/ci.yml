@@ -49,7 +49,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        groups: [slow, libraries clients, extensions browser object-stores, upgrades samples alerts, platforms, publish]
+        groups: [slow, libraries clients, extensions browser object-stores, upgrades samples alerts, deployments kubernetes, platforms, publish]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -57,5 +57,5 @@ jobs:
       - uses: actions/setup-dotnet@v4
         with:
           global-json-file: global.json
-      - uses: mamba-org/setup-micromamba@v2 # Newer PostgreSQL versions and the S3 server come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2 # Newer PostgreSQL versions, the S3 server and Kubernetes come from conda-forge.
       - run: bash .ci/run ${{ matrix.groups }}

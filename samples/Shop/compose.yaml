@@ -2,7 +2,7 @@
 x-copy: &copy
   image: shop
   restart: unless-stopped
-  stop_grace_period: 40s
+  stop_grace_period: 90s
   environment:
     # The image runs as the user "app". A new volume gets the owner of the folder that it covers.
     ShardForge__DataDirectory: /home/app/data

@@ -4,7 +4,6 @@ kind: ConfigMap
 metadata: { name: shop }
 data:
   ShardForge__DataDirectory: /data/shop
-  ShardForge__StorageNodes: shop-0.shop:7400, shop-1.shop:7400, shop-2.shop:7400
 ---
 apiVersion: v1
 kind: Secret
@@ -40,13 +39,44 @@ spec:
   selector:
     matchLabels: { app: shop, role: storage }
 ---
+# A rollout ignores that budget, and with Parallel it deletes a pod while another is down. This policy makes it wait.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: { name: shop-rollout }
+spec:
+  paramKind: { apiVersion: policy/v1, kind: PodDisruptionBudget }
+  matchConstraints:
+    objectSelector:
+      matchLabels: { app: shop, role: storage }
+    resourceRules:
+      - { apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE] }
+  matchConditions:
+    - name: by-the-controller
+      expression: >-
+        request.userInfo.username in ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+    - name: of-a-ready-pod
+      expression: >-
+        !has(oldObject.metadata.deletionTimestamp) && has(oldObject.status.conditions)
+        && oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
+  validations:
+    - expression: params.status.currentHealthy > params.status.desiredHealthy
+      message: Another storage node is not ready, so the cluster needs this one.
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: { name: shop-rollout }
+spec:
+  policyName: shop-rollout
+  paramRef: { name: shop, parameterNotFoundAction: Allow }     # the budget in the pod's namespace
+  validationActions: [Deny]
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: shop }
 spec:
   serviceName: shop
   replicas: 3
-  podManagementPolicy: Parallel     # the first start needs all three; updates still go one by one
+  podManagementPolicy: Parallel     # no pod is ready alone, so they have to start together
   minReadySeconds: 10
   selector:
     matchLabels: { app: shop, role: storage }
@@ -60,7 +90,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: shop, role: storage }
-      terminationGracePeriodSeconds: 40
+      terminationGracePeriodSeconds: 90     # preStop, open requests, moves of replicas and the close
       securityContext: { runAsNonRoot: true, runAsUser: 1654, fsGroup: 1654, fsGroupChangePolicy: OnRootMismatch }
       containers:
         - name: shop
@@ -69,6 +99,13 @@ spec:
           envFrom:
             - configMapRef: { name: shop }
             - secretRef: { name: shop }
+          env:
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - name: ShardForge__StorageNodes     # the dot at the end keeps a lookup inside the cluster
+              value: >-
+                shop-0.shop.$(POD_NAMESPACE).svc.cluster.local.:7400,
+                shop-1.shop.$(POD_NAMESPACE).svc.cluster.local.:7400,
+                shop-2.shop.$(POD_NAMESPACE).svc.cluster.local.:7400
           ports:
             - { name: http, containerPort: 8080 }
           resources:
@@ -99,7 +136,7 @@ spec:
     metadata:
       labels: { app: shop, role: client }
     spec:
-      terminationGracePeriodSeconds: 40
+      terminationGracePeriodSeconds: 90     # preStop, open requests, moves of replicas and the close
       securityContext: { runAsNonRoot: true, runAsUser: 1654, fsGroup: 1654, fsGroupChangePolicy: OnRootMismatch }
       containers:
         - name: shop
@@ -108,6 +145,13 @@ spec:
           envFrom:
             - configMapRef: { name: shop }
             - secretRef: { name: shop }
+          env:
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - name: ShardForge__StorageNodes     # the dot at the end keeps a lookup inside the cluster
+              value: >-
+                shop-0.shop.$(POD_NAMESPACE).svc.cluster.local.:7400,
+                shop-1.shop.$(POD_NAMESPACE).svc.cluster.local.:7400,
+                shop-2.shop.$(POD_NAMESPACE).svc.cluster.local.:7400
           ports:
             - { name: http, containerPort: 8080 }
           resources:

@@ -27,11 +27,10 @@ internal static class Manifest
                let container = spec["template"]!["spec"]!["containers"]![0]!
                from number in Enumerable.Range(0, int.Parse($"{spec["replicas"]}"))
                let name = $"{workload["metadata"]!["name"]}-{number}"
-               select new Container(name, spec == set ? $"{name}.{set["serviceName"]}" : null,
+               select new Container(name, spec == set ? $"{name}.{set["serviceName"]}.default.svc.cluster.local." : null,
                    (string?)container["volumeMounts"]?[0]!["mountPath"],
-                   container["envFrom"]!.AsArray().SelectMany(source => Texts(source!["secretRef"] is { } secret
-                       ? Find("Secret", $"{secret["name"]}")["stringData"]
-                       : Find("ConfigMap", $"{source["configMapRef"]!["name"]}")["data"])).ToDictionary(),
+                   EnvironmentOf(container, "default",
+                       (kind, source) => Texts(Find(kind, source)[kind == "Secret" ? "stringData" : "data"])),
                    [.. new[] { "startup", "liveness", "readiness" }.Select(kind => $"{container[$"{kind}Probe"]!["httpGet"]!["path"]}")]);
 
         JsonNode Find(string kind, string name) => all.Single(each => $"{each["kind"]} {each["metadata"]!["name"]}" == $"{kind} {name}");
@@ -43,7 +42,30 @@ internal static class Manifest
         select new Container((string?)service.Value["hostname"] ?? $"container{number}", service.Key,
             ((string?)service.Value["volumes"]?[0])?.Split(':')[1], Texts(service.Value["environment"]), ["/ready"]);
 
-    private static Dictionary<string, string> Texts(JsonNode? map) => map.Deserialize<Dictionary<string, string>>()!;
+    /// <summary>Returns the variables of a container, as the kubelet makes them.</summary>
+    /// <param name="container">The container in a pod's specification.</param>
+    /// <param name="namespaceName">The pod's namespace.</param>
+    /// <param name="read">Returns the entries of a ConfigMap or Secret, given its kind and name.</param>
+    public static Dictionary<string, string> EnvironmentOf(
+        JsonNode container, string namespaceName, Func<string, string, Dictionary<string, string>> read)
+    {
+        Dictionary<string, string> variables = container["envFrom"]!.AsArray().SelectMany(source => source!["secretRef"] is { } secret
+            ? read("Secret", $"{secret["name"]}") : read("ConfigMap", $"{source["configMapRef"]!["name"]}")).ToDictionary();
+        foreach (JsonNode? variable in container["env"]?.AsArray() ?? [])
+        {
+            variables[$"{variable!["name"]}"] = (string?)variable["valueFrom"]?["fieldRef"]?["fieldPath"] switch
+            {
+                "metadata.namespace" => namespaceName,
+                null => variables.Aggregate(
+                    $"{variable["value"]}", static (text, known) => text.Replace($"$({known.Key})", known.Value, StringComparison.Ordinal)),
+                var field => throw new NotSupportedException(field),
+            };
+        }
+
+        return variables;
+    }
+
+    public static Dictionary<string, string> Texts(JsonNode? map) => map.Deserialize<Dictionary<string, string>>()!;
 
     private static List<JsonNode> Read(string file)
     {
