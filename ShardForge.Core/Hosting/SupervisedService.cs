@@ -72,10 +72,10 @@ internal abstract partial class SupervisedService(IServiceProvider provider, str
 
         bool IsOver() => stoppingToken.IsCancellationRequested || Node.Node.Transactions.Stopping.IsCancellationRequested;
 
-        Task LeadAsync(CancellationToken ended)
+        async Task LeadAsync(CancellationToken ended)
         {
             LogElected(Logger, Node.NodeId, name);
-            return RunAsync(entry, ended);
+            await RunAsync(entry, ended).ConfigureAwait(false);
         }
 
         async Task RunHereAsync()

@@ -88,15 +88,17 @@ public sealed class TableCache<TKey, TValue>
     private Task<TValue?> LoadAsync(TKey key, CancellationToken cancellationToken)
     {
         Activity? trace = Activity.Current;
-        using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-        return Task.Run(
-            async () =>
-            {
-                Activity.Current = trace;
-                AsyncServiceScope scope = _provider.CreateAsyncScope();
-                await using (scope.ConfigureAwait(false))
-                    return await _load(scope.ServiceProvider, key, cancellationToken).ConfigureAwait(false);
-            },
-            cancellationToken);
+        if (ExecutionContext.IsFlowSuppressed())
+            return Task.Run(RunAsync, cancellationToken);
+        using (ExecutionContext.SuppressFlow())
+            return Task.Run(RunAsync, cancellationToken);
+
+        async Task<TValue?> RunAsync()
+        {
+            Activity.Current = trace;
+            AsyncServiceScope scope = _provider.CreateAsyncScope();
+            await using (scope.ConfigureAwait(false))
+                return await _load(scope.ServiceProvider, key, cancellationToken).ConfigureAwait(false);
+        }
     }
 }
