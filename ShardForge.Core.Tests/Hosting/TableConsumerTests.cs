@@ -219,7 +219,8 @@ public sealed class TableConsumerTests
 
         public async Task ConsumeAsync(TableChangeSet set, CancellationToken cancellationToken)
         {
-            int sum = set.IsReset ? await set.ReadRowsAsync(cancellationToken).Select(static row => row.Get<int>("n")).SumAsync()
+            int sum = set.IsReset
+                ? await set.ReadRowsAsync(cancellationToken).Select(static row => row.Get<int>("n")).SumAsync(cancellationToken)
                 : set.Changes.Sum(static change => (change.New?.Get<int>("n") ?? 0) - (change.Old?.Get<int>("n") ?? 0));
             string update = $"update total set n = {(set.IsReset ? "" : "n + ")}{sum}, changes = changes + {set.Changes.Count}";
             await (way == "sql" ? (Task)node.RunAsync(update) : context.Database.ExecuteSqlRawAsync(update, cancellationToken));

@@ -174,7 +174,7 @@ public sealed class OtherClusterTests
         {
             await copies.StopAsync(1);
             await copies[2].UntilProblemAsync(HealthProblemKinds.CatchingUp);
-            foreach (string entry in Directory.GetFileSystemEntries(directory).Where(static path => !path.EndsWith("OWNER")))
+            foreach (string entry in Directory.GetFileSystemEntries(directory).Where(static path => Path.GetFileName(path) != "OWNER"))
                 Directory.Move(entry, $"{directory}-{Path.GetFileName(entry)}");
             foreach (string entry in isEmpty ? [] : Directory.GetFileSystemEntries(copies.DirectoryOf(3)))
                 Directory.Move(entry, Path.Combine(directory, Path.GetFileName(entry)));

@@ -23,10 +23,11 @@ internal sealed class VectorList
     private const int EntriesMax = 256, BytesMax = 60 * 1024, TailChangesMax = 24, BodyHeaderBytes = 8;
 
     private readonly List<int> _removed = [];
-    private ReadOnlyMemory<byte> _body, _tail;
+    private readonly ReadOnlyMemory<byte> _body;
+    private readonly bool _isBodyStored;
+    private ReadOnlyMemory<byte> _tail;
     private ArrayBufferWriter<byte>? _added;
     private int _count = -1;
-    private bool _isBodyStored;
 
     public VectorList(long id, int level, float[] centre) => (Id, Level, Centre) = (id, level, centre);
 

@@ -61,9 +61,9 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
         {
             throw NpgsqlRetries.Translate(ConflictAdvice.OfKeys(conflict, isSerializable));
         }
-        catch (ShardForgeException error) when (NpgsqlRetries.Translate(error) is var repeated && repeated != error)
+        catch (ShardForgeException error) when (NpgsqlRetries.Translate(error) != error)
         {
-            throw repeated;
+            throw NpgsqlRetries.Translate(error);
         }
         finally
         {
