@@ -62,6 +62,22 @@ public sealed class TableCacheTests
         }
     }
 
+    [TestCase("alter table t drop constraint t_pkey, add primary key (other), add unique (id)")]
+    [TestCase("alter table t drop constraint t_pkey, add primary key (other); alter table t rename to s; "
+        + "create view t as select id, v from s")]
+    public async Task Another_primary_key_leaves_no_value_stale(string migration)
+    {
+        await using ShardForgeCluster node =
+            await OpenAsync("create table t (id int primary key, other int, v text); insert into t values (1, 7, 'a')");
+        await using Cached<int> cached = await Cached<int>.StartAsync(node, 1, static id => $"select v from t where id = {id}");
+        await node.RunAsync(migration);
+        await cached.Cache.CatchUpAsync();
+        Assert.That(await cached.Cache.GetAsync(1), Is.EqualTo("a"));
+        await node.RunAsync("update t set v = 'b'");
+        await cached.Cache.CatchUpAsync();
+        Assert.That(await cached.Cache.GetAsync(1), Is.EqualTo("b"));
+    }
+
     [Test]
     public async Task Keys_are_matched_with_rows_as_SQL_compares_them()
     {

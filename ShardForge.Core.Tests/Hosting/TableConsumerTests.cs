@@ -41,6 +41,39 @@ public sealed class TableConsumerTests
     }
 
     [Test]
+    public async Task A_table_with_the_same_name_in_lower_case_does_not_take_a_consumer_over([Values] bool onOneCopy)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await node.RunAsync(Create);
+        Mirror mirror = new();
+        await using (await StartAsync(node, mirror, onOneCopy))
+        {
+            await TestHost.UntilAsync(() => mirror.Resets == 1, "the first reset");
+            await node.RunAsync("""create table items ("Id" int primary key, n int); insert into "Items" values (1, 1)""");
+            await TestHost.UntilAsync(() => mirror.ToString() == "1=1", "the row of the first table");
+        }
+
+        await node.RunAsync("""insert into "Items" values (2, 2)""");
+        await using (await StartAsync(node, mirror, onOneCopy))
+            await TestHost.UntilAsync(() => mirror.ToString() == "1=1 2=2", "the same table after a restart");
+    }
+
+    [Test]
+    public async Task A_set_ends_where_the_columns_change()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await node.RunAsync(Create);
+        Mirror mirror = new();
+        await using (await StartAsync(node, mirror, onOneCopy: true))
+            await TestHost.UntilAsync(() => mirror.Resets == 1, "the first reset");
+        await node.RunAsync("""insert into "Items" values (1, 1)""");
+        await node.RunAsync("""alter table "Items" rename n to m""");
+        await node.RunAsync("""insert into "Items" values (2, 2)""");
+        await using (await StartAsync(node, mirror, onOneCopy: true))
+            await TestHost.UntilAsync(() => mirror.Sets.Contains(">1"), "a set of the rows that this release can read");
+    }
+
+    [Test]
     public async Task A_consumer_on_one_copy_resumes_after_its_position_although_its_table_was_renamed()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });

@@ -29,6 +29,7 @@ internal sealed class CacheContents(TableCacheOptions options, Type[] keyTypes, 
     private volatile Generation? _current;
     private volatile Progress _progress = new(default, 0, default);
     private string? _shape;
+    private (string Names, string Ids)? _primaryKey;        // the one by which the application loads its values
     private ulong _required;
 
     public FeedDemand Demand { get; } = new();
@@ -81,7 +82,8 @@ internal sealed class CacheContents(TableCacheOptions options, Type[] keyTypes, 
             _shape = set.Version.Shape;
             whyNot = set.Version.IsHidden ? "a view that does more than select its columns has taken its name" : null;
             _current = whyNot is null && set.Version.Root is { } table
-                && LookupColumns.TryCreate(table, options.KeyColumns, keyTypes, out whyNot) is { } columns ? new Generation(columns) : null;
+                && LookupColumns.TryCreate(table, options.KeyColumns, keyTypes, out whyNot) is { } columns
+                && (whyNot = WhyKeyIsUnknown(table, set.Version.Oid)) is null ? new Generation(columns) : null;
         }
         else if (_current is { Entries.IsEmpty: false } current)
         {
@@ -116,6 +118,22 @@ internal sealed class CacheContents(TableCacheOptions options, Type[] keyTypes, 
         // If the feed is slow, callers load their values until it gets there.
         lock (_gate)
             Volatile.Write(ref _required, Math.Max(_required, position.Value));
+    }
+
+    // After the table has got another primary key, only the application knows whether it loads by the earlier one or by the new one.
+    private string? WhyKeyIsUnknown(WatchedPart table, uint oid)
+    {
+        const string Remedy = "Name the columns in TableCacheOptions.KeyColumns";
+        if (options.KeyColumns.Count > 0)
+            return null;
+        if (table.ShownPrimaryKey is not { } shown)
+            return $"a view hides its primary key. {Remedy}";
+        (string Names, string Ids) key =
+            (string.Join(", ", shown), $"{oid} {string.Join(' ', table.Table.PrimaryKey.Columns.Select(static each => each.ColumnId))}");
+        if (_primaryKey is { } known && known.Ids != key.Ids && !known.Names.Equals(key.Names, StringComparison.OrdinalIgnoreCase))
+            return $"its primary key has changed from ({known.Names}) to ({key.Names}). {Remedy}";
+        _primaryKey = key;
+        return null;
     }
 
     private void Advance(Progress next) => Interlocked.Exchange(ref _progress, next).Passed.SetResult();

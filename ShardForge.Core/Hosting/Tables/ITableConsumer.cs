@@ -7,7 +7,8 @@ namespace ShardForge.Hosting;
 /// <c>AddShardForgeLeaderTableConsumer</c> to run on exactly one.
 /// </summary>
 /// <remarks>
-/// Calls come one at a time. Each has a service scope of its own, and a new instance unless the type is registered as a singleton.
+/// Calls come one at a time. Each has a service scope of its own, and a new instance unless the type is registered as a singleton. A
+/// singleton on one copy must open its connection inside each call, because one that stays open is not part of the later transactions.
 /// </remarks>
 public interface ITableConsumer
 {

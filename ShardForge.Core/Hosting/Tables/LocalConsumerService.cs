@@ -23,7 +23,7 @@ internal sealed class LocalConsumerService(IServiceProvider provider, ConsumerRe
         if (!set.IsProgress)
         {
             // A reset that fails may have discarded the consumer's state, so the next run begins with one.
-            _handled = set.IsReset ? null : _handled;
+            _handled = set.IsReset ? new TablePosition(FeedPosition.Now, set.Version.Oid) : _handled;
             await ConsumeAsync(set, ended).ConfigureAwait(false);
             entry.NoteProgress();
         }

@@ -57,6 +57,7 @@ internal abstract partial class TableFollower(IServiceProvider provider, string 
                 TableFeed feed = new(Source, table, from?.Position ?? FeedPosition.Now, Watching)
                 {
                     Resets = true,
+                    PrefersCapitals = true,
                     Followed = from?.Table ?? 0,
                 };
                 try

@@ -38,6 +38,9 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     /// <summary>The OID that the table had at the starting position, or 0 if that is not known.</summary>
     public uint Followed { get; init; }
 
+    /// <inheritdoc cref="WatchedTable.PrefersCapitals"/>
+    public bool PrefersCapitals { get; init; }
+
     private StoreClient Client => _table!.Client;
 
     private bool HasPosition => !_position.IsNow && !_position.IsBeginning;
@@ -58,7 +61,8 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     public static async IAsyncEnumerable<TableRow> ReadAsync(
         ShardForgeDataSource source, string name, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        WatchedTable table = await WatchedTable.OpenAsync(source, name, followed: 0, cancellationToken).ConfigureAwait(false);
+        WatchedTable table = await WatchedTable.OpenAsync(source, name, followed: 0, prefersCapitals: false, cancellationToken)
+            .ConfigureAwait(false);
         Timestamp at = position.IsNow ? table.OpenedAt : position.Timestamp;
         WatchedVersion version = await table.GetAsync(at, cancellationToken).ConfigureAwait(false);
         await foreach (TableRow row in version.ReadAsync(at, cancellationToken).ConfigureAwait(false))
@@ -74,9 +78,10 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
         List<TableRowChange> changes = [.. last.Changes];
         for (long bytes = last.Bytes; HasMore && changes.Count < changesWanted && bytes < BatchBytesMax; bytes += last.Bytes)
         {
-            // A reset or an error is kept for the next call.
+            // A reset or an error is kept for the next call, and so are rows with other columns, which may need another release.
             await ((Task)(_next = NextAsync(cancellationToken))).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_next.Exception is not null || _next.IsCanceled || await _next.ConfigureAwait(false) is not { IsReset: false } more)
+            if (_next.Exception is not null || _next.IsCanceled || await _next.ConfigureAwait(false) is not { IsReset: false } more
+                || (more.Version != last.Version && more.Version.Shape != last.Version.Shape))
                 break;
             (last, _next) = (more, null);
             changes.AddRange(more.Changes);
@@ -133,7 +138,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     private async Task<IAsyncEnumerator<ChangeSet>> OpenAsync(bool hasVersion, CancellationToken cancellationToken)
     {
         uint followed = _version?.Oid ?? Followed;
-        _table ??= await WatchedTable.OpenAsync(source, name, followed, cancellationToken).ConfigureAwait(false);
+        _table ??= await WatchedTable.OpenAsync(source, name, followed, PrefersCapitals, cancellationToken).ConfigureAwait(false);
         bool isResumed = Resets && HasPosition && _version is null;
         if (isResumed && _position.Timestamp > _table.OpenedAt)
             throw new HistoryGoneException("The position is ahead of the cluster's clock.");

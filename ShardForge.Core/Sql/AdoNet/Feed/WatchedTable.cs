@@ -19,19 +19,22 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
     private uint _oid;
     private bool _existedAtOpen;
 
+    /// <summary>Whether <c>Orders</c> means <c>"Orders"</c> although there is a table <c>orders</c> too.</summary>
+    public bool PrefersCapitals { get; init; }
+
     public StoreClient Client => session.Engine.Client;
 
     public Timestamp OpenedAt => openedAt;
 
     /// <summary>Opens a table by its name. <paramref name="followed"/> is the OID that an earlier feed has found for it, or 0.</summary>
     public static async Task<WatchedTable> OpenAsync(
-        ShardForgeDataSource source, string name, uint followed, CancellationToken cancellationToken)
+        ShardForgeDataSource source, string name, uint followed, bool prefersCapitals, CancellationToken cancellationToken)
     {
         Timestamp now = await source.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
 
         // Only the session's settings are needed later. An open session would keep DROP DATABASE waiting.
         using SqlSession session = await source.OpenSessionAsync(cancellationToken).ConfigureAwait(false);
-        WatchedTable table = new(session, name, now) { _oid = followed };
+        WatchedTable table = new(session, name, now) { _oid = followed, PrefersCapitals = prefersCapitals };
         WatchedVersion? present = table.Find(await table.ReadCatalogAsync(now, cancellationToken).ConfigureAwait(false));
         (table._existedAtOpen, table._oid) = (present is not null, followed != 0 ? followed : present?.Oid ?? 0);
         return table;
@@ -68,7 +71,7 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
         };
     }
 
-    // The name as SQL reads it comes first. After that, its capitals count although they have no quotes.
+    // Capitals count although they have no quotes. A table with another spelling of the name does not take the feed over.
     private RelationEntry? FindNamed(CatalogImage catalog, EvaluationContext context)
     {
         string[][] spellings = (Identifiers.Split(name), Identifiers.Split(name, folds: false)) switch
@@ -78,8 +81,14 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
                 [[schema, table], [name], [schema, exact], [exactSchema, table], [exactSchema, exact]],
             _ => [[name]],
         };
-        RelationEntry[] found = [.. spellings.Select(parts => catalog.Objects.FindRelation(parts, context)).OfType<RelationEntry>()];
-        return Array.Find(found, static each => HasRows(each) || each.Kind == 'v');
+        RelationEntry[] found = [.. (PrefersCapitals ? Enumerable.Reverse(spellings) : spellings)
+            .Select(parts => catalog.Objects.FindRelation(parts, context)).OfType<RelationEntry>()
+            .Where(static each => HasRows(each) || each.Kind == 'v')];
+        return Array.Find(found, IsFollowed) ?? found.FirstOrDefault();
+
+        bool IsFollowed(RelationEntry each) =>
+            each.Oid == _oid || (each.View is { Sources: [long source] } && catalog.FindTable(source) is not null
+                && catalog.Objects.GetRelation(source).Oid == _oid);
     }
 
     private static bool HasRows(RelationEntry? relation) => relation is { Kind: 'r' or 'p' or 'm', Table.IsSystemTable: false };

@@ -96,6 +96,17 @@ internal sealed class WatchedPart(Table table, EvaluationContext context, (strin
 
     public IReadOnlyList<string> ColumnNames => field ??= [.. Columns.Select(static column => column.Shown)];
 
+    /// <summary>The names under which a row shows the columns of its primary key, or null if it does not show them all.</summary>
+    public IReadOnlyList<string>? ShownPrimaryKey
+    {
+        get
+        {
+            string[] shown = [.. table.PrimaryKey.Columns.Select(key => table.Columns[table.IndexOfColumn(key.ColumnId)].Name)
+                .Select(stored => Array.Find(Columns, each => each.Stored == stored).Shown).OfType<string>()];
+            return shown.Length == table.PrimaryKey.Columns.Count ? shown : null;
+        }
+    }
+
     public bool HasStorageOf(WatchedPart other) => table.StorageId == other.Table.StorageId;
 
     /// <summary>Decodes a row, with the large values that it has in a snapshot.</summary>
