@@ -238,7 +238,10 @@ internal sealed class FormationMachine
             };
         }
 
-        bool hasOlderFounder = nodes.Any(node => node.SupportedFeatureLevel < _settings.InitialFeatureLevel);
+        // Versions before 0.4 expect a new cluster at the first level.
+        int lowest = nodes.Min(static node => node.SupportedFeatureLevel);
+        int level = lowest >= _settings.InitialFeatureLevel ? _settings.InitialFeatureLevel
+            : lowest >= FeatureLevels.Release04 ? lowest : FeatureLevels.First;
         nodes = [.. nodes.OrderBy(static node => node.NodeId, StringComparer.Ordinal)];
         bool isDurable = nodes.Any(static node => node.HasDisk);
         string[] hosts = [.. nodes.Where(node => !isDurable || !node.IsInMemory).Select(static node => node.NodeId)];
@@ -250,7 +253,7 @@ internal sealed class FormationMachine
                 ClusterId = _settings.NewClusterId,
                 ClusterName = _settings.ClusterName,
                 Version = ClusterState.FormationVersion,
-                FeatureLevel = hasOlderFounder ? FeatureLevels.First : _settings.InitialFeatureLevel,
+                FeatureLevel = level,
                 Settings = _settings.Cluster,
                 Nodes = nodes,
                 MetadataGroup = plan.MetadataGroup,
