@@ -16,7 +16,7 @@ namespace ShardForge.Sql.PgWire;
 
 /// <summary>The lifetime of one wire-protocol connection: TLS negotiation, authentication, and then the session.</summary>
 [SuppressMessage("Design", "CA1001", Justification = "The sources have no timers; a signal may arrive after the connection has ended.")]
-internal sealed class ClientConnection(ListenerContext context, Socket socket)
+internal sealed class ClientConnection(ListenerContext context, Socket? socket)
 {
     // The time limit for sending a final error to a client that may not be reading.
     private static readonly TimeSpan s_farewellLimit = TimeSpan.FromSeconds(2);
@@ -24,7 +24,10 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationTokenSource _aborted = new();
 
-    public BusyPoll Poll { get; } = new(() => socket.Poll(0, SelectMode.SelectRead));
+    /// <summary>The stream of a connection without a socket, as in the simulation.</summary>
+    public Stream? Stream { get; init; }
+
+    public BusyPoll Poll { get; } = new(() => socket?.Poll(0, SelectMode.SelectRead) ?? true);
 
     public RunningStatement Running { get; } = new(context.TimeProvider);
 
@@ -48,7 +51,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
     /// <summary>Closes the socket without sending an error.</summary>
     public void Drop()
     {
-        socket.Dispose();
+        socket?.Dispose();
         Abort();
     }
 
@@ -59,7 +62,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         try
         {
-            using ClientChannel channel = new(socket);
+            using ClientChannel channel = socket is null ? new(Stream!) : new(socket);
             try
             {
                 if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, DatabaseLogin login))
@@ -88,7 +91,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         }
         finally
         {
-            socket.Dispose();
+            socket?.Dispose();
         }
     }
 
@@ -118,9 +121,9 @@ internal sealed class ClientConnection(ListenerContext context, Socket socket)
         Role role = login.Role;
         ClusterClients clients = context.Engine.Clients;
         using SqlSession session = new(login.Engine) { ProcessId = clients.TakeProcessId() };
-        session.Client = new ConnectedClient(session, socket.RemoteEndPoint as IPEndPoint, Signal)
+        session.Client = new ConnectedClient(session, socket?.RemoteEndPoint as IPEndPoint, Signal)
         {
-            ServerAddress = socket.LocalEndPoint as IPEndPoint,
+            ServerAddress = socket?.LocalEndPoint as IPEndPoint,
             Traps = Running,
         };
         session.Settings.LogIn(role, context.Options.ConnectionsMax);

@@ -29,7 +29,8 @@ internal sealed class PostgresListener : IAsyncDisposable
     private string? _unixPath;
     private Task? _stop;
 
-    private PostgresListener(ListenerContext context) => _context = context;
+    /// <summary>Creates a listener without sockets, which gets its connections through <see cref="Serve"/>.</summary>
+    public PostgresListener(ListenerContext context) => _context = context;
 
     /// <summary>The bound address, with the actual port if port 0 was configured.</summary>
     public EndPoint EndPoint { get; private set; } = null!;
@@ -142,7 +143,7 @@ internal sealed class PostgresListener : IAsyncDisposable
         }
     }
 
-    private void Serve(ClientConnection client)
+    public void Serve(ClientConnection client)
     {
         LinkedListNode<ClientConnection> waiting = new(client);
         ClientConnection? oldest = null;

@@ -13,7 +13,7 @@ internal sealed class ClientChannel : IDisposable
 {
     private static readonly SslApplicationProtocol s_protocol = new("postgresql");
 
-    private readonly Socket _socket;
+    private readonly Socket? _socket;
     private Stream _stream;
 
     public ClientChannel(Socket socket)
@@ -32,6 +32,10 @@ internal sealed class ClientChannel : IDisposable
         Writer = new MessageWriter(_stream);
     }
 
+    /// <summary>Creates a local channel without a socket, which cannot begin with TLS.</summary>
+    public ClientChannel(Stream stream) =>
+        (_stream, IsLocal, Reader, Writer) = (stream, true, new MessageReader(stream), new MessageWriter(stream));
+
     public MessageReader Reader { get; private set; }
 
     public MessageWriter Writer { get; private set; }
@@ -42,7 +46,7 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>Whether the <see cref="EventLoop"/> waits for the socket.</summary>
     public bool IsPolled { get; }
 
-    public bool IsUnixSocket => _socket.AddressFamily == AddressFamily.Unix;
+    public bool IsUnixSocket => _socket?.AddressFamily == AddressFamily.Unix;
 
     /// <summary>The server certificate in use, or null if the connection is not encrypted.</summary>
     public X509Certificate2? Certificate { get; private set; }
@@ -50,6 +54,9 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>Returns the first byte without consuming it, or 0 if the client has disconnected.</summary>
     public async ValueTask<byte> PeekAsync(CancellationToken cancellationToken)
     {
+        if (_socket is null)
+            return 0;
+
         // A wait in the socket itself would make the runtime's polling thread watch it too, and wake up for every message.
         if (IsPolled)
             _ = await _stream.ReadAsync(Memory<byte>.Empty, cancellationToken).ConfigureAwait(false);
@@ -84,7 +91,7 @@ internal sealed class ClientChannel : IDisposable
     public void Dispose()
     {
         _stream.Dispose();
-        _socket.Dispose();
+        _socket?.Dispose();
         Reader.Dispose();
         Writer.Dispose();
     }
