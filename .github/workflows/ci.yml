@@ -49,7 +49,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        groups: [slow, libraries clients, extensions browser object-stores, upgrades samples alerts, deployments kubernetes, platforms, publish]
+        groups: [slow, new-seeds, libraries clients, extensions browser object-stores, upgrades samples alerts, deployments kubernetes, platforms, publish]
     steps:
       - uses: actions/checkout@v4
         with:

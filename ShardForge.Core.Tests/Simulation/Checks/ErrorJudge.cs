@@ -1,0 +1,112 @@
+using System.Data.Common;
+using Microsoft.Extensions.Logging;
+using ShardForge.Sql.Rows;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>What a fault allows clients to see, by docs/failures.md.</summary>
+[Flags]
+internal enum Effects
+{
+    None = 0,
+
+    /// <summary>Shards can be unavailable, outcomes unknown, and locks and sessions lost.</summary>
+    Outage = 1,
+
+    /// <summary>Threads can be held up, so that a call is late for its deadline.</summary>
+    Delay = 2,
+
+    FullDisk = 4,
+
+    /// <summary>Replicas can stop, and a node can fail to open.</summary>
+    FailingDisk = 8,
+
+    /// <summary>Old versions can be gone.</summary>
+    LostHistory = 16,
+
+    /// <summary>Some node may be refused by the cluster.</summary>
+    Refusal = 32,
+}
+
+/// <summary>Fails the run if a call or a node fails in a way that the manual does not allow for the faults that were in force.</summary>
+internal static class ErrorJudge
+{
+    public const string LostConnection = "08006", UnknownOutcome = "40003", Cancelled = "cancelled";
+
+    private const string Stopped = "stopped";
+
+    /// <summary>How long a fault can be felt after its repair. The longest lease is 15 s, and a call may have waited for its end.</summary>
+    private static readonly TimeSpan s_aftermath = TimeSpan.FromSeconds(30);
+
+    // Log events that only a bug explains: unexpected errors of handlers and loops, corruption, and replicas that differ.
+    private static readonly int[] s_bugEvents = [1064, 1068, 2007, 2009, 3021, 3022, 3106, 10001];
+
+    private static readonly List<Period> s_periods = [];
+
+    public static void Reset() => s_periods.Clear();
+
+    /// <summary>Notes that a fault is in force, until the result is disposed.</summary>
+    public static IDisposable Begin(Effects effects)
+    {
+        Period period = new(effects);
+        s_periods.Add(period);
+        return new Undo(() => period.FeltUntil = Scheduler.RunningTime + s_aftermath);
+    }
+
+    /// <summary>Returns the effects of the faults that could be felt at some moment from a running time until now.</summary>
+    public static Effects Since(TimeSpan begun) =>
+        s_periods.Aggregate(Effects.None, (all, period) => period.FeltUntil >= begun ? all | period.Effects : all);
+
+    /// <summary>Returns the SQLSTATE of an error, or a name for one that has none.</summary>
+    public static string CodeOf(Exception error) => error switch
+    {
+        DbException { SqlState: { } state } => state,
+        OperationCanceledException => Cancelled,
+        ObjectDisposedException => Stopped,
+        ShardForgeException => ErrorTranslation.Translate(error)!.SqlState,
+        _ => error.GetType().Name,
+    };
+
+    public static bool Allows(Client client, CallKind kind, string code, Effects effects, bool wasCancelled) => code switch
+    {
+        "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage),
+        "40P01" => kind.HasFlag(CallKind.MayDeadlock),
+        "23503" or "23505" => kind.HasFlag(CallKind.MayViolateConstraint),
+        "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),
+        UnknownOutcome => kind.HasFlag(CallKind.Writes) && effects.HasFlag(Effects.Outage),
+        "53100" => effects.HasFlag(Effects.FullDisk),
+        "72000" => effects.HasFlag(Effects.LostHistory),
+        "55000" => client.Node.MayBeRefused || (client.UsesWire && effects.HasFlag(Effects.Refusal)),
+        Cancelled => wasCancelled,
+        Stopped => client.Node.IsStopping,
+        _ => false,
+    };
+
+    public static void JudgeOpen(NodeProcess node, Exception error)
+    {
+        if (!node.IsStopping && !HasDiskFault && !(node.MayBeRefused && error is ShardForgeException))
+            Report.Fail($"{node.Process.Name} cannot open its node, although its disk and settings are sound: {error}");
+    }
+
+    public static void JudgeLiveness(NodeProcess node, string failure)
+    {
+        if (!node.IsStopping && !HasDiskFault && !node.MayBeRefused)
+            Report.Fail($"{node.Process.Name} fails its liveness check, although its disk and settings are sound: {failure}");
+    }
+
+    public static void JudgeLog(NodeProcess node, LogLevel level, int id, string text, Exception? error)
+    {
+        bool isBug = s_bugEvents.Contains(id) || error is NullReferenceException or IndexOutOfRangeException or InvalidCastException;
+        if (isBug || (level >= LogLevel.Error && !node.IsStopping && !HasDiskFault && !node.MayBeRefused))
+            Report.Fail($"{node.Process.Name} logs event {id}, which no fault explains: {text} {error}");
+    }
+
+    private static bool HasDiskFault => (Since(Scheduler.RunningTime) & (Effects.FullDisk | Effects.FailingDisk)) != Effects.None;
+
+    private sealed class Period(Effects effects)
+    {
+        public Effects Effects => effects;
+
+        public TimeSpan FeltUntil { get; set; } = TimeSpan.MaxValue;
+    }
+}

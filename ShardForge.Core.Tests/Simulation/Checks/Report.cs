@@ -1,0 +1,107 @@
+using System.Diagnostics.CodeAnalysis;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Keeps the trace of a run, and prints its verdict. The first problem ends the run.</summary>
+/// <remarks>Lines of the output that begin with <c>#</c> are figures for <see cref="RunResult"/>.</remarks>
+internal static class Report
+{
+    private const int StepsShown = 25, DetailsShown = 12, LineLengthMax = 400;
+
+    /// <summary>An ordinary run has a few hundred thousand events.</summary>
+    private const long EventsMax = 20_000_000;
+
+    private static readonly TimeSpan s_batonLimit = TimeSpan.FromMinutes(5);
+    private static readonly List<Line> s_trace = [];
+    private static readonly SortedDictionary<string, long> s_counts = new(StringComparer.Ordinal);
+    private static RunOptions s_options = null!;
+    private static Plan s_plan = null!;
+    private static string? s_problem;
+    private static TimeSpan s_cpu;
+
+    /// <summary>Ends the real process, with what is known, if a thread crashes or keeps the baton.</summary>
+    public static void WatchProcess()
+    {
+        AppDomain.CurrentDomain.UnhandledException += static (_, crash) => Abort($"The process has crashed: {crash.ExceptionObject}");
+        new Thread(WatchBaton) { IsBackground = true }.Start();
+    }
+
+    public static void Begin(RunOptions options, Plan plan)
+    {
+        (s_options, s_plan, s_problem) = (options, plan, null);
+        s_trace.Clear();
+        s_counts.Clear();
+        Scheduler.EventLog = options.EventFile.Length == 0 ? null : new StreamWriter(options.EventFile);
+    }
+
+    /// <summary>Notes a fault, a repair or another step of the story.</summary>
+    public static void Step(string text) => s_trace.Add(new(Scheduler.Now, "", text));
+
+    /// <summary>Notes what the running process does or sees.</summary>
+    public static void Detail(string text, string? who = null) =>
+        s_trace.Add(new(Scheduler.Now, who ?? Scheduler.Current.Process.Name, text));
+
+    public static void Count(string what) => s_counts[what] = s_counts.GetValueOrDefault(what) + 1;
+
+    /// <summary>Fails the run if a task that nobody awaits fails.</summary>
+    public static void Watch(Task task) => _ = task.ContinueWith(static failed => Fail($"{failed.Exception!.InnerException}"),
+        CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted | TaskContinuationOptions.ExecuteSynchronously,
+            TaskScheduler.Default);
+
+    [DoesNotReturn]
+    public static void Fail(string problem)
+    {
+        s_problem = problem;
+        Scheduler.End();
+    }
+
+    public static void Print()
+    {
+        string? problem = s_problem;
+        Scheduler.EventLog?.Dispose();
+        if (problem is not null || s_options.KeepsTrace)
+            File.WriteAllLines(s_options.TraceFile, [$"{s_plan}", .. s_trace.Select(static line => line.ToString()), problem ?? "Passed."]);
+        if (problem is not null)
+        {
+            Console.WriteLine($"{problem}\n\nThat was at {Scheduler.Now.TotalSeconds:F6} s, with {s_plan}.\nThe last faults and calls:");
+            IEnumerable<Line> shown =
+                s_trace.Where(static line => line.Who.Length == 0).TakeLast(StepsShown).Union(s_trace.TakeLast(DetailsShown));
+            foreach (string line in shown.OrderBy(static line => line.Time).Select(static line => line.ToString()))
+                Console.WriteLine(line[..Math.Min(line.Length, LineLengthMax)]);
+        }
+
+        (s_counts["events"], s_counts["simulated seconds"]) = (Scheduler.EventCount, (long)Scheduler.RunningTime.TotalSeconds);
+        foreach ((string what, long count) in s_counts)
+            Console.WriteLine($"#{what}={count}");
+        Console.WriteLine($"#plan={s_plan}\n#hash={Scheduler.Hash:x16}\n#reached={string.Join(' ', Probes.Reached)}");
+        TimeSpan cpu = Environment.CpuUsage.TotalTime;
+        Console.WriteLine($"#cpu={(cpu - s_cpu).TotalSeconds}\n#bytes={Environment.WorkingSet}");
+        s_cpu = cpu;
+    }
+
+    private static void Abort(string problem)
+    {
+        (RuntimeInternals.IsSimulated, s_problem) = (false, problem);
+        Print();
+        Environment.Exit(1);
+    }
+
+    // This real thread is outside the simulation. It ends a run that spins, or that waits for something which no hook covers.
+    private static void WatchBaton()
+    {
+        (RunOptions? Run, long Events) seen = (null, -1);
+        for (; !ReferenceEquals(seen.Run, s_options) || seen.Events != Scheduler.EventCount; Thread.Sleep(s_batonLimit))
+        {
+            if ((seen = (s_options, Scheduler.EventCount)).Events > EventsMax)
+                Abort($"The run has not ended after {EventsMax:N0} events.");
+        }
+
+        Abort($"The thread {Scheduler.Current.Real?.Name ?? "of the pool"} of {Scheduler.Current.Process.Name} has kept the baton "
+            + $"for {s_batonLimit.TotalSeconds} real seconds.");
+    }
+
+    private sealed record Line(TimeSpan Time, string Who, string Text)
+    {
+        public override string ToString() => $"{Time.TotalSeconds,12:F6}  {(Who.Length == 0 ? "==" : Who)} {Text}";
+    }
+}

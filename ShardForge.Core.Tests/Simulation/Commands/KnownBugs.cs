@@ -1,0 +1,116 @@
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using ShardForge.Consensus.Elections;
+using ShardForge.Metadata;
+using ShardForge.Metadata.Messages;
+using ShardForge.Replication;
+using ShardForge.Replication.Writes;
+using ShardForge.Routing;
+using ShardForge.Sql.Rows.Locks;
+using ShardForge.Transactions;
+using ShardForge.Transactions.Locks;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Bugs that can be put back into the private copy of the library, to see whether the simulation finds them.</summary>
+/// <remarks>A bug is one or more hooks of this class, or one switch of the protocol's rules. No workload knows of any.</remarks>
+internal static class KnownBugs
+{
+    private static readonly Dictionary<string, string[]> s_hooks = new()
+    {
+        ["LostLocks"] = [nameof(IgnoreEndedLease), nameof(MissEndOfLease)],
+        ["R04EndlessLease"] = [nameof(IgnoreClock)],
+        ["R101LeaseAtCommit"] = [nameof(IgnoreEndedLease)],
+        ["R115LateWrites"] = [nameof(ForgetAbandonedWrite)],
+        ["UnconfirmedLeader"] = [nameof(TrustAnyRound)],
+        ["DeadlockInOldQueue"] = [nameof(KeepEveryEdge), nameof(KeepOldEdges)],
+        ["DeadlockWhileSettling"] = [nameof(HideSettling)],
+        ["MutualPolling"] = [nameof(PollSameMember)],
+    };
+
+    private static readonly (string Name, object Rules, PropertyInfo Switch)[] s_switches =
+    [
+#if RULE_SWITCHES
+        .. from each in new (string Prefix, object Rules)[] { ("Leader", ReplicationRules.All), ("Coordinator", TransactionRules.All) }
+           from property in each.Rules.GetType().GetProperties(BindingFlags.Public | BindingFlags.Instance)
+           select ($"{each.Prefix}.{property.Name}", each.Rules, property),
+#endif
+    ];
+
+    private static readonly ConditionalWeakTable<StateFollower, string> s_polled = [];
+
+    public static IEnumerable<string> Names => s_hooks.Keys.Concat(s_switches.Select(static each => each.Name));
+
+    /// <summary>Puts a bug back until the result is disposed.</summary>
+    public static IDisposable PutBack(string bug)
+    {
+        Set(isBack: true);
+        return new Undo(() => Set(isBack: false));
+
+        void Set(bool isBack)
+        {
+            foreach (string hook in s_hooks.GetValueOrDefault(bug, []))
+                Switch(hook, isBack);
+            foreach ((_, object rules, PropertyInfo property) in s_switches.Where(each => each.Name == bug))
+                property.SetValue(rules, !isBack);
+        }
+    }
+
+    /// <summary>A leader commits a transaction whose lock lease has ended.</summary>
+    [Hook(typeof(WriteEvaluation), "MayFixUnderLease")]
+    public static bool IgnoreEndedLease(object evaluation, object request, Timestamp commit) => true;
+
+    /// <summary>A transaction does not notice that its lock lease has ended. With the hook above, this is how 0.3.0 behaved.</summary>
+    [Hook(typeof(TransactionLease), "get_" + nameof(TransactionLease.HasEnded))]
+    public static bool MissEndOfLease(object lease) => false;
+
+    /// <summary>A leader's lease lasts until it steps down.</summary>
+    [Hook(typeof(RaftLeadership), nameof(RaftLeadership.HasLease))]
+    public static bool IgnoreClock(RaftLeadership leadership, long now, long leaseTicks) => !leadership.IsOver;
+
+    /// <summary>A write that its caller has given up may land after a later one.</summary>
+    [Hook(typeof(AbandonedWrites), nameof(AbandonedWrites.Add))]
+    public static void ForgetAbandonedWrite(object writes, object write, CancellationToken stopping)
+    {
+    }
+
+    /// <summary>Undoes 2acaf27b: the end of a wait for a round of heartbeats counts as a confirmation of the leader.</summary>
+    [Hook(typeof(RaftLeadership), nameof(RaftLeadership.WasAnsweredSince))]
+    public static bool TrustAnyRound(object leadership, long moment) => true;
+
+    /// <summary>With the next hook, this undoes 47a778b6: a node's outdated queue of table locks closes a cycle.</summary>
+    [Hook(typeof(WaitForGraph), "MayEndByItself")]
+    public static bool KeepEveryEdge(object graph, WaitEdge edge) => false;
+
+    [Hook(typeof(WaitForGraph), "FindCurrentEdges")]
+    public static IEnumerable<WaitEdge> KeepOldEdges(WaitForGraph graph, LockReport report) =>
+        report.Edges.Where(edge => graph.Find(edge.Waiter)?.Wait is not null);
+
+    /// <summary>Undoes 3ed456ec: a commit that is being settled seems to wait for whatever its session waits for.</summary>
+    [Hook(typeof(LockReport), "get_" + nameof(LockReport.Settling))]
+    public static int[]? HideSettling(object report) => null;
+
+    /// <summary>Undoes b7590264: a node polls the same member for as long as that answers, although it has no news.</summary>
+    [Hook(typeof(StateFollower), "PollAsync")]
+    public static async Task<bool> PollSameMember(StateFollower follower, string target, ClusterState state, TimeSpan waitMax)
+    {
+        if (s_polled.TryGetValue(follower, out string? last) && state.MetadataGroup.ReplicaOn(last) is not null)
+            target = last;
+        Switch(nameof(PollSameMember), isOn: false);
+        Task<bool> poll = PollAsync(follower, target, state, waitMax);
+        Switch(nameof(PollSameMember), isOn: true);
+        s_polled.Remove(follower);
+        if (await poll)
+            s_polled.AddOrUpdate(follower, target);
+        return await poll;
+    }
+
+    [UnsafeAccessor(UnsafeAccessorKind.Method)]
+    private static extern Task<bool> PollAsync(StateFollower follower, string target, ClusterState state, TimeSpan waitMax);
+
+    private static void Switch(string name, bool isOn)
+    {
+        (MethodInfo method, HookAttribute hook) = HookAttribute.All.Single(each => each.Method.Name == name);
+        hook.Switch(method, isOn);
+    }
+}

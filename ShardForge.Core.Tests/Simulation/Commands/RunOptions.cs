@@ -1,0 +1,45 @@
+using System.Text.Json;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Everything that defines a run. An empty text leaves the choice to the seed.</summary>
+internal sealed record RunOptions
+{
+    public const int DefaultSeconds = 10;
+
+    public int Seed { get; init; }
+
+    /// <summary>The simulated time in which faults begin.</summary>
+    public int Seconds { get; init; } = DefaultSeconds;
+
+    public string Workloads { get; init; } = "";
+
+    public string Faults { get; init; } = "";
+
+    public string Bug { get; init; } = "";
+
+    /// <summary>A hook of the runtime that stays off, to show that the test of determinism notices.</summary>
+    public string WithoutHook { get; init; } = "";
+
+    /// <summary>A file for every scheduling decision and every write.</summary>
+    public string EventFile { get; init; } = "";
+
+    /// <summary>Whether a run that passes writes its trace too.</summary>
+    public bool KeepsTrace { get; init; }
+
+    /// <summary>The folder for traces. A worker is started in it.</summary>
+    public static string Folder => Directory.CreateDirectory(Path.Combine(AppContext.BaseDirectory, "traces")).FullName;
+
+    public string TraceFile => $"{Seed}{(Bug.Length == 0 ? "" : "-")}{Bug}.txt";
+
+    /// <summary>The command that repeats this run, from the root of the repository.</summary>
+    public string Command => $"dotnet run --project ShardForge.Core.Tests/Simulation -- run {Seed}"
+        + Option("seconds", Seconds == DefaultSeconds ? "" : $"{Seconds}") + Option("workloads", Workloads) + Option("faults", Faults)
+        + Option("bug", Bug);
+
+    public static RunOptions FromLine(string line) => JsonSerializer.Deserialize<RunOptions>(line)!;
+
+    public string ToLine() => JsonSerializer.Serialize(this);
+
+    private static string Option(string name, string value) => value.Length == 0 ? "" : $" --{name} {value}";
+}

@@ -1,0 +1,65 @@
+using System.Diagnostics;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>A process on the <see cref="PrivateRuntime"/> that runs one seed after another.</summary>
+/// <remarks>
+/// Compiling the library costs as much as several seeds, and precompiling it as much as dozens. So a process is used again, and
+/// <see cref="Run.ServeAll"/> resets what a seed leaves in statics. The test of determinism shows that the order of seeds changes nothing.
+/// </remarks>
+/// <param name="variesRuntime">Whether other methods are optimized and garbage is collected often, which must change nothing
+/// either.</param>
+internal sealed class Worker(bool variesRuntime = false) : IDisposable
+{
+    public const string Command = "--worker", EndOfRun = "#end";
+
+    /// <summary>The threads and the memory of killed nodes are never freed, so a process is replaced at this size.</summary>
+    private const long BytesMax = 2_500L * 1024 * 1024;
+
+    private Process? _process;
+
+    public RunResult Run(RunOptions options)
+    {
+        _process ??= Start();
+        _process.StandardInput.WriteLine(options.ToLine());
+        List<string> lines = [];
+        string? line;
+        while ((line = _process.StandardOutput.ReadLine()) is not (null or EndOfRun))
+            lines.Add(line);
+        RunResult result = RunResult.Parse(options, line is null ? [.. lines, "The process of the simulation has ended."] : lines);
+        if (line is null || result.Number("bytes") > BytesMax)
+            Dispose();
+        return result;
+    }
+
+    public void Dispose()
+    {
+        _process?.Kill();
+        _process?.WaitForExit();
+        _process?.Dispose();
+        _process = null;
+    }
+
+    private Process Start()
+    {
+        string program = Path.Combine(PrivateRuntime.App, Path.GetFileName(typeof(Worker).Assembly.Location));
+        ProcessStartInfo start = new(PrivateRuntime.Host, [program, Command])
+        {
+            UseShellExecute = false,
+            RedirectStandardInput = true,
+            RedirectStandardOutput = true,
+            WorkingDirectory = RunOptions.Folder,
+        };
+
+        // The library reads the number of CPUs, the size of the memory and some variables, so they must be the same on every machine.
+        start.Environment.Clear();
+        start.Environment["DOTNET_PROCESSOR_COUNT"] = "1";
+        start.Environment["DOTNET_GCHeapHardLimit"] = "0x100000000";
+        start.Environment["DOTNET_GCgen0size"] = variesRuntime ? "0x1000000" : "0x6000000";
+        start.Environment["DOTNET_TC_CallCountThreshold"] = variesRuntime ? "0x4000" : "0x800";
+        start.Environment["DOTNET_TC_CallCountingDelayMs"] = "0";
+        start.Environment["DOTNET_EnableDiagnostics"] = "0";
+        start.Environment["DOTNET_EnableWriteXorExecute"] = "0";
+        return Process.Start(start)!;
+    }
+}

@@ -1,0 +1,51 @@
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Who causes a fault. The faults of different lanes overlap.</summary>
+internal enum Lane
+{
+    /// <summary>Machines, disks, clocks and the network. Up to three of these faults overlap.</summary>
+    Environment,
+
+    /// <summary>Commands that no client may notice.</summary>
+    Administrator,
+
+    /// <summary>Deployments and mistakes, one at a time.</summary>
+    Operator,
+}
+
+/// <summary>A kind of fault.</summary>
+/// <param name="Name">Its name for <c>--faults</c>.</param>
+/// <param name="Lane">Who causes it.</param>
+/// <param name="Weight">How likely a seed is to choose it.</param>
+/// <param name="StrikeAsync">Causes the fault, and ends when it is repaired. It runs in the director's process.</param>
+internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, Task> StrikeAsync)
+{
+    public static IReadOnlyList<Fault> All { get; } =
+    [
+        new("pause", Lane.Environment, 5, MachineFaults.PauseAsync),
+        new("pause-all", Lane.Environment, 1, MachineFaults.PauseAllAsync),
+        new("stall", Lane.Environment, 5, MachineFaults.StallAsync),
+        new("crash", Lane.Environment, 4, MachineFaults.CrashAsync),
+        new("blackout", Lane.Environment, 1, MachineFaults.BlackOutAsync),
+        new("clock", Lane.Environment, 1, MachineFaults.JumpClockAsync),
+        new("slow-disk", Lane.Environment, 2, MachineFaults.SlowDiskAsync),
+        new("full-disk", Lane.Environment, 1, MachineFaults.FillDiskAsync),
+        new("failing-disk", Lane.Environment, 1, MachineFaults.FailDiskAsync),
+        new("partition", Lane.Environment, 5, NetworkFaults.CutAsync),
+        new("slow-link", Lane.Environment, 3, NetworkFaults.SlowAsync),
+        new("connection", Lane.Environment, 3, NetworkFaults.BreakConnectionsAsync),
+        new("transfer", Lane.Administrator, 2, Administrator.TransferLeadershipAsync),
+        new("split", Lane.Administrator, 2, Administrator.SplitAsync),
+        new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
+        new("restart", Lane.Operator, 2, Operator.RestartAsync),
+        new("stop-all", Lane.Operator, 2, Operator.StopAllAsync),
+        new("scale", Lane.Operator, 3, Operator.ScaleAsync),
+        new("replace", Lane.Operator, 2, Operator.ReplaceDiskAsync),
+        new("no-volume", Lane.Operator, 1, Mistakes.StartWithoutVolumeAsync),
+        new("old-copy", Lane.Operator, 1, Mistakes.StartOldCopyAsync),
+        new("swap", Lane.Operator, 1, Mistakes.SwapVolumesAsync),
+        new("stranger", Lane.Operator, 1, Mistakes.StartStrangerAsync),
+        new("old-settings", Lane.Operator, 1, Mistakes.StartWithOldSettingsAsync),
+        new("stray", Lane.Operator, 1, Mistakes.RunStrayAsync),
+    ];
+}

@@ -1,0 +1,139 @@
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Faults of processes, clocks and disks.</summary>
+internal static class MachineFaults
+{
+    public static async Task PauseAsync(Nemesis nemesis)
+    {
+        if ((await nemesis.AimAsync()).Node?.Process is not { } process)
+            return;
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"{process.Name} is paused");
+        process.Pause();
+        await nemesis.LastAsync();
+        process.Resume();
+    }
+
+    /// <summary>Pauses everything for up to a day. One process may wake up later than the others.</summary>
+    public static async Task PauseAllAsync(Nemesis nemesis)
+    {
+        SimulatedProcess? late = (await nemesis.AimAsync()).Node?.Process;
+        TimeSpan length = nemesis.Dice.AnyScale(1_000, TimeSpan.FromDays(1).TotalMilliseconds);
+        using IDisposable fault =
+            nemesis.Begin(Effects.Outage, $"All machines are paused for {length.TotalSeconds:0} s, and {late?.Name} for longer");
+        ErrorJudge.Begin(Effects.LostHistory);
+        late?.Pause();
+        Scheduler.Skip(length);
+        await nemesis.LastAsync();
+        late?.Resume();
+    }
+
+    /// <summary>Holds up single threads at some sites, so that the steps which usually follow each other at once are far apart.</summary>
+    public static async Task StallAsync(Nemesis nemesis)
+    {
+        Dice dice = nemesis.Dice.Split();
+        Host? host = dice.OneIn(2) ? dice.Pick(nemesis.World.Serving).Host : null;
+        (double longest, int count) = dice.Pick((3.0, 400), (30.0, 150), (1_000.0, 50));
+        int[] sites = dice.Some(Probes.Names.Keys.Where(static site => site != Probes.Clock), count);
+        Dictionary<int, int> stallsLeft = sites.ToDictionary(static site => site, static _ => 20);
+        using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.Delay,
+            $"Threads of {(host is null ? "all nodes" : nemesis.World.Machines[host.Index].Name)} stall for up to {longest} ms");
+        using IDisposable trap = Probes.Trap(sites, site =>
+        {
+            if ((host ?? Scheduler.Current.Process.Host) != Scheduler.Current.Process.Host || stallsLeft[site] == 0 || dice.OneIn(2)
+                || !Scheduler.MayPreempt())
+            {
+                return;
+            }
+
+            TimeSpan length = dice.AnyScale(longest / 30, longest);
+            stallsLeft[site]--;
+            if (length.TotalMilliseconds > 10)
+                Report.Detail($"stalls for {length.TotalMilliseconds} ms in {Probes.Names[site]}");
+            Scheduler.Sleep(length);
+        });
+        await Task.Delay(dice.AnyScale(100, 2_000));
+    }
+
+    /// <summary>Kills a process or cuts its power, and sometimes does so again during its recovery.</summary>
+    public static async Task CrashAsync(Nemesis nemesis)
+    {
+        Machine machine = await nemesis.AimAsync();
+        await EndAsync(nemesis, [machine]);
+        while (nemesis.Dice.OneIn(3))
+        {
+            await Task.Delay(nemesis.Dice.AnyScale(1, 300));
+            await EndAsync(nemesis, [machine]);
+        }
+    }
+
+    public static async Task BlackOutAsync(Nemesis nemesis)
+    {
+        await nemesis.AimAsync();
+        await EndAsync(nemesis, nemesis.World.Serving);
+    }
+
+    public static async Task JumpClockAsync(Nemesis nemesis)
+    {
+        Machine[] machines = nemesis.Dice.OneIn(4) ? nemesis.World.Serving : [await nemesis.AimAsync()];
+        TimeSpan jump = nemesis.Dice.AnyScale(30, TimeSpan.FromDays(1).TotalMilliseconds) * nemesis.Dice.Pick(-1, 1);
+
+        // Soon after the start of a cluster, timestamps follow a jump at once (R01), and that ages history and open requests.
+        using IDisposable fault =
+            nemesis.Begin(Effects.Outage, $"The wall clock of {NamesOf(machines)} is off by {jump.TotalSeconds:0.##} s");
+        ErrorJudge.Begin(Effects.LostHistory);
+        Array.ForEach(machines, machine => machine.Host.WallClockOffset += jump);
+        await nemesis.LastAsync();
+        Array.ForEach(machines, machine => machine.Host.WallClockOffset -= jump);
+    }
+
+    public static async Task SlowDiskAsync(Nemesis nemesis)
+    {
+        Machine machine = await nemesis.AimAsync();
+        TimeSpan extra = nemesis.Dice.AnyScale(10, 2_000);
+        using IDisposable fault =
+            nemesis.Begin(Effects.Outage, $"The disk of {machine.Name} takes up to {extra.TotalMilliseconds:0} ms longer");
+        machine.Host.DiskLatency += extra;
+        await nemesis.LastAsync();
+        machine.Host.DiskLatency -= extra;
+    }
+
+    public static async Task FillDiskAsync(Nemesis nemesis)
+    {
+        Machine[] machines = nemesis.Dice.Some(nemesis.World.Members, nemesis.Dice.Pick(1, 1, 2, 5));
+        using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.FullDisk, $"The disk of {NamesOf(machines)} is full");
+        IDisposable[] full = Array.ConvertAll(machines, machine => machine.Disk.Fill(nemesis.Dice.Pick(0, 10_000, 200_000)));
+        await nemesis.LastAsync();
+        Array.ForEach(full, static disk => disk.Dispose());
+    }
+
+    public static async Task FailDiskAsync(Nemesis nemesis)
+    {
+        Machine machine = nemesis.Dice.Pick(nemesis.World.Members);
+        FileOperationKind kind = nemesis.Dice.Pick(FileOperationKind.Flush, FileOperationKind.Flush, FileOperationKind.Write,
+            FileOperationKind.FlushDirectory, FileOperationKind.Rename, FileOperationKind.Delete, FileOperationKind.Resize);
+        using IDisposable fault =
+            nemesis.Begin(Effects.Outage | Effects.FailingDisk, $"The disk of {machine.Name} fails a {kind}, until a reboot");
+        using (machine.Disk.FailOne(kind))
+            await nemesis.LastAsync();
+        machine.CutPower().Dispose();
+    }
+
+    private static string NamesOf(Machine[] machines) => string.Join(", ", machines.Select(static machine => machine.Name));
+
+    private static async Task EndAsync(Nemesis nemesis, Machine[] machines)
+    {
+        bool cutsPower = nemesis.Dice.OneIn(2);
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"{NamesOf(machines)} {(cutsPower ? "lost power" : "got killed")}");
+        IDisposable[] down = Array.ConvertAll(machines, machine => cutsPower ? machine.CutPower() : machine.KeepDown());
+        if (!cutsPower)
+            Array.ForEach(machines, static machine => machine.Kill());
+        await (machines.Length > 1 ? Task.Delay(100) : nemesis.LastAsync());
+        foreach (IDisposable machine in nemesis.Dice.Some(down, down.Length))
+        {
+            machine.Dispose();
+            await Task.Delay(nemesis.Dice.AnyScale(1, machines.Length > 1 ? 1_500 : 1));
+        }
+    }
+}

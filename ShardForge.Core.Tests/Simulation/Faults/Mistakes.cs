@@ -1,0 +1,142 @@
+using System.Net;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>An operator's mistakes, each of which is undone later. None destroys a disk, so none may lose an acknowledged write.</summary>
+internal static class Mistakes
+{
+    private const string StrangersKey = "stranger";
+
+    public static Task StartWithoutVolumeAsync(Nemesis nemesis) => MistakeAsync(nemesis, machine =>
+        TryDiskAsync(nemesis, machine, "without its volume", new(nemesis.Dice.Split())));
+
+    public static Task StartOldCopyAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
+    {
+        SimulatedDisk copy = machine.Disk.Copy();
+        await nemesis.LastAsync();
+        await TryDiskAsync(nemesis, machine, "with an old copy of its volume", copy);
+    });
+
+    public static Task SwapVolumesAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
+    {
+        Machine other = nemesis.Dice.Pick(nemesis.World.Members.FindAll(each => each != machine));
+        other.MayBeRefused = true;
+        await SwapAsync();
+        await nemesis.LastAsync();
+        await SwapAsync();
+        other.MayBeRefused = false;
+
+        async Task SwapAsync()
+        {
+            using IDisposable down = other.KeepDown();
+            await other.StopAsync();
+            await Operator.RestartAsync(nemesis, machine, $"and exchanges volumes with {other.Name}",
+                () => (machine.Disk, other.Disk) = (other.Disk, machine.Disk));
+        }
+    });
+
+    /// <summary>
+    /// Gives a member's settings to a directory that has run alone. It must take no write of the cluster, and keep its own.
+    /// </summary>
+    public static Task StartStrangerAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
+    {
+        (SimulatedDisk own, ShardForgeConfig settings) = (machine.Disk, machine.Settings);
+        (SimulatedDisk foreign, ShardForgeConfig alone) = (new(nemesis.Dice.Split()), new() { NodeId = machine.Name });
+        await UseAsync("alone on another volume", foreign, alone);
+        await UntilKeyIsStoredAsync(nemesis, machine, writes: true);
+
+        // A single node that is in its own list serves for as long as the others are silent, because it may be growing.
+        await nemesis.QuietlyAsync(async () =>
+        {
+            await nemesis.World.UntilReadyAsync(nemesis.World.Members);
+            await UseAsync("with that volume and the cluster's settings", foreign, settings);
+            await nemesis.LastAsync();
+            await UseAsync("alone on that volume again", foreign, alone);
+        }, waitsForRepairs: true);
+        await UntilKeyIsStoredAsync(nemesis, machine, writes: false);
+        await UseAsync("with its own volume and settings", own, settings);
+
+        Task UseAsync(string how, SimulatedDisk disk, ShardForgeConfig config) => Operator.RestartAsync(nemesis, machine, how,
+            () => (machine.Disk, machine.Settings, machine.IsStranger) = (disk, config, ReferenceEquals(config, alone)));
+    });
+
+    /// <summary>Starts a member with an earlier list, or without any settings for a cluster.</summary>
+    public static Task StartWithOldSettingsAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
+    {
+        ShardForgeConfig settings = machine.Settings, old = nemesis.Dice.Pick<ShardForgeConfig>(
+            [new() { NodeId = machine.Name },
+                .. nemesis.OldSettings.Where(each => each.Machine == machine).Select(static each => each.Settings)]);
+        await Operator.RestartAsync(nemesis, machine, $"with the list '{old.StorageNodes}'", () => machine.Settings = old);
+        await nemesis.LastAsync();
+        await Operator.RestartAsync(nemesis, machine, "with its present settings", () => machine.Settings = settings);
+    });
+
+    /// <summary>Points the node of a second cluster with the same name at this one, whose clients must notice nothing.</summary>
+    public static async Task RunStrayAsync(Nemesis nemesis)
+    {
+        World world = nemesis.World;
+        if (!Operator.HasSpareCopies(world))
+            return;
+        Machine stray = world.AddMachine("s");
+        (stray.IsStranger, stray.MayBeRefused) = (true, true);
+        stray.Settings =
+            new() { NodeId = nemesis.Dice.Pick(stray.Name, world.Members[0].Name), ListenEndPoint = (IPEndPoint)stray.Address };
+        using IDisposable fault =
+            nemesis.Begin(Effects.None, $"{stray.Name} is a second cluster, and then tries to join as {stray.Settings.NodeId}");
+        stray.Start();
+        await UntilKeyIsStoredAsync(nemesis, stray, writes: true);
+        stray.Settings = stray.Settings with { Join = [.. world.Members.Select(static each => each.Address)] };
+        await stray.StopAsync();
+        stray.Start();
+        await nemesis.LastAsync();
+        stray.Retire();
+        stray.Kill();
+    }
+
+    private static async Task MistakeAsync(Nemesis nemesis, Func<Machine, Task> makeAndUndo)
+    {
+        if (!Operator.HasSpareCopies(nemesis.World))
+            return;
+        Machine machine = nemesis.Dice.Pick(nemesis.World.Members);
+        using IDisposable period = ErrorJudge.Begin(Effects.Outage | Effects.Refusal);
+        machine.MayBeRefused = true;
+        await makeAndUndo(machine);
+        await nemesis.QuietlyAsync(() => nemesis.World.UntilReadyAsync(nemesis.World.Members));
+        machine.MayBeRefused = false;
+    }
+
+    // The cluster may have adopted the wrong volume meanwhile. Then it refuses the right one, and the operator goes back.
+    private static async Task TryDiskAsync(Nemesis nemesis, Machine machine, string how, SimulatedDisk wrong)
+    {
+        SimulatedDisk own = machine.Disk;
+        await Operator.RestartAsync(nemesis, machine, how, () => machine.Disk = wrong);
+        await nemesis.LastAsync();
+        await Operator.RestartAsync(nemesis, machine, "with its own volume", () => machine.Disk = own);
+        await nemesis.QuietlyAsync(async () =>
+        {
+            for (int second = 0; second < 40; second++)
+            {
+                await Task.Delay(TimeSpan.FromSeconds(1));
+                if (await machine.FindWhyNotReadyAsync() is null)
+                    return;
+            }
+
+            await Operator.RestartAsync(nemesis, machine, $"{how} again", () => machine.Disk = wrong);
+        });
+    }
+
+    private static Task UntilKeyIsStoredAsync(Nemesis nemesis, Machine machine, bool writes) => nemesis.QuietlyAsync(() =>
+        World.UntilAsync($"{machine.Name} has its own data when it runs alone", () => machine.CallAsync<string>(async node =>
+        {
+            try
+            {
+                if (node.IsOpen && writes)
+                    await node.Db!.PutAsync(StrangersKey, "");
+                return node.IsOpen && await node.Db!.GetStringAsync(StrangersKey) is not null ? null : "it does not have its key";
+            }
+            catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)
+            {
+                return error.Message;
+            }
+        }, otherwise: "it does not answer")));
+}

@@ -1,0 +1,127 @@
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Causes the faults of a plan, and has what they share: choosing a victim, a moment and a length.</summary>
+internal sealed class Nemesis(World world, Dice dice)
+{
+    private const int SitesAimedAt = 10;
+
+    // The parts of the library at which faults are aimed.
+    private static readonly string[] s_targets =
+    [
+        "a reading of the clock", "a change on the disk", "Consensus.Elections", "Consensus.Snapshots", "Consensus.NodeLog",
+        "Transactions.Commits", "Transactions.Commits", "Transactions.Commits", "Transactions.Locks", "Transactions.Staging",
+        "Replication.Writes", "Replication.Writes", "Replication.Reads", "Replication.Leaders", "Split", "Metadata.", "Sql.",
+    ];
+
+    private static readonly Dictionary<string, int[]> s_sites = s_targets.Distinct().ToDictionary(static target => target,
+        static target => Probes.Names.Keys.Where(site => Probes.Names[site].Contains(target, StringComparison.Ordinal)).ToArray());
+
+    private int _quietRequests, _environmentFaults;
+
+    public World World => world;
+
+    public Dice Dice => dice;
+
+    /// <summary>The settings that each machine had before a deployment changed them.</summary>
+    public List<(Machine Machine, ShardForgeConfig Settings)> OldSettings { get; } = [];
+
+    public async Task RunAsync(TimeSpan length)
+    {
+        TimeSpan end = Scheduler.RunningTime + length;
+        Pace.Rush();
+        await Task.Delay(300);
+        await Task.WhenAll(
+        [
+            .. Enumerable.Range(0, world.Plan.Overlap).Select(_ => RunLaneAsync(Lane.Environment, end)),
+            RunLaneAsync(Lane.Administrator, end),
+            RunLaneAsync(Lane.Operator, end),
+        ]);
+    }
+
+    /// <summary>Notes that a fault begins, and that it is repaired when the result is disposed.</summary>
+    public IDisposable Begin(Effects effects, string what)
+    {
+        Report.Step($"{what}.");
+        Report.Count("faults");
+        Pace.Rush();
+        IDisposable period = ErrorJudge.Begin(effects);
+        return new Undo(() =>
+        {
+            Report.Step($"Over: {what}.");
+            period.Dispose();
+        });
+    }
+
+    /// <summary>Waits for the length of a fault. Some outlast an election, some the lease of row locks, and a few every lease.</summary>
+    public Task LastAsync()
+    {
+        TimeSpan length = dice.Below(24) switch
+        {
+            0 => dice.Milliseconds(16_000, 22_000),
+            < 6 => dice.Milliseconds(3_000, 8_000),
+            _ => dice.AnyScale(150, 2_500),
+        };
+
+        // The clients also rush about when the others have elected new leaders.
+        if (dice.Milliseconds(500, 1_000) is var failover && failover < length)
+            Scheduler.Post(Scheduler.Director, failover, Pace.Rush);
+        return Task.Delay(length);
+    }
+
+    /// <summary>Does something that needs a working cluster. No further fault of the environment begins meanwhile.</summary>
+    public async Task QuietlyAsync(Func<Task> work, bool waitsForRepairs = false)
+    {
+        _quietRequests++;
+        while (waitsForRepairs && _environmentFaults > 0)
+            await Task.Delay(100);
+        await work();
+        _quietRequests--;
+    }
+
+    /// <summary>
+    /// Chooses a victim. Mostly, that is a machine on which a thread is in the middle of some step of the protocol. The thread stays there
+    /// until the caller next waits.
+    /// </summary>
+    public async Task<Machine> AimAsync()
+    {
+        string target = dice.Pick(s_targets);
+        int[] sites = dice.Some(s_sites[target], SitesAimedAt);
+        TaskCompletionSource<Machine> victim = new();
+        int passes = dice.Between(1, sites is [Probes.Clock] ? 200 : 4);
+        using IDisposable trap = Probes.Trap(dice.OneIn(4) ? [] : sites, site =>
+        {
+            SimulatedProcess process = Scheduler.Current.Process;
+            if (passes == 0 || !Scheduler.MayPreempt() || --passes > 0)
+                return;
+            process.Pause();
+            Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () =>
+            {
+                Report.Step($"{process.Name} has reached {Probes.Names[site]}.");
+                victim.TrySetResult(world.Machines[process.Host.Index]);
+                process.Resume();
+            });
+            Scheduler.Sleep(TimeSpan.Zero);
+        });
+        Scheduler.Post(Scheduler.Director, dice.Milliseconds(5, 200), () => victim.TrySetResult(dice.Pick(world.Serving)));
+        return await victim.Task;
+    }
+
+    private async Task RunLaneAsync(Lane lane, TimeSpan end)
+    {
+        Fault[] faults =
+            [.. world.Plan.Faults.Select(static name => Fault.All.Single(each => each.Name == name)).Where(each => each.Lane == lane)];
+        while (Scheduler.RunningTime < end)
+        {
+            await Task.Delay(dice.AnyScale(lane == Lane.Environment ? 100 : 500, lane == Lane.Environment ? 1_200 : 3_000));
+            if (faults.Length == 0 || (lane == Lane.Environment && _quietRequests > 0))
+                continue;
+            _environmentFaults += lane == Lane.Environment ? 1 : 0;
+            Pace.Rush();
+            await Task.Delay(dice.Milliseconds(1, 10));
+            await dice.Pick(faults).StrikeAsync(this);
+            _environmentFaults -= lane == Lane.Environment ? 1 : 0;
+            if (lane == Lane.Environment)
+                Pace.Rush();
+        }
+    }
+}

@@ -1,0 +1,67 @@
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Faults of links and of single connections.</summary>
+internal static class NetworkFaults
+{
+    public static async Task CutAsync(Nemesis nemesis)
+    {
+        (string links, Func<Host, Host, bool> covers) = await ChooseLinksAsync(nemesis);
+        await ApplyAsync(nemesis, $"Nothing gets through {links}", new(covers));
+    }
+
+    public static async Task SlowAsync(Nemesis nemesis)
+    {
+        (string links, Func<Host, Host, bool> covers) = await ChooseLinksAsync(nemesis);
+        (TimeSpan delay, int oneIn) = (nemesis.Dice.AnyScale(5, 1_500), nemesis.Dice.Pick(1, 1, 20));
+        await ApplyAsync(nemesis, $"One packet in {oneIn} takes up to {delay.TotalMilliseconds:0} ms {links}", new(covers, delay, oneIn));
+    }
+
+    /// <summary>Resets some connections of a machine, or holds their bytes up while new connections work.</summary>
+    public static async Task BreakConnectionsAsync(Nemesis nemesis)
+    {
+        Machine machine = await nemesis.AimAsync();
+        SimulatedConnection[] ends = nemesis.Dice.Some(
+            nemesis.World.Network.Open.Where(end => end.Process.Host == machine.Host || end.Peer.Process.Host == machine.Host),
+            nemesis.Dice.Between(1, 8));
+        TimeSpan held = nemesis.Dice.OneIn(3) ? TimeSpan.Zero : nemesis.Dice.AnyScale(50, 10_000);
+        bool resets = held == TimeSpan.Zero || nemesis.Dice.OneIn(3);
+        using IDisposable fault = nemesis.Begin(Effects.Outage,
+            $"Connections are held up for {held.TotalMilliseconds:0} ms{(resets ? " and reset" : "")}: "
+            + string.Join(", ", ends.Select(static end => $"{end.Peer.Process.Name} to {end.Process.Name}")));
+        foreach (SimulatedConnection end in ends)
+        {
+            end.HeldUntil = Scheduler.Now + held;
+
+            // Only the sender hears of the reset, so the receiver still gets what was on its way.
+            if (resets)
+                Scheduler.Post(Scheduler.Director, nemesis.Dice.Milliseconds(0, 20), end.Peer.Reset);
+        }
+
+        await Task.Delay(held);
+    }
+
+    private static async Task ApplyAsync(Nemesis nemesis, string what, LinkFault links)
+    {
+        using IDisposable fault = nemesis.Begin(Effects.Outage, what);
+        nemesis.World.Network.Faults.Add(links);
+        await nemesis.LastAsync();
+        nemesis.World.Network.Faults.Remove(links);
+    }
+
+    private static async Task<(string, Func<Host, Host, bool>)> ChooseLinksAsync(Nemesis nemesis)
+    {
+        Machine victim = await nemesis.AimAsync(), other = nemesis.Dice.Pick(nemesis.World.Serving);
+        (Host one, Host two) = (victim.Host, other.Host);
+        return nemesis.Dice.Below(7) switch
+        {
+            0 => ($"from {victim.Name}", (from, _) => from == one),
+            1 => ($"to {victim.Name}", (_, to) => to == one),
+            2 when one != two => ($"from {victim.Name} to {other.Name}", (from, to) => from == one && to == two),
+            3 when one != two => ($"between {victim.Name} and {other.Name}", (from, to) => IsInPair(from) && IsInPair(to)),
+            4 => ($"between {victim.Name} with {other.Name} and the others", (from, to) => IsInPair(from) != IsInPair(to)),
+            _ => ($"between {victim.Name} and the others", (from, to) => from == one || to == one),
+        };
+
+        bool IsInPair(Host host) => host == one || host == two;
+    }
+}

@@ -1,0 +1,128 @@
+using System.Net;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using ShardForge.Hosting;
+using ShardForge.Network;
+using ShardForge.Node;
+using ShardForge.Sql;
+using ShardForge.Sql.PgWire;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>One run of the application on a machine: a real node with its production timeouts. Its methods run in that process.</summary>
+internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess process, Dice dice)
+{
+    private readonly ShardForgeConfig _settings = machine.Settings;
+    private readonly bool _isStranger = machine.IsStranger, _beganInDoubt = machine.MayBeRefused;
+    private ITransportListener? _port;
+    private PostgresListener? _postgres;
+
+    public SimulatedProcess Process => process;
+
+    public Machine Machine => machine;
+
+    public ITransport Transport { get; } = world.Network.TransportOf(process);
+
+    /// <summary>The node, from the moment at which it has recovered its files.</summary>
+    public ShardForgeCluster? Db { get; private set; }
+
+    /// <summary>Whether <see cref="ShardForgeCluster.OpenAsync(ShardForgeConfig, CancellationToken)"/> would have returned.</summary>
+    public bool IsOpen { get; private set; }
+
+    public bool IsStopping { get; private set; }
+
+    public bool MayBeRefused => _beganInDoubt || machine.MayBeRefused;
+
+    /// <summary>Completes, for the director, when the process has ended.</summary>
+    public TaskCompletionSource Ended { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    public async Task RunAsync()
+    {
+        NodeLog log = new(this);
+        NodeEnvironment environment = new()
+        {
+            FileSystem = machine.Disk.Files,
+            Transport = Transport,
+            HostName = machine.Name,
+            LogSegmentBytes = dice.Pick(128 << 10, 1 << 20),
+            DiskReserveBytes = 128 << 10,
+            ProcessMemoryBytes = 1L << 30,
+        };
+        try
+        {
+            ShardForgeConfig config = world.Plan.Tune(_settings, dice) with { LoggerFactory = log };
+            Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
+            Report.Watch(WatchLivenessAsync());
+            if (!_isStranger)
+                Report.Watch(ListenAsync(new(new PostgresListenerOptions { TrustLocal = true }, Db.Node.Sql, Db.WaitUntilReadyAsync, log)));
+            await Db.WaitUntilReadyAsync();
+        }
+        catch (Exception error)
+        {
+            ErrorJudge.JudgeOpen(this, error);
+            Exit($"cannot open its node: {error.Message}");
+            return;
+        }
+
+        IsOpen = true;
+        Report.Detail("has opened its node");
+        StartApplication();
+    }
+
+    public void StartApplication() => Scheduler.Post(process, TimeSpan.Zero, () =>
+    {
+        if (!_isStranger)
+            world.Application?.Invoke(this);
+    });
+
+    public async Task<string?> FindWhyNotReadyAsync() =>
+        Db is null ? "it is opening" : await FindFailureAsync(new NodeHealthCheck(Db)) ?? (IsOpen ? null : "it is opening");
+
+    /// <returns>False if the node was still recovering its files.</returns>
+    public async Task<bool> StopAsync()
+    {
+        if (Db is null)
+            return false;
+        _port?.Dispose();
+        IsStopping = true;
+        await (_postgres?.StopAsync(isKill: false) ?? Task.CompletedTask);
+        await Db.DisposeAsync();
+        return true;
+    }
+
+    private static async Task<string?> FindFailureAsync(IHealthCheck check) =>
+        await check.CheckHealthAsync(new() { Registration = new("", check, null, null) }) is { Status: HealthStatus.Unhealthy } result
+            ? result.Description : null;
+
+    private async Task ListenAsync(ListenerContext context)
+    {
+        (_port, _postgres) = (Transport.Listen(new IPEndPoint(IPAddress.Any, World.PostgresPort)), new(context));
+        while (await _port.AcceptAsync(CancellationToken.None) is SimulatedConnection connection)
+            _postgres.Serve(new(context, socket: null) { Stream = connection.AsStream() });
+    }
+
+    private async Task WatchLivenessAsync()
+    {
+        string? failure = null;
+        while (failure is null)
+        {
+            await Task.Delay(TimeSpan.FromSeconds(3));
+            failure = await FindFailureAsync(new NodeLivenessCheck(Db!));
+        }
+
+        ErrorJudge.JudgeLiveness(this, failure);
+        Exit($"fails its liveness check: {failure}");
+    }
+
+    private void Exit(string why)
+    {
+        if (IsStopping)
+            return;
+        Report.Step($"{process.Name} {why}");
+        ErrorJudge.Begin(Effects.Outage).Dispose();
+        Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () =>
+        {
+            if (machine.Node == this)
+                machine.Kill();
+        });
+    }
+}

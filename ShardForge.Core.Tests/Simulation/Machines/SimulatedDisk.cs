@@ -1,0 +1,84 @@
+using ShardForge.Common;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>A volume with a node's data directory. It outlives processes, and can be moved to another machine.</summary>
+internal sealed class SimulatedDisk
+{
+    public const string DataDirectory = "/data";
+
+    private readonly InMemoryFileSystem _memory = new();
+    private readonly Dice _dice;
+
+    public SimulatedDisk(Dice dice)
+    {
+        _dice = dice;
+        Files = new(_memory, "/.lost", flushInner: false) { BeforeOperation = Delay };
+    }
+
+    public FaultyFileSystem Files { get; }
+
+    /// <summary>Whether an fsync has failed since the last boot, so that the page cache has bytes which the disk will never get.</summary>
+    public bool NeedsReboot { get; private set; }
+
+    /// <summary>Leaves only so many bytes free, until the result is disposed.</summary>
+    public IDisposable Fill(long freeBytes)
+    {
+        _memory.CapacityBytes += freeBytes - _memory.GetFreeBytes(DataDirectory);
+        return new Undo(() => _memory.CapacityBytes = long.MaxValue);
+    }
+
+    /// <summary>Makes one of the next operations of a kind fail, unless the result is disposed before.</summary>
+    public IDisposable FailOne(FileOperationKind kind)
+    {
+        Files.FailWhen(operation =>
+        {
+            bool fails = operation.Kind == kind && _dice.OneIn(3);
+            NeedsReboot |= fails && kind is FileOperationKind.Flush or FileOperationKind.FlushDirectory;
+            return fails;
+        });
+        return new Undo(Files.FailNothing);
+    }
+
+    /// <summary>Loses or tears what was not fsynced.</summary>
+    public void CutPower()
+    {
+        long capacity = _memory.CapacityBytes;
+        _memory.CapacityBytes = long.MaxValue;
+        Files.PowerCut(_dice.Below(int.MaxValue));
+        (_memory.CapacityBytes, NeedsReboot) = (capacity, false);
+    }
+
+    /// <summary>Returns a copy of this moment, like a volume snapshot.</summary>
+    public SimulatedDisk Copy()
+    {
+        SimulatedDisk copy = new(_dice.Split());
+        if (_memory.DirectoryExists(DataDirectory))
+            CopyDirectory(DataDirectory, copy._memory);
+        return copy;
+    }
+
+    private void CopyDirectory(string path, InMemoryFileSystem target)
+    {
+        target.CreateDirectory(path);
+        foreach (string directory in _memory.ListDirectories(path))
+            CopyDirectory(directory, target);
+        foreach (string file in _memory.ListFiles(path))
+        {
+            using IFile from = _memory.Open(file, FileOpenMode.Read), to = target.Open(file, FileOpenMode.CreateNew);
+            byte[] bytes = new byte[from.Length];
+            from.Read(bytes, 0);
+            to.Write(bytes, 0);
+        }
+    }
+
+    private void Delay(FileOperation operation)
+    {
+        if (operation.Kind is FileOperationKind.Look or FileOperationKind.Read or FileOperationKind.Write or FileOperationKind.Open)
+            return;
+        Probes.Pass(Probes.Disk);
+        if (operation.Kind is FileOperationKind.Flush or FileOperationKind.FlushDirectory)
+            Scheduler.Sleep(_dice.Milliseconds(0.1, Scheduler.Current.Process.Host.DiskLatency.TotalMilliseconds));
+    }
+}

@@ -1,0 +1,169 @@
+using System.Reflection;
+using Mono.Cecil;
+using Mono.Cecil.Cil;
+using FieldAttributes = Mono.Cecil.FieldAttributes;
+using TypeAttributes = Mono.Cecil.TypeAttributes;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Writes a copy of an assembly whose methods first call their hooks and probes.</summary>
+internal sealed class Patcher
+{
+    /// <summary>A shorter method gets no probe, which leaves accessors cheap.</summary>
+    private const int ProbedInstructionsMin = 24;
+
+    private readonly ModuleDefinition _module;
+    private readonly TypeDefinition _table;
+    private FieldDefinition? _isOn;
+
+    private Patcher(ModuleDefinition module)
+    {
+        _module = module;
+        _table = new("", HookAttribute.Table, TypeAttributes.Abstract | TypeAttributes.Sealed, module.TypeSystem.Object);
+        module.Types.Add(_table);
+    }
+
+    /// <returns>The names of the methods that got probes.</returns>
+    /// <exception cref="InvalidOperationException">The target of a hook is missing.</exception>
+    public static List<string> Patch(string source, string target, IEnumerable<string> folders)
+    {
+        using DefaultAssemblyResolver resolver = new();
+        foreach (string folder in folders)
+            resolver.AddSearchDirectory(folder);
+        using ModuleDefinition module = ModuleDefinition.ReadModule(source, new() { InMemory = true, AssemblyResolver = resolver });
+        string name = module.Assembly.Name.Name;
+        Patcher patcher = new(module);
+        if (name == HookAttribute.CoreLib)
+            patcher.PrepareCoreLib();
+        List<string> probed = Probes.FirstSiteOf(name) is { } first ? patcher.AddProbes(first) : [];
+        foreach ((MethodInfo method, HookAttribute hook) in HookAttribute.All.Where(each => each.Hook.Assembly == name))
+            patcher.AddHook(method, hook);
+
+        // Only IL is written, so the precompiled code is lost.
+        if (module.Attributes.HasFlag(ModuleAttributes.ILLibrary))
+        {
+            module.Attributes = (module.Attributes & ~ModuleAttributes.ILLibrary) | ModuleAttributes.ILOnly;
+            module.Architecture = TargetArchitecture.AMD64;
+        }
+
+        module.Write(target);
+        return probed;
+    }
+
+    private static void SetBody(MethodDefinition method, params Instruction[] code)
+    {
+        method.Body = new(method);
+        foreach (Instruction instruction in code.Append(Instruction.Create(OpCodes.Ret)))
+            method.Body.Instructions.Add(instruction);
+    }
+
+    private static bool IsReference(TypeReference type) =>
+        type is { IsValueType: false, IsPointer: false, IsByReference: false, IsPrimitive: false, MetadataType: not MetadataType.Void };
+
+    private static TypeReference[] ArgumentsOf(MethodDefinition method) =>
+        [.. method.HasThis ? [method.DeclaringType]
+            : Array.Empty<TypeReference>(), .. method.Parameters.Select(static p => p.ParameterType)];
+
+    private static bool Fits(MethodDefinition target, MethodInfo hook, bool observes)
+    {
+        return target.HasBody && (observes || Same(target.ReturnType, hook.ReturnType))
+            && ArgumentsOf(target) is var arguments && arguments.Length == hook.GetParameters().Length
+            && arguments.Zip(hook.GetParameters()).All(static pair => Same(pair.First, pair.Second.ParameterType));
+
+        static bool Same(TypeReference type, Type other) => type.Name == other.Name || (other == typeof(object) && IsReference(type));
+    }
+
+    // Of an async method, only the state machine gets a probe, which it passes at its start and after each wait.
+    private static string? ProbeNameOf(MethodDefinition method)
+    {
+        TypeDefinition type = method.DeclaringType;
+        if (!method.HasBody || method.Body.Instructions.Count < ProbedInstructionsMin || method.IsSpecialName)
+            return null;
+        if (method.Name == "MoveNext" && type.Name.Contains(">d__", StringComparison.Ordinal) && type.Name[1] != '<')
+            return $"{type.DeclaringType.FullName}.{type.Name[1..type.Name.IndexOf('>', StringComparison.Ordinal)]}";
+        bool isGenerated = method.FullName.Contains("/<", StringComparison.Ordinal) || method.Name[0] == '<'
+            || method.CustomAttributes.Any(static it =>
+                it.AttributeType.Name is "CompilerGeneratedAttribute" or "AsyncStateMachineAttribute");
+        return isGenerated ? null : $"{type.FullName}.{method.Name}";
+    }
+
+    private void PrepareCoreLib()
+    {
+        _isOn = AddField("IsOn", _module.TypeSystem.Boolean);
+        _isOn.CustomAttributes.Add(new(Find("System.ThreadStaticAttribute", ".ctor")));
+
+        // These run before Main or on the runtime's own threads, so they get constant bodies.
+        SetBody(Find("System.Marvin", "GenerateSeed"), Instruction.Create(OpCodes.Ldc_I8, 0x5EED5EED5EEDL));
+        SetBody(Find("System.HashCode", "GenerateGlobalSeed"), Instruction.Create(OpCodes.Ldc_I4, 0x5EED));
+        SetBody(Find("System.GC", "RunFinalizers"), Instruction.Create(OpCodes.Ldc_I4_0));
+
+        // This one is native, and needs a body before it can get a hook.
+        MethodDefinition threadId = Find("System.Environment", "get_CurrentManagedThreadId");
+        FieldDefinition id = _module.GetType("System.Threading.Thread").Fields.First(static field => field.Name == "_managedThreadId");
+        (threadId.IsInternalCall, id.IsAssembly) = (false, true);
+        SetBody(threadId,
+            Instruction.Create(OpCodes.Call, Find("System.Threading.Thread", "get_CurrentThread")), Instruction.Create(OpCodes.Ldfld, id));
+
+        MethodDefinition Find(string type, string name) => _module.GetType(type)?.Methods.FirstOrDefault(method => method.Name == name)
+            ?? throw new InvalidOperationException($"This runtime has no {type}.{name}.");
+    }
+
+    private List<string> AddProbes(int firstSite)
+    {
+        FieldDefinition pointer = AddField(nameof(Probes.Pass), _module.TypeSystem.IntPtr);
+        CallSite signature = new(_module.TypeSystem.Void) { Parameters = { new(_module.TypeSystem.Int32) } };
+        List<string> names = [];
+        foreach (TypeDefinition type in _module.GetTypes().Where(static type => Probes.Covers(type.FullName)))
+        {
+            foreach (MethodDefinition method in type.Methods)
+            {
+                if (ProbeNameOf(method) is not { } name)
+                    continue;
+                Prepend(method, pointer, [Instruction.Create(OpCodes.Ldc_I4, firstSite + names.Count)], signature, returns: false);
+                names.Add(name);
+            }
+        }
+
+        return names;
+    }
+
+    private void AddHook(MethodInfo method, HookAttribute hook)
+    {
+        MethodDefinition[] found =
+            [.. _module.GetType(hook.TypeName)?.Methods.Where(each => each.Name == hook.Method && Fits(each, method, hook.Observes)) ?? []];
+        if (found.Length > 1)
+            found = Array.FindAll(found, static each => each.HasThis);
+
+        // A bug whose target is gone fails only the runs that ask for it.
+        if (found.Length == 0 && method.DeclaringType == typeof(KnownBugs))
+            return;
+        if (found is not [MethodDefinition target])
+            throw new InvalidOperationException($"The hook {method.Name} fits {found.Length} methods {hook.TypeName}.{hook.Method}.");
+        CallSite signature = new(hook.Observes ? _module.TypeSystem.Void : target.ReturnType);
+        foreach (TypeReference type in ArgumentsOf(target))
+            signature.Parameters.Add(new(IsReference(type) ? _module.TypeSystem.Object : type));
+        List<Instruction> arguments = target.HasThis ? [Instruction.Create(OpCodes.Ldarg_0)] : [];
+        arguments.AddRange(target.Parameters.Select(static parameter => Instruction.Create(OpCodes.Ldarg, parameter)));
+        Prepend(target, AddField(method.Name, _module.TypeSystem.IntPtr), arguments, signature, returns: !hook.Observes);
+    }
+
+    private FieldDefinition AddField(string name, TypeReference type)
+    {
+        _table.Fields.Add(new(name, FieldAttributes.Public | FieldAttributes.Static, type));
+        return _table.Fields[^1];
+    }
+
+    // The method then begins with: if (IsOn && pointer != null) [return] pointer(arguments);
+    private void Prepend(MethodDefinition target, FieldDefinition pointer, List<Instruction> arguments, CallSite signature, bool returns)
+    {
+        ILProcessor il = target.Body.GetILProcessor();
+        Instruction original = target.Body.Instructions[0];
+        List<Instruction> code = _isOn is null ? [] : [il.Create(OpCodes.Ldsfld, _isOn), il.Create(OpCodes.Brfalse, original)];
+        code.AddRange([il.Create(OpCodes.Ldsfld, pointer), il.Create(OpCodes.Brfalse, original), .. arguments]);
+        code.AddRange(il.Create(OpCodes.Ldsfld, pointer), il.Create(OpCodes.Calli, signature));
+        if (returns)
+            code.Add(il.Create(OpCodes.Ret));
+        foreach (Instruction instruction in code)
+            il.InsertBefore(original, instruction);
+    }
+}

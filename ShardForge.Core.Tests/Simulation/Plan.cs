@@ -1,0 +1,103 @@
+using ShardForge.Storage;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>What a seed has chosen for its run. Each seed takes only some faults and workloads, so that these meet often.</summary>
+internal sealed record Plan
+{
+    public required int StorageNodes { get; init; }
+
+    public required int ClientNodes { get; init; }
+
+    /// <summary>Whether the nodes have <see cref="ShardForgeConfig.StorageNodes"/>, and not <c>Members</c> and <c>Join</c>.</summary>
+    public required bool UsesList { get; init; }
+
+    public required int Shards { get; init; }
+
+    public required int? ReplicationFactor { get; init; }
+
+    public required bool Colocates { get; init; }
+
+    public required TimeSpan HistoryWindow { get; init; }
+
+    public required TimeSpan OperationTimeout { get; init; }
+
+    public required long? MaxShardBytes { get; init; }
+
+    /// <summary>The size of a SQL transaction at which its writes are staged.</summary>
+    public required int StagingBytes { get; init; }
+
+    public required int DriftMax { get; init; }
+
+    /// <summary>How many faults of the machines and the network can be in force at once.</summary>
+    public required int Overlap { get; init; }
+
+    public required string[] Workloads { get; init; }
+
+    public required string[] Faults { get; init; }
+
+    public bool HasShortHistory => HistoryWindow < TimeSpan.FromMinutes(10);
+
+    public static Plan Choose(Dice dice)
+    {
+        int nodes = dice.OneIn(4) ? dice.Pick(1, 4, 5, 5) : 3;
+
+        // Some runs have only faults that no client may notice.
+        bool isGentle = dice.OneIn(10);
+        return new()
+        {
+            StorageNodes = nodes,
+            ClientNodes = dice.Pick(0, 0, 0, 1, 1, 2),
+            UsesList = dice.OneIn(2),
+            Shards = dice.Between(1, 4),
+            ReplicationFactor = nodes == 5 && dice.OneIn(3) ? 5 : null,
+            Colocates = dice.OneIn(2),
+            HistoryWindow = dice.OneIn(3) ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
+            OperationTimeout = TimeSpan.FromSeconds(dice.Pick(5, 5, 20)),
+            MaxShardBytes = dice.OneIn(4) ? 256 * 1024 : null,
+            StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),
+            DriftMax = dice.Pick(500, 500, 20_000),
+            Overlap = dice.Pick(1, 2, 2, 3),
+            Workloads = [.. dice.Some(Workload.All.SelectMany(static each => Enumerable.Repeat(each.Name, each.Weight)), 3).Distinct()],
+            Faults =
+            [
+                .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3)),
+                .. Some(Lane.Environment, isGentle ? 0 : dice.Between(2, 7)),
+                .. Some(Lane.Operator, isGentle || dice.OneIn(2) ? 0 : dice.Between(1, 3)),
+            ],
+        };
+
+        string[] Some(Lane lane, int count) =>
+            dice.Some(Fault.All.Where(each => each.Lane == lane).SelectMany(static each => Enumerable.Repeat(each.Name, each.Weight)),
+                count);
+    }
+
+    /// <summary>
+    /// Adds the settings that may differ at each start. Their small sizes make flushes, compactions and snapshots common.
+    /// </summary>
+    public ShardForgeConfig Tune(ShardForgeConfig config, Dice dice) => config with
+    {
+        DataDirectory = SimulatedDisk.DataDirectory,
+        ShardCount = Shards,
+        HistoryWindow = HistoryWindow,
+        OperationTimeout = OperationTimeout,
+        MaxShardBytes = MaxShardBytes,
+        MoveBytesPerSecond = dice.Pick<long?>(null, 1 << 20),
+        StorageEngine = StorageEngines.Lsm(new()
+        {
+            MemtableBytes = dice.Pick(16 << 10, 64 << 10, 1 << 20),
+            BlockBytes = dice.Pick(256, 4_096),
+            Compression = dice.Pick(LsmCompression.None, LsmCompression.Lz4),
+            LevelZeroTables = dice.Between(2, 4),
+            LevelBaseBytes = 64 << 10,
+            TableBytes = dice.Pick(16 << 10, 1 << 20),
+        }),
+        StorageResources = new() { BlockCacheBytes = dice.Pick(256 << 10, 8 << 20), WriteBufferBytes = 32 << 20 },
+        Limits = new() { ScanPageBytesMax = dice.Pick(1_024, 1 << 20), FeedBufferBytesMax = dice.Pick(4_096, 1 << 20) },
+    };
+
+    public override string ToString() =>
+        $"{StorageNodes} storage nodes ({(UsesList ? "StorageNodes" : "Members")}), {ClientNodes} client nodes, {Shards} shards, "
+        + $"{(Colocates ? "colocated" : "spread")}, {HistoryWindow.TotalSeconds} s of history; "
+        + $"workloads {string.Join(',', Workloads)}; faults {string.Join(',', Faults.Distinct())}";
+}

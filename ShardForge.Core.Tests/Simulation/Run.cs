@@ -1,0 +1,137 @@
+using ShardForge.Admin;
+using ShardForge.Sql.Rows;
+using ShardForge.Transactions.Staging;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>The run of one seed: start, workloads under faults, recovery, and the final checks.</summary>
+internal sealed class Run(World world, Dice dice)
+{
+    private readonly Workload[] _workloads =
+        [.. world.Plan.Workloads.Select(name => Workload.All.Single(each => each.Name == name).Create(dice.Split()))];
+
+    private readonly List<Client> _clients = [];
+
+    /// <summary>Runs the seeds that a <see cref="Worker"/> sends to this process.</summary>
+    public static int ServeAll()
+    {
+        Probes.Load(AppContext.BaseDirectory);
+        Probes.Bind();
+        Report.WatchProcess();
+        while (Console.ReadLine() is { } line)
+            Execute(RunOptions.FromLine(line));
+        return 0;
+    }
+
+    private static void Execute(RunOptions options)
+    {
+        foreach ((System.Reflection.MethodInfo method, HookAttribute hook) in HookAttribute.All)
+        {
+            if (method.DeclaringType != typeof(KnownBugs))
+                hook.Switch(method, isOn: method.Name != options.WithoutHook);
+        }
+
+        RuntimeHooks.Reset();
+        LibraryHooks.Reset();
+        Probes.Reset();
+        ErrorJudge.Reset();
+        Pace.Reset();
+        using IDisposable bug = KnownBugs.PutBack(options.Bug);
+        Dice dice = new((ulong)options.Seed);
+        Plan plan = Plan.Choose(dice.Split());
+        plan = plan with
+        {
+            Workloads = options.Workloads.Length == 0 ? plan.Workloads : options.Workloads.Split(','),
+            Faults = options.Faults.Length == 0 ? plan.Faults : options.Faults.Split(','),
+        };
+        Homes.ColocatesByDefault = () => plan.Colocates;
+        StagedOutcomes.DefaultBufferBytes = plan.StagingBytes;
+        Report.Begin(options, plan);
+        Scheduler.Run(dice.Split(), () =>
+            Report.Watch(new Run(new World(plan, dice.Split()), dice.Split()).DirectAsync(TimeSpan.FromSeconds(options.Seconds))));
+        Report.Print();
+        Console.WriteLine(Worker.EndOfRun);
+    }
+
+    private async Task DirectAsync(TimeSpan length)
+    {
+        Report.Watch(world.SuperviseAsync());
+        if (world.Plan.HasShortHistory)
+            ErrorJudge.Begin(Effects.LostHistory);
+        foreach (Machine machine in world.Serving)
+            machine.Start();
+        await world.UntilReadyAsync(world.Serving);
+        foreach (Workload workload in _workloads)
+            await OnNodeAsync(world.Members[0], $"prepares {workload.GetType().Name}", workload.PrepareAsync);
+
+        world.Application = StartClients;
+        foreach (Machine machine in world.Serving)
+            machine.Node!.StartApplication();
+        Report.Watch(CheckSoFarAsync());
+        await new Nemesis(world, dice.Split()).RunAsync(length);
+
+        Report.Step("All faults are repaired.");
+        world.Application = null;
+        foreach (Client client in _clients)
+            Scheduler.Post(client.Node.Process, TimeSpan.Zero, client.Stop);
+        await world.UntilHealthyAsync();
+        await World.UntilAsync("all calls have ended", () => Task.FromResult(_clients
+            .Find(static client => client.Running is not null && !client.Node.Process.IsDead) is { } busy ? $"{busy.Name} {busy.Running}"
+                : null));
+        foreach (Machine machine in world.Serving)
+            await OnNodeAsync(machine, "writes and reads", (db, sql) => ServeAsync(db, sql, machine.Name));
+        foreach (Workload workload in _workloads)
+            await OnNodeAsync(dice.Pick(world.Serving), $"checks {workload.GetType().Name}", workload.CheckAsync);
+        await OnNodeAsync(world.Members[0], "compares indexes with tables", CheckTablesAsync);
+        foreach (Machine machine in world.Members)
+            await OnNodeAsync(machine, "verifies and compares replicas", CheckReplicasAsync);
+        Scheduler.End();
+    }
+
+    private static async Task ServeAsync(ShardForgeCluster db, ISqlSession sql, string name)
+    {
+        await db.PutAsync($"serves/{name}", name);
+        if (await db.GetStringAsync($"serves/{name}") != name || await sql.NumberAsync("select 1") != 1)
+            Report.Fail($"{name} does not read what it has written.");
+    }
+
+    private static async Task CheckTablesAsync(ShardForgeCluster db, ISqlSession sql)
+    {
+        foreach (ConsistencyProblem problem in (await db.Admin.CheckAsync()).Problems)
+            Report.Fail($"Table {problem.Table}, {problem.Name}: {problem.Description} ({string.Join("; ", problem.Examples)})");
+    }
+
+    private static async Task CheckReplicasAsync(ShardForgeCluster db, ISqlSession sql)
+    {
+        if (await db.Admin.VerifyAsync() is { IsIntact: false } found)
+            Report.Fail($"The replicas of {db.NodeId} are not intact: {string.Join("; ", found.Damage)}");
+    }
+
+    private async Task CheckSoFarAsync()
+    {
+        for (TimeSpan pause = TimeSpan.FromMilliseconds(300); world.Application is not null; pause *= 1.5)
+        {
+            await Task.Delay(pause);
+            Array.ForEach(_workloads, static workload => workload.CheckSoFar());
+        }
+    }
+
+    private void StartClients(NodeProcess node)
+    {
+        _clients.RemoveAll(static client => client.Node.Process.IsDead);
+        foreach (Func<Client, Task> role in _workloads.SelectMany(static workload => workload.Roles))
+        {
+            _clients.Add(new(world, node, role.Method.Name.Replace("Async", "", StringComparison.Ordinal), dice.Split()));
+            Report.Watch(_clients[^1].RepeatAsync(role));
+        }
+    }
+
+    private Task OnNodeAsync(Machine machine, string what, Func<ShardForgeCluster, ISqlSession, Task> work) =>
+        World.UntilAsync($"{machine.Name} {what}", () => machine.CallAsync<string>(async node =>
+        {
+            Client client = new(world, node, "Director", dice.Split()) { UsesWire = false };
+            Outcome outcome = await client.SqlAsync(what, CallKind.Writes, sql => work(client.Db, sql));
+            await client.CloseSessionAsync();
+            return outcome == Outcome.Done ? null : client.LastError?.Message;
+        }, World.RecoveryLimit, "it does not answer"));
+}

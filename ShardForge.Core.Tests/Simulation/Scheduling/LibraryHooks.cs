@@ -1,0 +1,66 @@
+using System.Diagnostics.Metrics;
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+using ShardForge.Network;
+using ShardForge.Node.Monitoring;
+using ShardForge.Storage.Lsm;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Replaces the library's native waits, and what all nodes of a real process share.</summary>
+internal static class LibraryHooks
+{
+    private static Meter? s_meter;
+    private static Instruments? s_instruments;
+
+    /// <summary>Resets the library's statics that the nodes of an earlier seed have changed.</summary>
+    public static void Reset()
+    {
+        s_meter?.Dispose();
+        s_instruments = null;
+        Field(typeof(PeerCalls), "s_lastCorrelation").SetValue(null, 0UL);
+        Field(typeof(ReadEpoch), "s_isCollectQueued").SetValue(null, 0);
+        Field(typeof(ReadEpoch), "s_waitingStamp").SetValue(null, 0L);
+        ((List<nint>)Field(typeof(ReadEpoch), "s_slots").GetValue(null)!).Clear();
+        ((Queue<(long, IRetired)>)Field(typeof(ReadEpoch), "s_retired").GetValue(null)!).Clear();
+
+        static FieldInfo Field(Type type, string name) => type.GetField(name, BindingFlags.NonPublic | BindingFlags.Static)
+            ?? throw new InvalidOperationException($"{type} has no field {name} any more.");
+    }
+
+    [Hook(typeof(ShortSleep), nameof(ShortSleep.For))]
+    public static void Sleep(TimeSpan time) => Scheduler.Sleep(time + TimeSpan.FromMicroseconds(50));
+
+    // A thread of the lowest priority would keep the baton for as long as the real machine is busy.
+    [Hook(typeof(ThreadNiceness), nameof(ThreadNiceness.Least))]
+    public static void LowerPriority()
+    {
+    }
+
+    [Hook(typeof(ThreadPoolMonitor), nameof(ThreadPoolMonitor.Start))]
+    public static object WatchPool(object onStarved) => RuntimeHelpers.GetUninitializedObject(typeof(ThreadPoolMonitor));
+
+    [Hook(typeof(Instruments), "get_" + nameof(Instruments.OfProcess))]
+    public static Instruments InstrumentsOfProcess() => s_instruments ??= new(s_meter = new(Instruments.MeterName));
+
+    [Hook(typeof(ReaderThreads), nameof(ReaderThreads.Start))]
+    public static void StartRead(QueuedReads reads, int index)
+    {
+        SimulatedProcess process = Scheduler.Current.Process;
+        Scheduler.Post(process, Scheduler.Randomness.Milliseconds(0, process.Host.DiskLatency.TotalMilliseconds / 4),
+            () => reads.Run(index));
+    }
+
+    [Hook(typeof(WarmUp), "get_" + nameof(WarmUp.OfProcess))]
+    public static WarmUp WarmUpOfProcess() => Scheduler.Current.Process.WarmUp;
+
+    [Hook(typeof(InMemoryContent), nameof(InMemoryContent.Write), Observes = true)]
+    public static void WriteFile(object content, string path, ReadOnlySpan<byte> bytes, long offset) =>
+        Scheduler.Record(path, offset, bytes);
+
+    // The library would only stop a replica, and might recover before anybody notices.
+    [Hook(typeof(Invariant), "Fail", Observes = true)]
+    public static void FailInvariant(string condition, string file, int line) =>
+        Report.Fail($"An invariant does not hold on {Scheduler.Current.Process.Name}: {condition} ({Path.GetFileName(file)}:{line}).");
+}

@@ -1,0 +1,89 @@
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>The places (sites) at which a thread can be held up or struck, and which of them a run has reached.</summary>
+/// <remarks>
+/// The patcher gives each method of the protocol a probe. Faults choose among the sites evenly, so a rare step is hit as often as a common
+/// one, and nobody has to list the steps that matter.
+/// </remarks>
+internal static class Probes
+{
+    /// <summary>The site just after any reading of the monotonic clock.</summary>
+    public const int Clock = 0;
+
+    /// <summary>The site just before any fsync or change of a directory.</summary>
+    public const int Disk = 1;
+
+    private const int SitesPerAssembly = 8_192;
+
+    private static readonly string[] s_assemblies =
+        ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core"];
+    private static readonly bool[] s_isReached = new bool[(s_assemblies.Length + 1) * SitesPerAssembly];
+    private static readonly Action<int>?[] s_traps = new Action<int>?[s_isReached.Length];
+
+    public static IReadOnlyList<string> Namespaces { get; } =
+    [
+        "Consensus", "Metadata", "Node", "Replication", "Routing", "Transactions", "Sql.Rows.Leases", "Sql.Rows.Locks",
+            "Sql.Rows.Sequences",
+        "Sql.Rows.Transactions", "Sql.Ddl.SchemaChanges",
+    ];
+
+    /// <summary>The name of each site, without the root namespace. It is empty until <see cref="Load"/>.</summary>
+    public static SortedDictionary<int, string> Names { get; } = [];
+
+    public static IEnumerable<int> Reached => Names.Keys.Where(static site => s_isReached[site]);
+
+    public static bool Covers(string type) => Namespaces.Any(each => type.StartsWith($"ShardForge.{each}.", StringComparison.Ordinal));
+
+    public static int? FirstSiteOf(string assembly) =>
+        Array.IndexOf(s_assemblies, assembly) is >= 0 and int i ? (i + 1) * SitesPerAssembly : null;
+
+    public static string ListOf(string folder, string assembly) => Path.Combine(folder, assembly + ".probes");
+
+    public static void Load(string folder)
+    {
+        (Names[Clock], Names[Disk]) = ("a reading of the clock", "a change on the disk");
+        foreach (string assembly in s_assemblies)
+        {
+            int site = FirstSiteOf(assembly)!.Value;
+            foreach (string name in File.ReadLines(ListOf(folder, assembly)))
+                Names[site++] = name["ShardForge.".Length..];
+        }
+    }
+
+    public static unsafe void Bind()
+    {
+        foreach (string assembly in s_assemblies)
+            HookAttribute.Bind(assembly, nameof(Pass), (nint)(delegate*<int, void>)&Pass);
+    }
+
+    public static void Reset()
+    {
+        Array.Clear(s_isReached);
+        Array.Clear(s_traps);
+    }
+
+    public static void Pass(int site)
+    {
+        s_isReached[site] = true;
+        if (s_traps[site] is { } trap && RuntimeInternals.IsSimulated)
+            trap(site);
+    }
+
+    /// <summary>Makes every thread that passes one of the sites call an action, until the result is disposed.</summary>
+    public static IDisposable Trap(int[] sites, Action<int> action)
+    {
+        foreach (int site in sites)
+            s_traps[site] += action;
+        return new Undo(() =>
+        {
+            foreach (int site in sites)
+                s_traps[site] -= action;
+        });
+    }
+}
+
+/// <summary>Runs an action when it is disposed.</summary>
+internal sealed class Undo(Action action) : IDisposable
+{
+    public void Dispose() => action();
+}

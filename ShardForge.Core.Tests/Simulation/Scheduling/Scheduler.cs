@@ -1,0 +1,276 @@
+using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
+using System.IO.Hashing;
+using System.Runtime.InteropServices;
+using ShardForge.Storage.Lsm;
+
+namespace ShardForge.Tests.Simulation;
+
+internal enum EventKind
+{
+    WorkItem,
+    Action,
+    Timer,
+    Thread,
+}
+
+/// <summary>Something that a process is to do. It is void if its timer or thread has another version by then.</summary>
+internal readonly record struct ScheduledEvent(SimulatedProcess Process, EventKind Kind, object Target, long Version = 0);
+
+/// <summary>One queue of events in virtual time. Only the thread with the baton runs, and it picks the next event when it blocks.</summary>
+/// <remarks>Seeded delays of ready work decide the order of everything. No state of the simulation needs a lock.</remarks>
+internal static class Scheduler
+{
+    private const int StackBytes = 8 * 1024 * 1024, FirstThreadId = 1_000_000;
+
+    private static readonly PriorityQueue<ScheduledEvent, Due> s_events = new();
+    private static readonly List<SimulatedThread> s_waiters = [], s_started = [], s_workers = [];
+    private static readonly XxHash3 s_hash = new();
+    private static Dice s_order = null!;
+    private static SimulatedThread s_caller = null!;
+    private static long s_sequence;
+    private static int s_threadCount;
+    private static TimeSpan s_skipped;
+
+    /// <summary>The process that directs the run. It is never paused or killed.</summary>
+    public static SimulatedProcess Director { get; private set; } = null!;
+
+    public static SimulatedThread Current { get; private set; } = null!;
+
+    /// <summary>The world's time since the start of the run.</summary>
+    public static TimeSpan Now { get; private set; }
+
+    /// <summary>The world's time without the pauses of everything. Bounds on waits use this.</summary>
+    public static TimeSpan RunningTime => Now - s_skipped;
+
+    public static long EventCount { get; private set; }
+
+    /// <summary>The source of the random bytes that the programs ask for.</summary>
+    public static Dice Randomness { get; private set; } = null!;
+
+    /// <summary>A hash of every scheduling decision, and of the time and bytes of every write to the network or a disk.</summary>
+    public static ulong Hash => s_hash.GetCurrentHashAsUInt64();
+
+    /// <summary>Receives a line for everything that goes into <see cref="Hash"/>.</summary>
+    public static TextWriter? EventLog { get; set; }
+
+    /// <summary>Runs a simulation, which begins with an action of the director, until some thread calls <see cref="End"/>.</summary>
+    public static void Run(Dice dice, Action start)
+    {
+        (s_order, Randomness) = (dice.Split(), dice.Split());
+        (Now, s_skipped, s_sequence, s_threadCount, EventCount) = (default, default, 0, 0, 0);
+        s_hash.Reset();
+        Current = s_caller = NewThread(Director = new("", new Host(-1)));
+        Post(Director, TimeSpan.Zero, start);
+        Sleep(Timeout.InfiniteTimeSpan);
+
+        // An idle thread that gets the baton without work ends. Any other stays parked for ever.
+        foreach (SimulatedThread worker in s_workers.Where(static each => each.Work is null))
+            worker.GiveBaton();
+        s_events.Clear();
+        s_waiters.Clear();
+        s_started.Clear();
+        s_workers.Clear();
+    }
+
+    [DoesNotReturn]
+    public static void End()
+    {
+        SimulatedThread me = Current;
+        s_caller.GiveBaton();
+        while (true)
+            me.TakeBaton();
+    }
+
+    /// <summary>Runs an action on a pool thread of a process. This is the only way for one process to make another do something.</summary>
+    public static void Post(SimulatedProcess process, TimeSpan delay, Action action) =>
+        Schedule(delay, new(process, EventKind.Action, action));
+
+    public static void ScheduleSoon(ScheduledEvent what) => Schedule(Lag(), what);
+
+    public static void Arm(object timer, TimeSpan delay) => Schedule(
+        Current.Process.Host.ToWorldTime(delay) + Lag(), new(Current.Process, EventKind.Timer, timer, ++RuntimeInternals.Version(timer)));
+
+    /// <summary>Lets the shortest time pass, so that a loop which reads the clock ends.</summary>
+    public static void Tick() => Now += new TimeSpan(1);
+
+    /// <summary>Pauses everything for a time, which costs nothing.</summary>
+    public static void Skip(TimeSpan time) => (Now, s_skipped) = (Now + time, s_skipped + time);
+
+    public static void Record(string what, long detail, ReadOnlySpan<byte> bytes)
+    {
+        s_hash.Append(MemoryMarshal.AsBytes<long>([Now.Ticks, detail]));
+        s_hash.Append(bytes);
+        if (EventLog is not null)
+            Log($"{Current.Process.Name} {what} {detail} {bytes.Length} {XxHash3.HashToUInt64(bytes):x}");
+    }
+
+    /// <summary>Whether the thread can lose the baton here without holding up other processes, which share its statics.</summary>
+    public static unsafe bool MayPreempt()
+    {
+        if (!RuntimeInternals.IsSimulated || Current.Process == Director)
+            return false;
+
+        // An epoch has only a pointer, which is null if the thread is in one already.
+        ReadEpoch epoch = ReadEpoch.Enter();
+        bool isInEpoch = *(nint*)&epoch == 0;
+        epoch.Dispose();
+
+        // The runtime makes other threads wait for a static constructor in native code, where they cannot pass the baton on.
+        using Outside outside = new();
+        return !isInEpoch && !Array.Exists(new StackTrace().GetFrames(), static frame => frame.GetMethod()?.Name == ".cctor");
+    }
+
+    public static void Sleep(TimeSpan time) => Wait(null, time);
+
+    /// <summary>Blocks until <see cref="Wake"/> is called for an object. Returns false if the time ran out first.</summary>
+    public static bool Wait(object? on, TimeSpan time)
+    {
+        SimulatedThread me = Current;
+        (me.WaitsFor, me.WasWoken) = (on, false);
+        me.Version++;
+        if (on is not null)
+            s_waiters.Add(me);
+        if (time != Timeout.InfiniteTimeSpan)
+            Schedule(me.Process.Host.ToWorldTime(time), new(me.Process, EventKind.Thread, me, me.Version));
+        if (PassBaton())
+            me.TakeBaton();
+        if (on is not null && !me.WasWoken)
+            s_waiters.Remove(me);
+        return me.WasWoken;
+    }
+
+    public static void Wake(object on, bool wakesAll)
+    {
+        for (int i = 0; i < s_waiters.Count; i++)
+        {
+            SimulatedThread thread = s_waiters[i];
+            if (thread.WaitsFor != on)
+                continue;
+            s_waiters.RemoveAt(i--);
+            thread.WasWoken = true;
+            ScheduleSoon(new(thread.Process, EventKind.Thread, thread, ++thread.Version));
+            if (!wakesAll)
+                return;
+        }
+    }
+
+    public static void ForgetWaiters(SimulatedProcess process) => s_waiters.RemoveAll(thread => thread.Process == process);
+
+    /// <summary>Takes over a thread that is about to start, and returns the body that it must run instead of its own.</summary>
+    public static ParameterizedThreadStart Adopt(Thread real, Action<object?> body)
+    {
+        SimulatedThread thread = NewThread(Current.Process, real);
+        s_started.Add(thread);
+        ScheduleSoon(new(thread.Process, EventKind.Thread, thread));
+        return argument =>
+        {
+            thread.TakeBaton();
+            RuntimeInternals.IsSimulated = true;
+            body(argument);
+            s_started.Remove(thread);
+            Wake(real, wakesAll: true);
+            PassBaton();
+            RuntimeInternals.IsSimulated = false;
+        };
+    }
+
+    public static bool Join(Thread real, TimeSpan time) => !s_started.Exists(thread => thread.Real == real) || Wait(real, time);
+
+    // Ready work waits 1 to 30 µs for a CPU.
+    private static TimeSpan Lag() => new(s_order.Between(10, 300));
+
+    private static void Schedule(TimeSpan delay, ScheduledEvent what) => s_events.Enqueue(what, new((Now + delay).Ticks, ++s_sequence));
+
+    /// <returns>False if the calling thread has the next event itself.</returns>
+    private static bool PassBaton()
+    {
+        SimulatedThread me = Current, next = Current = PickThread();
+        if (next != me)
+            next.GiveBaton();
+        return next != me;
+    }
+
+    private static SimulatedThread PickThread()
+    {
+        while (true)
+        {
+            // The queue is never empty, because the director always has a timer.
+            s_events.TryDequeue(out ScheduledEvent next, out Due due);
+            SimulatedProcess process = next.Process;
+            if (process.IsDead || (next.Kind == EventKind.Timer && RuntimeInternals.Version(next.Target) != next.Version)
+                || (next.Kind == EventKind.Thread && ((SimulatedThread)next.Target).Version != next.Version))
+            {
+                continue;
+            }
+
+            Now = new(Math.Max(Now.Ticks, due.Ticks));
+            if (process.IsPaused)
+            {
+                process.Held.Add(next);
+                continue;
+            }
+
+            EventCount++;
+            s_hash.Append(MemoryMarshal.AsBytes<long>([Now.Ticks, due.Sequence]));
+            if (EventLog is not null)
+                Log($"{process.Name} {due.Sequence} {next.Kind} {next.Target.GetType().Name}");
+            if (next.Kind == EventKind.Thread)
+                return (SimulatedThread)next.Target;
+
+            // A process's pool grows whenever all its threads are blocked.
+            SimulatedThread worker = process.IdleThreads.TryPop(out SimulatedThread? idle) ? idle : StartWorker(process);
+            worker.Work = next;
+            return worker;
+        }
+    }
+
+    private static void Log(string line)
+    {
+        using Outside outside = new();
+        EventLog!.WriteLine($"{Now.Ticks} {line}");
+    }
+
+    private static SimulatedThread StartWorker(SimulatedProcess process)
+    {
+        using Outside outside = new();
+        SimulatedThread worker = NewThread(process);
+        s_workers.Add(worker);
+        new Thread(() => RunWorker(worker), StackBytes) { IsBackground = true }.UnsafeStart();
+        return worker;
+    }
+
+    private static SimulatedThread NewThread(SimulatedProcess process, Thread? real = null) =>
+        new(process, FirstThreadId + s_threadCount++, real);
+
+    private static void RunWorker(SimulatedThread me)
+    {
+        Thread real = Thread.CurrentThread;
+        RuntimeInternals.SetIsThreadPoolThread(real, true);
+        me.TakeBaton();
+        RuntimeInternals.IsSimulated = true;
+        while (me.Work is var (_, kind, target, _))
+        {
+            if (kind == EventKind.Timer)
+                RuntimeHooks.Rearm(target);
+            else if (kind == EventKind.WorkItem)
+                me.Process.PendingWorkItems--;
+            if (kind == EventKind.Action)
+                ((Action)target)();
+            else
+                RuntimeInternals.DispatchWorkItem(null, target, real);
+            RuntimeInternals.ResetThreadPoolThread(null, real);
+            me.Work = null;
+            me.Process.IdleThreads.Push(me);
+            if (PassBaton())
+                me.TakeBaton();
+        }
+
+        RuntimeInternals.IsSimulated = false;
+    }
+
+    private readonly record struct Due(long Ticks, long Sequence) : IComparable<Due>
+    {
+        public int CompareTo(Due other) => Ticks != other.Ticks ? Ticks.CompareTo(other.Ticks) : Sequence.CompareTo(other.Sequence);
+    }
+}

@@ -1,0 +1,54 @@
+using System.Runtime.InteropServices;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>A real thread that runs only while it holds the baton.</summary>
+internal sealed unsafe partial class SimulatedThread
+{
+    private const int SemaphoreBytes = 64;
+
+    // A native semaphore, because the runtime's own waits are simulated.
+    private readonly void* _baton = NativeMemory.AllocZeroed(SemaphoreBytes);
+
+    public SimulatedThread(SimulatedProcess process, int id, Thread? real)
+    {
+        (Process, Id, Real) = (process, id, real);
+        _ = Initialize(_baton, isShared: 0, value: 0);
+    }
+
+    public int Id { get; }
+
+    public SimulatedProcess Process { get; }
+
+    /// <summary>The thread that the program has started, or null for one of the pool.</summary>
+    public Thread? Real { get; }
+
+    /// <summary>The event that a pool thread runs, or null if it is idle.</summary>
+    public ScheduledEvent? Work { get; set; }
+
+    public object? WaitsFor { get; set; }
+
+    public bool WasWoken { get; set; }
+
+    /// <summary>Counts the waits, so that the timeout of an earlier one is ignored.</summary>
+    public long Version { get; set; }
+
+    public void GiveBaton() => _ = Post(_baton);
+
+    public void TakeBaton()
+    {
+        while (Wait(_baton) != 0)
+        {
+            // A signal has interrupted the wait.
+        }
+    }
+
+    [LibraryImport("libc", EntryPoint = "sem_init")]
+    private static partial int Initialize(void* semaphore, int isShared, uint value);
+
+    [LibraryImport("libc", EntryPoint = "sem_post")]
+    private static partial int Post(void* semaphore);
+
+    [LibraryImport("libc", EntryPoint = "sem_wait")]
+    private static partial int Wait(void* semaphore);
+}

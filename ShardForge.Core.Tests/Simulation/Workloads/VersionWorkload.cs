@@ -1,0 +1,180 @@
+using System.Globalization;
+using System.Text;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Every kind of read and write of a few hot keys, beside change feeds. <see cref="VersionHistory"/> checks them.</summary>
+internal sealed class VersionWorkload(Dice dice) : Workload
+{
+    private const string Prefix = "v/";
+
+    private readonly string[] _keys = [.. Enumerable.Range(0, dice.Pick(3, 6, 16)).Select(static i => $"{Prefix}{i}")];
+    private readonly int _largeOneIn = dice.Pick(0, 0, 200);
+    private readonly VersionHistory _history = new();
+    private readonly List<Timestamp> _moments = [];
+
+    // Readers are clients of their own, because a writer on a node that is cut off hangs in its first write.
+    public override IEnumerable<Func<Client, Task>> Roles => [WriteAsync, TransactAsync, GetAsync, ReadSnapshotAsync, WatchAsync];
+
+    public override async Task PrepareAsync(ShardForgeCluster db, ISqlSession sql) =>
+        _moments.Add((await db.GetFeedPositionAsync()).Timestamp);
+
+    public override void CheckSoFar() => _history.Check(isComplete: false);
+
+    public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
+    {
+        TimeSpan begun = Scheduler.Now;
+        _history.Saw("the last scan", begun, await ScanAsync(db.ScanAsync(Prefix)));
+        FeedPosition end = await db.GetFeedPositionAsync();
+        Action<Timestamp, Seen[]> take = _history.Follow("the last feed", _moments[0]);
+        bool isComplete = true;
+        try
+        {
+            await foreach (ChangeSet set in db.WatchAsync(Prefix, new(_moments[0])))
+            {
+                take(set.Position.Timestamp, ChangesOf(set));
+                if (set.Position >= end)
+                    break;
+            }
+        }
+        catch (HistoryGoneException) when (ErrorJudge.Since(TimeSpan.Zero).HasFlag(Effects.LostHistory))
+        {
+            isComplete = false;
+        }
+
+        _history.Check(isComplete);
+    }
+
+    private static Seen Parse(string key, byte[]? value) =>
+        new(key, value is null ? 0 : int.Parse(value.AsSpan(0, Array.IndexOf(value, (byte)':')), CultureInfo.InvariantCulture));
+
+    private static Seen[] Parse(string[] keys, byte[]?[] values) => [.. keys.Zip(values, Parse)];
+
+    private static Seen[] ChangesOf(ChangeSet set) =>
+        [.. set.Changes.Select(static each => Parse(Encoding.UTF8.GetString(each.Key), each.Value))];
+
+    private static CallKind Patience(Client client) => client.Dice.OneIn(2) ? CallKind.Impatient : CallKind.Reads;
+
+    private async Task<Seen[]> ScanAsync(IAsyncEnumerable<KeyValuePair<byte[], byte[]>> scan)
+    {
+        Dictionary<string, byte[]> found =
+            await scan.ToDictionaryAsync(static each => Encoding.UTF8.GetString(each.Key), static each => each.Value);
+        return Array.ConvertAll(_keys, key => Parse(key, found.GetValueOrDefault(key)));
+    }
+
+    private byte[] ValueOf(VersionWrite write) =>
+        Encoding.UTF8.GetBytes($"{write.Number}:{dice.Letters(dice.OneIn(_largeOneIn) ? dice.Below(300_000) : dice.Below(300))}");
+
+    private async Task WriteAsync(Client client)
+    {
+        string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 1, 1, 2, 4));
+        int puts = client.Dice.Between(1, keys.Length);
+        VersionWrite write = _history.Add(client, keys[..puts], keys[puts..], []);
+        WriteBatch batch = new();
+        Array.ForEach(write.Puts, key => batch.Put(key, ValueOf(write)));
+        Array.ForEach(write.Deletes, key => batch.Delete(key));
+        write.Outcome = await client.CallAsync(
+            $"writes #{write.Number} to {string.Join(' ', keys)}",
+                CallKind.Writes | CallKind.Bounded | CallKind.MayConflict | Patience(client),
+            async token =>
+                await (keys is [string key] ? client.Db.PutAsync(key, ValueOf(write), token) : client.Db.WriteAsync(batch, token)));
+        write.Ended = Scheduler.Now;
+    }
+
+    private async Task TransactAsync(Client client)
+    {
+        string[] keys = client.Dice.Some(_keys, client.Dice.Between(2, 4)), written = keys[..client.Dice.Between(1, keys.Length)];
+        (bool isSerializable, bool locks) = (client.Dice.OneIn(2), client.Dice.OneIn(4));
+        TransactionOptions options = new()
+        {
+            Isolation = isSerializable ? IsolationLevel.Serializable : IsolationLevel.Snapshot,
+            Timeout = TimeSpan.FromMinutes(1),
+        };
+        VersionWrite? write = null;
+        CallKind kind = CallKind.Writes | CallKind.MayConflict | (client.Dice.OneIn(4) ? CallKind.Impatient : CallKind.Reads);
+        string what = $"{(locks ? "locks" : "reads")} {string.Join(' ', keys)} at {options.Isolation}";
+        Outcome outcome = await client.CallAsync(what, kind, async token =>
+        {
+            TimeSpan begun = Scheduler.Now;
+            await using ShardForgeTransaction transaction = await client.Db.BeginTransactionAsync(options, token);
+            _history.Took(client.Name, begun, transaction.SnapshotTimestamp);
+            Seen[] seen = Parse(keys, await (locks ? transaction.GetForUpdateAsync(keys, token) : transaction.GetManyAsync(keys, token)));
+            if (!locks)
+                _history.Saw(client.Name, begun, seen, transaction.SnapshotTimestamp);
+            if (client.Dice.OneIn(6))
+                await client.LingerAsync();
+            int puts = client.Dice.Between(1, written.Length);
+            write = _history.Add(client, written[..puts], written[puts..], isSerializable ? seen : seen[..written.Length]);
+            client.Note($"sees {string.Join(", ", seen)}, and commits #{write.Number} to {string.Join(' ', written)}");
+            foreach (string key in written)
+                await (write.Puts.Contains(key) ? transaction.PutAsync(key, ValueOf(write), token) : transaction.DeleteAsync(key, token));
+            await transaction.CommitAsync(token);
+            _history.Date(write, transaction.CommitTimestamp!.Value);
+            _moments.Add(transaction.CommitTimestamp.Value);
+        });
+        if (write is not null)
+            (write.Outcome, write.Ended) = (outcome, Scheduler.Now);
+    }
+
+    private Task GetAsync(Client client)
+    {
+        string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 1, 1, 4));
+        TimeSpan? staleness = client.Dice.OneIn(4) ? client.Dice.AnyScale(20, 3_000) : null;
+        ReadOptions? options = staleness is null ? null : new() { MaxStaleness = staleness };
+        CallKind kind = CallKind.Bounded | (client.Dice.OneIn(4) ? CallKind.Reads : CallKind.Impatient);
+        return client.CallAsync($"gets {string.Join(' ', keys)} {staleness}", kind, async token =>
+        {
+            TimeSpan begun = Scheduler.Now;
+            Seen[] seen = keys is [string key] ? [Parse(key, await client.Db.GetAsync(key, options, token))]
+                : Parse(keys, await client.Db.GetManyAsync(keys, options, token));
+            client.Note($"sees {string.Join(", ", seen)}");
+            _history.Saw(client.Name, begun, seen, staleness: staleness);
+        });
+    }
+
+    private Task ReadSnapshotAsync(Client client) => client.CallAsync("reads a snapshot", Patience(client), async token =>
+    {
+        TimeSpan begun = Scheduler.Now;
+        if (client.Dice.OneIn(3))
+        {
+            Timestamp past = client.Dice.OneIn(2) ? client.Dice.Pick(_moments) : _moments[^1];
+            Take(await ScanAsync(client.Db.ScanAsync(Prefix, new() { AtTimestamp = past, Reverse = client.Dice.OneIn(2) }, token)), past);
+            return;
+        }
+
+        await using ShardForgeTransaction snapshot =
+            await client.Db.BeginTransactionAsync(new() { Timeout = TimeSpan.FromMinutes(1) }, token);
+        _history.Took(client.Name, begun, snapshot.SnapshotTimestamp);
+        _moments.Add(snapshot.SnapshotTimestamp);
+        string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 4));
+        Take(client.Dice.OneIn(3) ? await ScanAsync(snapshot.ScanAsync(Prefix, null, token))
+            : keys is [string key] ? [Parse(key, await snapshot.GetAsync(key, token))]
+            : Parse(keys, await snapshot.GetManyAsync(keys, token)), snapshot.SnapshotTimestamp);
+
+        void Take(Seen[] seen, Timestamp at)
+        {
+            client.Note($"sees {string.Join(", ", seen)} at {at.Value}");
+            _history.Saw(client.Name, begun, seen, at);
+        }
+    });
+
+    // A feed costs as much as all other clients together, so only every other machine has one.
+    private async Task WatchAsync(Client client)
+    {
+        Timestamp position = _moments[^1];
+        while (!client.IsStopping && client.Node.Process.Host.Index % 2 == 0 && client.LastError is not HistoryGoneException)
+        {
+            Action<Timestamp, Seen[]> take = _history.Follow(client.Name, position);
+            await client.CallAsync($"watches from {position.Value}", CallKind.Endless, async token =>
+            {
+                await foreach (ChangeSet set in client.Db.WatchAsync(Prefix, new(position), null, token))
+                    take(position = set.Position.Timestamp, ChangesOf(set));
+            });
+            await Task.Delay(100);
+        }
+
+        if (client.LastError is not null && !client.IsStopping)
+            await client.CallAsync("takes a position", CallKind.Bounded,
+                async token => _moments.Add((await client.Db.GetFeedPositionAsync(token)).Timestamp));
+    }
+}
