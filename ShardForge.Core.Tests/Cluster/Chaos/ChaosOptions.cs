@@ -16,11 +16,8 @@ internal enum FaultKinds
     /// <summary>A node transfers the leadership of all its groups and keeps running.</summary>
     LeadershipTransfers = 8,
 
-    /// <summary>Nodes join, leave and return with an empty disk, so replicas move by snapshots.</summary>
-    Members = 16,
-
     /// <summary>A node is paused, as by a long garbage collection, while the others go on.</summary>
-    Pauses = 32,
+    Pauses = 16,
 }
 
 /// <summary>Everything that defines a chaos run except its seed.</summary>

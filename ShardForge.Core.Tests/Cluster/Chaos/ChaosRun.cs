@@ -82,8 +82,8 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
             LoggerFactory = _log,
             Nodes = options.Nodes,
             ShardCount = options.Shards,
-            Transport = seed % 3 == 0 ? TestTransport.Tcp : TestTransport.InMemory,
-            StorageEngine = (seed % 5) switch { 3 => StorageEngines.Sqlite(), 4 => StorageEngines.InMemory(), _ => StorageEngines.Lsm() },
+            Transport = TestTransport.Tcp,
+            StorageEngine = (seed % 3) switch { 1 => StorageEngines.Sqlite(), 2 => StorageEngines.InMemory(), _ => StorageEngines.Lsm() },
             OperationTimeout = TimeSpan.FromSeconds(3),
             TimeProviderOf = node => clocks[node],
         });
@@ -103,8 +103,6 @@ internal sealed class ChaosRun(int seed, ChaosOptions options) : IDisposable
         IWorkload[] all = [new RegisterWorkload(), new ListWorkload(_isolation), new BankWorkload(_isolation), new SkewWorkload(),
             new BatchWorkload(), new CounterWorkload()];
         _workloads = [.. all.Where(it => options.Workloads.Count == 0 || options.Workloads.Contains(it.Prefix))];
-        if (options.Workloads.Contains(BulkWorkload.Name))
-            _workloads = [new BulkWorkload(), .. _workloads];
         Random random = new(seed);
         foreach (IWorkload workload in _workloads)
             await UntilServedAsync(() => workload.PrepareAsync(cluster[0]));

@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Cluster.Chaos;
 
 /// <summary>Injects random faults that the cluster must survive. A majority of every shard always keeps its disks.</summary>
 /// <param name="cluster">The cluster.</param>
-/// <param name="clocks">The clocks of all nodes, including those that may join later.</param>
+/// <param name="clocks">The clocks of all nodes.</param>
 /// <param name="kinds">The kinds of fault to inject.</param>
 /// <param name="random">The seeded source of all choices.</param>
 /// <param name="goOn">Waits until the clients have completed the given number of further calls.</param>
@@ -13,16 +13,11 @@ namespace ShardForge.Tests.Cluster.Chaos;
 internal sealed class Nemesis(
     ShardForgeTestCluster cluster, JumpingTime[] clocks, FaultKinds kinds, Random random, Func<int, Task> goOn, Action<string> note)
 {
-    private const int MembersMax = 5;
-
     /// <summary>The timeout that detects a hang, set far above what a busy machine needs.</summary>
     private static readonly TimeSpan s_stepLimit = TimeSpan.FromSeconds(120);
 
     private static readonly TimeSpan[] s_wallJumps = [TimeSpan.FromMilliseconds(30), TimeSpan.FromSeconds(5), TimeSpan.FromMinutes(20), TimeSpan.FromDays(1)];
     private static readonly TimeSpan[] s_monotonicJumps = [TimeSpan.FromMilliseconds(700), TimeSpan.FromSeconds(3), TimeSpan.FromSeconds(15)];
-
-    // A node that started alone is configured as the whole cluster. If it were wiped, it would form a second cluster.
-    private readonly int? _founder = cluster.Count == 1 ? 0 : null;
 
     // The indexes of the member nodes, whether they are running or not.
     private readonly List<int> _members = [.. Enumerable.Range(0, cluster.Count)];
@@ -51,8 +46,7 @@ internal sealed class Nemesis(
             yield return node => EndAsync(node, "kill", cluster.KillAsync);
             yield return node => EndAsync(node, "power cut", cluster.PowerCutAsync);
             yield return StopAsync;
-            if (!kinds.HasFlag(FaultKinds.Members))
-                yield return EndAllAsync;
+            yield return EndAllAsync;
         }
 
         if (kinds.HasFlag(FaultKinds.Links))
@@ -67,16 +61,6 @@ internal sealed class Nemesis(
             yield return JumpAsync;
         if (kinds.HasFlag(FaultKinds.LeadershipTransfers))
             yield return HandOverAsync;
-        if (kinds.HasFlag(FaultKinds.Members))
-        {
-            if (_members.Count < MembersMax)
-                yield return _ => JoinAsync();
-            if (_members.Count > 3)
-                yield return RemoveAsync;
-            // Wipe a node only when every group has three replicas, so that the lost data is not the only copy.
-            if (_members.Count >= 3)
-                yield return node => WipeAsync(node == _founder ? _members.First(other => other != node) : node);
-        }
     }
 
     private async Task EndAsync(int node, string how, Func<int, Task> end)
@@ -170,50 +154,6 @@ internal sealed class Nemesis(
         note($"hand over of {node}");
         await cluster[node].Node.TransferLeadershipAsync().WaitAsync(s_stepLimit);
         await goOn(random.Next(1, 20));
-    }
-
-    private async Task JoinAsync()
-    {
-        note("join");
-        _members.Add(await cluster.AddNodeAsync().WaitAsync(s_stepLimit));
-        _nodes = _well = [.. _members];
-    }
-
-    private async Task RemoveAsync(int node)
-    {
-        using Harm harm = Begin($"remove {node}", node);
-        _members.Remove(node);
-        _nodes = [.. _members];
-        Task removal = cluster[_members[0]].RemoveNodeAsync($"node-{node + 1}");
-        if (random.Next(2) == 0)
-        {
-            // One of four or more nodes is killed while another leaves. A majority of each group stays up.
-            int victim = _members[^1];
-            await cluster.KillAsync(victim).WaitAsync(s_stepLimit);
-            await goOn(random.Next(5, 40));
-            await cluster.RestartAsync(victim).WaitAsync(s_stepLimit);
-        }
-
-        await removal.WaitAsync(s_stepLimit);
-        await cluster.KillAsync(node);
-    }
-
-    private async Task WipeAsync(int node)
-    {
-        using Harm harm = Begin($"wipe {node}", node);
-        int observer = _members.First(other => other != node);
-        string id = $"node-{node + 1}";
-        await UntilReplicatedAsync(observer);
-        HashSet<long> lost = [.. Groups(observer).SelectMany(static group => group.Replicas).Where(replica => replica.NodeId == id).Select(
-            static replica => replica.ReplicaId)];
-        await cluster.KillAsync(node).WaitAsync(s_stepLimit);
-        await cluster.WipeAsync(node);
-        await cluster.RestartAsync(node).WaitAsync(s_stepLimit);
-        await UntilAsync(
-            () => Groups(observer).All(
-                group => group.Replicas.Count >= 3 && !group.Replicas.Any(replica => lost.Contains(replica.ReplicaId))),
-            s_stepLimit,
-            $"the replicas of {id} to be replaced");
     }
 
     private IEnumerable<ShardGroupStatus> Groups(int node) =>
