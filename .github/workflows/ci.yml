@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        groups: [build format test golden, compatibility package]
+        groups: [build format test golden, compatibility package simulation]
     steps:
       - uses: actions/checkout@v4
         with:
