@@ -144,6 +144,9 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="LocalMembership.Rejection"/>
     public ConfigurationException? Rejection => _membership.Rejection;
 
+    /// <inheritdoc cref="LocalMembership.LogEndAtStart"/>
+    public ulong LogEndAtStart => _membership.LogEndAtStart;
+
     /// <inheritdoc cref="ClockOffsetWatch.Offset"/>
     public TimeSpan ClockOffset => _clock.Offset;
 

@@ -68,6 +68,37 @@ public sealed class OtherClusterTests
     }
 
     [Test]
+    public async Task R162_A_single_node_gives_up_to_a_cluster_that_has_no_majority_yet()
+    {
+        await using ServiceCopies copies = new();
+        await RunAloneAsync(copies, 3);
+        Func<int, ShardForgeConfig> three = copies.Listing(1, 2, 3);
+        await copies.StartAsync(copies.OnVolume("own", three), 1, 2, 3);
+        await copies.StopAsync(1, 2, 3);
+
+        await copies.StartAsync(three, 3);
+        await copies.OpenAsync(copies.OnVolume("own", three), 1);
+        await copies[3].UntilProblemAsync(HealthProblemKinds.NotMember);
+        Assert.That(await copies.IsAliveAsync(1));
+    }
+
+    [Test]
+    public async Task R162_Another_cluster_at_the_address_in_Join_does_not_stop_running_members()
+    {
+        await using ServiceCopies copies = new();
+        EndPoint seed = new DnsEndPoint("localhost", copies.AddressOf(1).Port);
+        await copies.StartAsync(copy => copies.Listening(copy) with { Join = copy == 1 ? [] : [seed] }, 1, 2, 3);
+        await copies.UntilPlacedOnAsync("n1", "n2", "n3");
+        await copies.StopAsync(1);
+
+        ShardForgeConfig founder = copies.Listening(4) with { ListenEndPoint = copies.AddressOf(1) };
+        await copies.StartAsync(copy => copy == 4 ? founder : copies.Listening(5) with { Join = [seed] }, 4, 5);
+        await copies[2].UntilProblemAsync(HealthProblemKinds.OtherCluster, static problem => problem.Node == "n2");
+        await copies[2].UntilProblemAsync(HealthProblemKinds.OtherCluster, static problem => problem.Node == "n3");
+        await copies[2].PutAsync("k", "v");
+    }
+
+    [Test]
     public async Task R162_A_single_node_grows_if_all_nodes_join_each_other()
     {
         await using ServiceCopies copies = new();

@@ -164,6 +164,32 @@ public sealed class ReplacementTests
     }
 
     [Test]
+    public async Task R38_A_copy_from_before_the_last_start_is_refused_by_a_node_that_has_missed_the_later_writes()
+    {
+        await using ServiceCopies copies = new();
+        Func<int, ShardForgeConfig> three = copies.Listing(1, 2, 3), onCopy = copies.OnVolume("copy", three);
+        await copies.StartAsync(three, 1, 2, 3);
+        await copies.StopAsync(3);
+        foreach (string file in Directory.EnumerateFiles(copies.DirectoryOf(3), "*", SearchOption.AllDirectories))
+        {
+            string target = Path.Combine(onCopy(3).DataDirectory!, Path.GetRelativePath(copies.DirectoryOf(3), file));
+            Directory.CreateDirectory(Path.GetDirectoryName(target)!);
+            File.Copy(file, target);
+        }
+
+        await copies.StartAsync(three, 3);
+        await copies.UntilReadyAsync();
+        await copies.StopAsync(1);
+        await copies.WriteAndVerifyAsync();
+        await copies.StopAsync(2, 3);
+
+        await copies.OpenAsync(three, 1);
+        await Assert.ThatAsync(() => copies.StartAsync(onCopy, 3), Throws.TypeOf<ConfigurationException>());
+        await copies.DeployAsync(three, 3);
+        await copies.WriteAndVerifyAsync();
+    }
+
+    [Test]
     public async Task R38_A_deployment_under_writes_takes_no_node_for_an_old_copy()
     {
         await using ServiceCopies copies = new();

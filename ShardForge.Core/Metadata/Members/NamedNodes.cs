@@ -13,6 +13,9 @@ internal sealed record NamedNodes(string Setting, IReadOnlyList<EndPoint> Others
 
     public static NamedNodes None { get; } = new(Join, [], NamesItself: false);
 
+    /// <summary>The named addresses at which a member has answered in this run. They may be other names for its registered one.</summary>
+    public IReadOnlyList<EndPoint> Heard { get; init; } = [];
+
     /// <summary>Whether the node must hear from a named node before it serves, because nothing links its directory to them.</summary>
     /// <remarks>
     /// A single node that names itself may be growing, and serves before the others have started. <c>Join</c> is often out of date, or
@@ -38,7 +41,8 @@ internal sealed record NamedNodes(string Setting, IReadOnlyList<EndPoint> Others
         ClusterSurvey survey, ClusterState own, IReadOnlyList<EndPoint> linked, bool isConfirmed, EndPoint? ownAddress)
     {
         IReadOnlyList<EndPoint> answered = [.. linked, .. survey.Find(own.ClusterId)?.Addresses ?? []];
-        (int, int, bool) weight = (answered.Count + (isConfirmed ? 1 : 0), CountNamed(own, answered) + 1, own.HasSeveralNodes);
+        (int, int, bool) weight =
+            (answered.Count + (isConfirmed ? 1 : 0), CountNamed(own, [.. answered, .. Heard]) + 1, own.HasSeveralNodes);
         return survey.Clusters
             .Where(cluster => cluster.State?.ClusterId != own.ClusterId && !cluster.HasGivenUp && Weigh(cluster).CompareTo(weight) >= 0)
             .MaxBy(cluster => (cluster.IsServing, Weigh(cluster)));

@@ -61,7 +61,7 @@ internal sealed class NodeRegistration(
     public async Task RunAsync()
     {
         await RegisterRunAsync().ConfigureAwait(false);
-        await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync()).ConfigureAwait(false);
+        await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync(), RepeatReportsAsync()).ConfigureAwait(false);
     }
 
     /// <summary>Raises the cluster's feature level, after which older builds are refused. Retries until the token is cancelled.</summary>
@@ -113,14 +113,23 @@ internal sealed class NodeRegistration(
             await TryProposeAsync(Describe() with { Address = EndPointText.Format(found) }).ConfigureAwait(false);
     }
 
+    /// <summary>Moves the stored log end well past a copy from before this start, whose log may grow each time it opens.</summary>
+    private async Task RepeatReportsAsync()
+    {
+        for (int seconds = 4; seconds <= 64 && options.OpenCounter > 1 && known.State.HasSeveralNodes; seconds *= 2)
+        {
+            await Task.Delay(TimeSpan.FromSeconds(seconds), stop).ConfigureAwait(false);
+            OnSegmentBegan();
+        }
+    }
+
     private async Task ReportLogEndsAsync()
     {
-        // A report after each start reveals a copy from before that start, also when all peers have restarted since.
-        if (options.WaitForHandshakes is not null && known.State.HasSeveralNodes)
-            OnSegmentBegan();
         while (true)
         {
             await _segmentBegan.WaitAsync(stop).ConfigureAwait(false);
+            while (_segmentBegan.CurrentCount > 0)
+                await _segmentBegan.WaitAsync(stop).ConfigureAwait(false);
             ulong end = options.LogEnd();
             if (end <= membership.ReportedLogEnd)
                 continue;

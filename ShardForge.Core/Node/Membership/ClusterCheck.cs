@@ -89,6 +89,7 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
                 ClusterSurvey survey = await core.Metadata.SurveyAsync(_named.Others.Except(linked), core.Stopping).ConfigureAwait(false);
                 foreach (SurveyAnswer answer in survey.Find(state.ClusterId)?.Answers ?? [])
                     _members[answer.Address] = answer.View!.NodeId;
+                _named = _named with { Heard = [.. _members.Keys] };
                 Judge(survey, state, linked, isConfirmed: true);
                 await Task.Delay(s_pause, core.Stopping).ConfigureAwait(false);
 
@@ -119,7 +120,11 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
                 + $"{state.ClusterId}. Neither cluster was changed.",
                 "Correct the list, or stop the nodes of the cluster that you do not want, and move their data directories away."))];
         SurveyedCluster? rival = _named.FindRival(survey, state, linked, isConfirmed, core.Own?.Value);
-        return rival is not { IsServing: true } ? rival : throw new ConfigurationException(_named.Setting,
+
+        // A single node in the place of a member does not wait for that cluster to regain its majority.
+        bool isInPlaceOfMember = !state.HasSeveralNodes && core.Own?.Value is { } address && rival?.State?.Knows(address) == true;
+        bool givesUp = rival is not null && (rival.IsServing || isInPlaceOfMember);
+        return !givesUp ? rival : throw new ConfigurationException(_named.Setting,
             $"The data directory of node {core.NodeId} is of cluster {state.ClusterId}, but {_named.Setting} leads to another: {rival}. "
             + $"The node takes no writes, and nothing was erased. {DescribeWaysOut()}");
     }
@@ -134,6 +139,6 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
     }
 
     private string DescribeWaysOut() =>
-        "To use the cluster of the settings, move the data directory away and restart the node. To use the directory's data, or to dump "
-        + $"it, start the node with its earlier settings, or without {_named.Setting} if it ran alone.";
+        $"If the directory is the right one, correct {_named.Setting} or stop the other cluster, and restart the node. A node that ran "
+        + $"alone opens without {_named.Setting}. To use the other cluster instead, move the data directory away.";
 }

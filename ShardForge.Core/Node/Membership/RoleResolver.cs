@@ -23,12 +23,12 @@ internal static class RoleResolver
             return config with { Role = new(list, Own: null, IsClient: true) };
 
         // A copy of another node's directory would run as that node, and could get the original refused as an old copy.
-        if (config.HasNodeId && own?.Name == config.NodeId && stored is { IsMember: true } && stored.NodeId != own.Name
+        if (own is { IsNamed: true } or { Address: DnsEndPoint } && stored is { IsMember: true } && stored.NodeId != own.Name
             && stored.ListedAs != own.Name && list.Any(node => node.Name == stored.NodeId))
         {
             throw new ConfigurationException(nameof(config.DataDirectory),
                 $"DataDirectory {config.DataDirectory} belongs to node {stored.NodeId} of StorageNodes, and this is node {own.Name}. Mount "
-                + "this node's own directory, or correct NodeId. Nothing was opened or changed.");
+                + "this node's own directory. Nothing was opened or changed.");
         }
 
         EndPoint? address = own?.Address ?? config.AdvertisedEndPoint ?? stored!.Address;

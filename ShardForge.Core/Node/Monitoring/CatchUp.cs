@@ -60,6 +60,8 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
         {
             for (int rounds = 1; Review() is { } progress; rounds++)
             {
+                if (progress.NeedsReport)
+                    core.Metadata.OnSegmentBegan();
                 if (progress.NeedsMarks)
                     Mark(await peers.CollectReportsAsync(withClientNodes: false, core.Stopping).ConfigureAwait(false));
                 await s_backoff.WaitAsync(rounds, TimeProvider.System, core.Stopping).ConfigureAwait(false);
@@ -89,7 +91,14 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
         bool isCurrent = !state.HasSeveralNodes || (own.OpenCounter == run && (core.Config.Role.Own is not { } entry
             || own.Listing.Name == entry.Name || core.Metadata.KnownFeatureLevel < FeatureLevels.Deployments));
         NodeShare share = NodeShare.Of(state, own, core.IsReachable);
-        Progress progress = new(share);
+
+        // Until the cluster knows that the log has grown, it would accept a copy of the directory from before this start (R38).
+        ulong start = core.Metadata.LogEndAtStart;
+        Progress progress = new(share)
+        {
+            NeedsReport = isCurrent && state.HasSeveralNodes && core.Location.IsFormed && own.LogEnd <= start
+                && (ulong)core.Directory.Log.DurablePosition > start,
+        };
         lock (_gate)
         {
             foreach ((ShardId shard, ReplicaId replica) in share.Held.Where(held => !_caughtUp.Contains(held.Replica)))
@@ -102,7 +111,8 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
 
             if (share.Missing.Count > 0 || (_movedAt == 0 && !core.Location.IsFormed))
                 _movedAt = Stopwatch.GetTimestamp();
-            if (!isCurrent || progress.Behind.Count > 0 || (_movedAt != 0 && Stopwatch.GetElapsedTime(_movedAt) < s_planningTime))
+            bool expectsMove = _movedAt != 0 && Stopwatch.GetElapsedTime(_movedAt) < s_planningTime;
+            if (!isCurrent || progress.Behind.Count > 0 || progress.NeedsReport || expectsMove)
                 return progress;
         }
 
@@ -166,5 +176,7 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
         public long EntriesBehind { get; set; }
 
         public bool NeedsMarks { get; set; }
+
+        public bool NeedsReport { get; init; }
     }
 }
