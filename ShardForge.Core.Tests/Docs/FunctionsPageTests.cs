@@ -27,11 +27,16 @@ public sealed class FunctionsPageTests
     public void Every_operator_is_listed_with_its_operand_types() => s_page.AssertGenerated(
         "operators", ["operator", "types of the left operand", "types after it as a prefix"],
         ByName(FunctionCatalog.BuiltIn.AllOperators)
-            .Select(static same => new[] { $"`{same.Key}`", Operands(same, 2), Operands(same, 1) }));
+            .GroupBy(static same => (Infix: Operands(same, 2), Prefix: Operands(same, 1)))
+            .Select(static alike => new[] { Names(alike), alike.Key.Infix, alike.Key.Prefix }));
 
     private static void AssertListed(string marker, IEnumerable<SqlFunction> functions) => s_page.AssertGenerated(
         marker, ["function", "signatures"],
-        ByName(functions).Select(static same => new[] { $"`{same.Key}`", string.Join("; ", Sorted(same.Select(Signature))) }));
+        ByName(functions).GroupBy(static same => string.Join("; ", Sorted(same.Select(Signature))), StringComparer.Ordinal)
+            .Select(static alike => new[] { Names(alike), alike.Key }));
+
+    private static string Names(IEnumerable<IGrouping<string, SqlFunction>> functions) =>
+        string.Join(", ", functions.Select(static same => $"`{same.Key}`"));
 
     private static IEnumerable<IGrouping<string, SqlFunction>> ByName(IEnumerable<SqlFunction> functions) =>
         functions.GroupBy(static function => function.Name).OrderBy(static same => same.Key, StringComparer.Ordinal);
