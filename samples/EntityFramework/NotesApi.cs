@@ -1,4 +1,3 @@
-using System.Net;
 using Microsoft.EntityFrameworkCore;
 using Npgsql;
 using ShardForge.Hosting;
@@ -33,9 +32,7 @@ internal static class NotesApi
             ClusterSecret = builder.Configuration["NOTES_SECRET"] ?? throw new InvalidOperationException("NOTES_SECRET is not set."),
             NodeId = $"n{number}",
             DataDirectory = Path.Combine(folder, $"n{number}"),
-            ListenEndPoint = new IPEndPoint(IPAddress.Loopback, ports[number]),
-            Members = ports.Index().ToDictionary(
-                port => $"n{port.Index}", EndPoint (port) => new IPEndPoint(IPAddress.Loopback, port.Item)),
+            StorageNodes = string.Join(", ", ports.Select((port, index) => $"n{index}=127.0.0.1:{port}")),
         });
         builder.Services.AddDbContext<Notebook>((services, options) => options.UseNpgsql(
             services.GetRequiredService<ShardForgeCluster>().ConnectionString, npgsql => npgsql.EnableRetryOnFailure()));

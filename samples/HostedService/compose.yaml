@@ -12,10 +12,7 @@ x-settings: &settings
   # The image runs as the user "app". A new volume gets the owner of the folder that it covers; elsewhere it would be root's.
   ShardForge__DataDirectory: /home/app/data
   ShardForge__ClusterSecret: ${VISITS_SECRET:?set it to a long random text}
-  ShardForge__ListenEndPoint: 0.0.0.0:7400
-  ShardForge__Members__n1: n1:7400
-  ShardForge__Members__n2: n2:7400
-  ShardForge__Members__n3: n3:7400
+  ShardForge__StorageNodes: n1:7400, n2:7400, n3:7400
 
 services:
   n1:

@@ -1,7 +1,4 @@
 // Each snippet below starts with the usings that name it here.
-// snippet: three-nodes
-using System.Net;
-// end
 // snippet: peer-tls
 using System.Security.Cryptography.X509Certificates;
 // end
@@ -27,7 +24,7 @@ namespace ShardForge.Samples;
 /// <summary>Examples for the pages under docs/. A test compares the marked lines with the pages.</summary>
 public static class DocsSnippets
 {
-    /// <summary>Opens one of three nodes. Each has its own id, directory and address, and the same members.</summary>
+    /// <summary>Opens one of three nodes. All have the same settings.</summary>
     public static async Task OpenOneOfThreeAsync()
     {
         // snippet: three-nodes
@@ -35,15 +32,8 @@ public static class DocsSnippets
         {
             ClusterName = "orders",
             ClusterSecret = await File.ReadAllTextAsync("/etc/orders/secret"),
-            NodeId = "n1",
             DataDirectory = "/var/lib/orders",
-            ListenEndPoint = new IPEndPoint(IPAddress.Parse("10.0.0.1"), 7400),
-            Members = new Dictionary<string, EndPoint>
-            {
-                ["n1"] = new IPEndPoint(IPAddress.Parse("10.0.0.1"), 7400),
-                ["n2"] = new IPEndPoint(IPAddress.Parse("10.0.0.2"), 7400),
-                ["n3"] = new IPEndPoint(IPAddress.Parse("10.0.0.3"), 7400),
-            },
+            StorageNodes = "10.0.0.1:7400, 10.0.0.2:7400, 10.0.0.3:7400",
         };
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(config);
         // end
