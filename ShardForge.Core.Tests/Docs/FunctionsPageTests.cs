@@ -32,7 +32,7 @@ public sealed class FunctionsPageTests
 
     private static void AssertListed(string marker, IEnumerable<SqlFunction> functions) => s_page.AssertGenerated(
         marker, ["function", "signatures"],
-        ByName(functions).GroupBy(static same => string.Join("; ", Sorted(same.Select(Signature))), StringComparer.Ordinal)
+        ByName(functions).GroupBy(Signatures, StringComparer.Ordinal)
             .Select(static alike => new[] { Names(alike), alike.Key }));
 
     private static string Names(IEnumerable<IGrouping<string, SqlFunction>> functions) =>
@@ -41,11 +41,15 @@ public sealed class FunctionsPageTests
     private static IEnumerable<IGrouping<string, SqlFunction>> ByName(IEnumerable<SqlFunction> functions) =>
         functions.GroupBy(static function => function.Name).OrderBy(static same => same.Key, StringComparer.Ordinal);
 
-    private static string Signature(SqlFunction function)
+    private static string Signatures(IEnumerable<SqlFunction> overloads) => string.Join(
+        "; ", Sorted(overloads.GroupBy(static function => NameOf(function.Result))
+            .Select(static same => $"{string.Join(", ", Sorted(same.Select(Arguments)))} → {same.Key}")));
+
+    private static string Arguments(SqlFunction function)
     {
         int required = function.Arguments.Count - function.OptionalCount;
         string arguments = string.Join(", ", function.Arguments.Select((type, at) => at < required ? NameOf(type) : $"[{NameOf(type)}]"));
-        return $"({arguments}{(function.IsVariadic ? " …" : "")}) → {NameOf(function.Result)}";
+        return $"({arguments}{(function.IsVariadic ? " …" : "")})";
     }
 
     private static string Operands(IEnumerable<SqlFunction> operators, int count) => string.Join(

@@ -1,22 +1,16 @@
 // Each snippet below starts with the usings that name it here.
-// snippet: peer-tls
-using System.Security.Cryptography.X509Certificates;
-// end
 // snippet: hosting
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 // end
-// snippet: three-nodes peer-tls hosting choose-engine retry watch exactly-once interface
+// snippet: three-nodes hosting choose-engine retry watch exactly-once interface
 using ShardForge;
 // end
 // snippet: hosting
 using ShardForge.Hosting;
 // end
-// snippet: choose-engine ingest verify
+// snippet: choose-engine ingest
 using ShardForge.Storage;
-// end
-// snippet: conformance
-using ShardForge.Testing;
 // end
 
 namespace ShardForge.Samples;
@@ -39,42 +33,12 @@ public static class DocsSnippets
         // end
     }
 
-    /// <summary>The application's source of the node's current certificate.</summary>
-    public interface ICertificates
-    {
-        X509Certificate2 Current { get; }
-    }
-
-    public static ShardForgeConfig Secure(ShardForgeConfig config, ICertificates certificates)
-    {
-        // snippet: peer-tls
-        X509Certificate2Collection authority = [];
-        authority.ImportFromPemFile("/etc/orders/authority.pem");
-        ShardForgeConfig secured = config with
-        {
-            PeerTls = new PeerTlsOptions
-            {
-                Certificate = () => certificates.Current,       // your own cache, reloaded when the certificate is renewed
-                TrustedRoots = () => authority,
-            },
-        };
-        // end
-        return secured;
-    }
-
     public static ShardForgeConfig ChooseEngine()
     {
         // snippet: choose-engine
         ShardForgeConfig config = new() { DataDirectory = "data", StorageEngine = StorageEngines.Sqlite() };
         // end
         return config;
-    }
-
-    public static async Task CheckEngineAsync(IStorageEngineFactory factory)
-    {
-        // snippet: conformance
-        await StorageEngineConformance.RunAllAsync(factory);
-        // end
     }
 
     public static async Task IngestAsync(IStorageEngine engine, string path)
@@ -88,15 +52,6 @@ public static class DocsSnippets
         }
 
         await ((ILsmEngine)engine).IngestAsync([path]);
-        // end
-    }
-
-    public static async Task VerifyAsync(string directory)
-    {
-        // snippet: verify
-        StorageVerification found = await StorageEngines.VerifyAsync(directory);
-        foreach (StorageDamage damage in found.Damage)
-            Console.WriteLine($"{damage.Path} at {damage.Offset}: {damage.Reason}");
         // end
     }
 
