@@ -210,13 +210,8 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
         _raft.Waiters.WaitAsync(new LogIndex(index), _log.TermAt(new LogIndex(index)), token);
 
     private ValueTask<TResult> ReadEntriesAsync<TResult>(
-        ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token)
-    {
-        int count = _log.CountWithin(start, end, _readBytesMax, EntryRange.CountMax);
-        bool isCapped = start.Value + count - 1 < end.Value;
-        return reader.ReadAsync<DotNextEntry, DotNextEntryList>(
-            new DotNextEntryList(new EntryRange(_log, start, count, isCapped)), null, token);
-    }
+        ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token) =>
+        reader.ReadAsync<DotNextEntry, DotNextEntryList>(new DotNextEntryList(EntryRange.Of(_log, start, end, _readBytesMax)), null, token);
 
     private async ValueTask<TResult> ReadSnapshotAsync<TResult>(
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token)

@@ -42,6 +42,16 @@ internal readonly struct EntryRange
     /// <summary>Whether the entries were compacted and can no longer be read.</summary>
     public bool IsGone => _log is null && Count > 0;
 
+    /// <summary>Creates the range from one entry to another, or the start of it that fits into one append.</summary>
+    /// <exception cref="ArgumentOutOfRangeException">The log no longer has the entries.</exception>
+    public static EntryRange Of(IReplicaLog log, LogIndex first, LogIndex last, long bytesMax)
+    {
+        if (first > last)
+            return Empty;
+        int count = log.CountWithin(first, last, bytesMax, CountMax);
+        return new(log, first, count, isCapped: first.Value + count - 1 < last.Value);
+    }
+
     /// <summary>Creates a range of entries that were compacted.</summary>
     public static EntryRange Gone(LogIndex first, LogIndex last) => new(null, first, checked((int)(last.Value - first.Value + 1)));
 

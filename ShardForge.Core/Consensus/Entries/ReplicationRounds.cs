@@ -45,18 +45,21 @@ internal sealed class ReplicationRounds(RaftGroup group)
         }
 
         LogIndex matched = follower?.Matched ?? default;
-        if (follower is null || _log.TermAt(matched) is not { } matchedTerm || !(follower.IsReplicating || entries.IsGone))
+        if (follower is null || matched == default || _log.TermAt(matched) is not { } matchedTerm)
         {
             return entries.IsGone
                 ? ValueTask.FromException<AppendOutcome>(new ReplicaUnavailableException($"Entries for {peer} were compacted."))
                 : SendAppendAsync(peer, term, entries, previous, previousTerm, cancellationToken);
         }
 
-        // The follower's entries are pipelined, or DotNext's idea of its position is stale and compacted. Use our own match index.
+        // DotNext sees no pipelined entries, and ends its range where the log ended when the round began. A follower that got one such
+        // range for each waiting round would never catch up with busy writers, so the match index is used as soon as it is known.
+        if (!follower.IsReplicating)
+            return SendMissingAsync(peer, term, matched, matchedTerm, cancellationToken);
         if (matched.Value < previous.Value + entries.Count)
             // A missed send is made up for here, so it is never delayed beyond the next round.
             group.Node.Shipping.Add(group.Sender);
-        return follower.IsReplicating && group.Heartbeats.HasJustAnswered(follower)
+        return group.Heartbeats.HasJustAnswered(follower)
             ? new(new AppendOutcome(term, RaftAppendResult.ReplicatedWithLeaderTerm, matched))
             : SendHeartbeatAsync(peer, follower, term, matched, matchedTerm, cancellationToken);
     }
@@ -74,6 +77,23 @@ internal sealed class ReplicationRounds(RaftGroup group)
         group.Election.RequestRound();
         bool isRefused = result == SnapshotResult.Rejected;
         return new(answered, isRefused ? RaftAppendResult.Rejected : RaftAppendResult.ReplicatedWithLeaderTerm, default);
+    }
+
+    /// <summary>Sends the entries after the follower's match index, as many as fit into one append.</summary>
+    private ValueTask<AppendOutcome> SendMissingAsync(
+        RaftPeer peer, Term term, LogIndex matched, Term matchedTerm, CancellationToken cancellationToken)
+    {
+        EntryRange missing;
+        try
+        {
+            missing = EntryRange.Of(_log, matched.Next, _log.LastIndex, group.Options.AppendBytesMax);
+        }
+        catch (ArgumentOutOfRangeException error)
+        {
+            return ValueTask.FromException<AppendOutcome>(new ReplicaUnavailableException($"Entries for {peer} were compacted.", error));
+        }
+
+        return SendAppendAsync(peer, term, missing, matched, matchedTerm, cancellationToken);
     }
 
     /// <summary>Sends entries, and updates the follower's progress from the response.</summary>
@@ -105,8 +125,12 @@ internal sealed class ReplicationRounds(RaftGroup group)
         LogIndex last = new(BinaryPrimitives.ReadInt64LittleEndian(answer.Body.Span[1..]));
         group.Options.PeerLogEndReported(DurableLogEnd.Read(answer.Body.Span[10..]));
         bool isAccepted = result is RaftAppendResult.Replicated or RaftAppendResult.ReplicatedWithLeaderTerm;
+
+        // A follower that has compacted the previous entry names its commit index, up to which its log equals every later leader's.
+        bool isAhead = result == RaftAppendResult.Rejected && last > previous && last <= _log.LastIndex;
+        LogIndex matched = isAccepted ? (last < end ? last : end) : isAhead ? last : default;
         if (answer.Term <= term)
-            OnAnswered(peer, term, sentAt, isAccepted ? (last < end ? last : end) : default, hasRoom: answer.Body.Span[9] == 0);
+            OnAnswered(peer, term, sentAt, matched, hasRoom: answer.Body.Span[9] == 0);
 
         if (isAccepted)
         {
@@ -147,7 +171,7 @@ internal sealed class ReplicationRounds(RaftGroup group)
     /// <param name="peer">The follower that answered.</param>
     /// <param name="term">The term of the append.</param>
     /// <param name="sentAt">The stopwatch time at which the append was sent.</param>
-    /// <param name="matched">The follower's new match index, or 0 if it rejected the append.</param>
+    /// <param name="matched">The follower's new match index, or 0 if its answer does not show one.</param>
     /// <param name="hasRoom">Whether the follower's disk has space (R34).</param>
     private void OnAnswered(RaftPeer peer, Term term, long sentAt, LogIndex matched, bool hasRoom)
     {

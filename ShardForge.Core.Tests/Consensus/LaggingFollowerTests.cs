@@ -1,0 +1,40 @@
+using ShardForge.Consensus.Messages;
+
+namespace ShardForge.Tests.Consensus;
+
+/// <summary>Tests how a leader brings a follower up to date while it takes writes.</summary>
+internal sealed class LaggingFollowerTests
+{
+    [Test]
+    public async Task R161_A_follower_gets_all_that_it_lacks_at_once_however_many_rounds_began_meanwhile()
+    {
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(3);
+        int leader = await group.WaitForLeaderAsync(), slow = (leader + 1) % 3, appends = 0;
+        await group.WaitForAppliedAsync(await group.WriteAsync("first"), slow);
+        await group.KillAsync(slow);
+        await group.WriteAsync("missed");
+
+        TaskCompletionSource released = new(TaskCreationOptions.RunContinuationsAsynchronously), held = new();
+        group.Hub.Before = (_, to, message) =>
+        {
+            if (to != DotNextHarness.NodeOf(slow) || !RaftMessage.TryReadHeader(message.Span, out RaftHeader header)
+                || header.Kind != RaftMessageKind.Append)
+                return default;
+            if (released.Task.IsCompleted && group.Log(slow).LastIndex < group.Log(leader).LastIndex)
+                Interlocked.Increment(ref appends);
+            held.TrySetResult();
+            return new(released.Task);
+        };
+        await group.RestartAsync(slow);
+        await group.WaitUntilAsync(() => held.Task.IsCompleted, "an append for the follower");
+
+        // Each of these writes starts a round, which waits for the one before it.
+        LogIndex last = default;
+        for (int write = 0; write < 50; write++)
+            last = await group.WriteAsync($"write {write}");
+        released.SetResult();
+        await group.WaitForAppliedAsync(last, slow);
+        Assert.That(appends, Is.LessThanOrEqualTo(5));
+        group.AssertSameHistory();
+    }
+}
