@@ -76,6 +76,8 @@ internal sealed class MembershipPolicyTests
         ClusterState state = States.Formation();
         state = state with { Nodes = [.. state.Nodes.Select(static node => node with { LogEnd = 900 })] };
         MembershipPolicy policy = new("n1", "test", ["n1", "n2", "n3"], () => state);
+        Assert.That(policy.Check(Member() with { LogEnd = 899 }, LinkDirection.Incoming).Code, Is.EqualTo(RefusalCode.Closing),
+            "a first handshake may be older than the node's own report");
         Assert.That(policy.Check(Member() with { LogEnd = 899 }, LinkDirection.Incoming).Code, Is.EqualTo(RefusalCode.StaleCopy));
         Assert.That(policy.Check(Member() with { LogEnd = 900 }, LinkDirection.Incoming).Code, Is.EqualTo(RefusalCode.None));
     }

@@ -22,7 +22,8 @@ internal sealed partial class PeerNetwork
 
     internal void ReportRefusal(PeerRefusal refusal)
     {
-        LogRefusal(refusal);
+        if (refusal.Error.Code != RefusalCode.Closing)
+            LogRefusal(refusal);
         try
         {
             PeerRefused?.Invoke(refusal);

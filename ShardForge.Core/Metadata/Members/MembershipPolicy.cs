@@ -30,6 +30,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     private readonly Func<ClusterState?> _current = current;
     private readonly Lock _gate = new();
     private readonly Dictionary<Guid, ObservedRun> _seen = [];
+    private readonly Dictionary<Guid, (ulong Run, ulong LogEnd)> _overtaken = [];
     private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // what was observed of each run of a node
 
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
@@ -78,7 +79,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         NodeInfo node when node.OpenCounter > remote.OpenCounter =>
             HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                 $"{remote.NodeId} was open {node.OpenCounter} times, its directory says {remote.OpenCounter}"),
-        // This also applies within a run. A genuine node whose handshake was overtaken by its own report is accepted at its next attempt.
+        NodeInfo node when node.OpenCounter == remote.OpenCounter && node.LogEnd > remote.LogEnd && MayBeOvertaken(node, remote) =>
+            HandshakeVerdict.Refuse(RefusalCode.Closing, $"{remote.NodeId} has reported a longer log since this handshake began"),
         NodeInfo node when node.LogEnd > (remote.OpenCounter > node.OpenCounter ? remote.LogEndAtStart : remote.LogEnd) =>
             HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                 $"the log of {remote.NodeId} is known to reach {node.LogEnd:N0}, now it ends at {remote.LogEnd:N0}, and began this run "
@@ -88,6 +90,22 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 $"the cluster has feature level {state.FeatureLevel}, {remote.NodeId} knows {remote.FeatureLevel}"),
         _ => HandshakeVerdict.Accept,
     };
+
+    /// <summary>
+    /// Whether a handshake may be older than the node's own report of its log end. The next attempt of a genuine node reaches that end,
+    /// and that of a copy which repeats the run does not.
+    /// </summary>
+    private bool MayBeOvertaken(NodeInfo node, HandshakeHello remote)
+    {
+        lock (_gate)
+        {
+            (ulong run, ulong end) = _overtaken.GetValueOrDefault(remote.InstanceId);
+            if (run == remote.Run && remote.LogEnd < end)
+                return false;
+            _overtaken[remote.InstanceId] = (remote.Run, node.LogEnd);
+            return true;
+        }
+    }
 
     private HandshakeVerdict Remember(HandshakeHello remote)
     {
