@@ -44,8 +44,6 @@ public sealed class SettingsRegistry
     /// <param name="cancellationToken">Cancels the wait; the change may still take effect.</param>
     /// <returns>The setting with its effective value.</returns>
     /// <exception cref="ConfigurationException">There is no such setting, or it cannot have that value. Nothing was changed.</exception>
-    /// <exception cref="FeatureNotReadyException">A node runs an older version, which does not know such settings. Nothing was
-    /// changed.</exception>
     /// <exception cref="ShardUnavailableException">The metadata group has no leader. Nothing was changed. Transient: retry.</exception>
     /// <exception cref="OutcomeUnknownException">The setting may or may not have been changed.</exception>
     public async Task<SettingValue> SetAsync(string name, string value, CancellationToken cancellationToken = default)

@@ -18,7 +18,6 @@ public sealed partial class ShardForgeCluster
     /// <see cref="BackupOptions.Full"/>. Nothing was written.</exception>
     /// <exception cref="IOException">The store could not be written.</exception>
     /// <exception cref="ShardUnavailableException">A shard has no leader. Transient: retry.</exception>
-    /// <exception cref="FeatureNotReadyException">A node runs an older version, which cannot be backed up.</exception>
     /// <example>
     /// <code>
     /// await cluster.BackupAsync(new FolderObjectStore("/backups"), new BackupOptions { Chain = "nightly" });

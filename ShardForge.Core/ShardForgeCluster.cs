@@ -210,8 +210,6 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <param name="options">The scan options, or null for the defaults.</param>
     /// <param name="cancellationToken">Cancels the scan.</param>
     /// <returns>The entries in key order. They belong to the caller.</returns>
-    /// <exception cref="FeatureNotReadyException">A node of the cluster runs an older version, which does not know values that
-    /// expire.</exception>
     public IAsyncEnumerable<ScanEntry> ScanEntriesAsync(
         KeyRange range, ScanOptions? options = null, CancellationToken cancellationToken = default) =>
         AmbientReads(options) is not null ? throw new NotSupportedException("A transaction cannot read expiry times. Use ScanAsync.")

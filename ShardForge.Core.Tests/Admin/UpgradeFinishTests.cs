@@ -18,15 +18,14 @@ public sealed class UpgradeFinishTests
         Assert.That((await node.Admin.FinishUpgradeAsync()).Text, Does.Contain("already"));
     }
 
-    [TestCase(FeatureLevels.Release03, "0.3.0")]
-    [TestCase(FeatureLevels.Release04, "0.4.0")]
-    public async Task An_unfinished_upgrade_is_healthy_and_recommends_finishing(int level, string version)
+    [Test]
+    public async Task An_unfinished_upgrade_has_level_5_is_healthy_and_recommends_finishing([Range(1, 5)] int level)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = level });
         Assert.That((await node.Admin.FinishUpgradeAsync(dryRun: true)).IsDone, Is.False);
         ClusterOverview before = await node.Admin.GetStatusAsync();
-        Assert.That((before.Health, before.FeatureLevel), Is.EqualTo((ClusterHealth.Healthy, level)));
-        Assert.That(before.Recommendations, Has.One.Contains("shardforge upgrade finish").And.Contains($"which {version} can open"));
+        Assert.That((before.Health, before.FeatureLevel), Is.EqualTo((ClusterHealth.Healthy, FeatureLevels.MinSupported)));
+        Assert.That(before.Recommendations, Has.One.Contains("shardforge upgrade finish").And.Contains("which 0.4.0 can open"));
 
         Assert.That((await node.Admin.FinishUpgradeAsync()).IsDone, Is.True);
         ClusterOverview after = await node.Admin.GetStatusAsync();

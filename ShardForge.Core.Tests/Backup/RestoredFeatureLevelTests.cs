@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Backup;
 [Parallelizable(ParallelScope.All)]
 public sealed class RestoredFeatureLevelTests
 {
-    private const string Secret = "create table secret (id int); alter table secret enable row level security";
+    private const string Secret = "create extension vector; create table secret (id int)";
 
     [Test]
     public async Task A_restore_needs_the_feature_level_of_its_source_and_raises_it([Values] bool isInArchive, [Values] bool isOneTable)
@@ -26,12 +26,12 @@ public sealed class RestoredFeatureLevelTests
 
         RestoreOptions options = new() { Chain = "c", Tables = isOneTable ? ["secret"] : [] };
         ClusterFeatures present = target.Node.Transactions.Features;
-        Func<int> older = static () => FeatureLevels.Namespaces;
+        Func<int> older = static () => FeatureLevels.MinSupported;
         target.Node.Transactions.Features = new ClusterFeatures(older, older, static (_, _) => new(false));
         await Assert.ThatAsync(() => target.RestoreAsync(store, options), Throws.TypeOf<FeatureNotReadyException>());
         target.Node.Transactions.Features = present;
         await target.RestoreAsync(store, options);
-        Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Locks));
+        Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Vectors));
     }
 
     [Test]
@@ -42,9 +42,9 @@ public sealed class RestoredFeatureLevelTests
         await source.RunAsync("create table plain as select 1 as id");
         await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
         await target.RestoreAsync(store, new RestoreOptions { Chain = "c" });
-        Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Namespaces));
+        Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.MinSupported));
     }
 
     private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = FeatureLevels.First });
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = FeatureLevels.MinSupported });
 }

@@ -3,7 +3,6 @@ using System.Net;
 using Npgsql;
 using ShardForge.Admin;
 using ShardForge.Backup;
-using ShardForge.Metadata;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Testing;
@@ -252,18 +251,6 @@ public sealed class ClientNodeTests
         Assert.That(storage.Max(node => cluster[node].Node.Metadata.OldestSnapshotInCluster().Value), Is.LessThan(later.Timestamp.Value));
         await cluster.ResumeAsync(nodes);
         Assert.That(await reader.GetStringAsync("k"), Is.EqualTo("old"));
-    }
-
-    [Category("Slow")]
-    [Test]
-    public async Task The_first_client_node_of_an_upgraded_cluster_raises_the_feature_level()
-    {
-        await using ShardForgeTestCluster cluster = await StartAsync(nodes: 3, clients: 0,
-            new() { Configure = static (_, config) => config with { InitialFeatureLevel = FeatureLevels.Locks } });
-        await using ShardForgeConnection holder = await cluster[1].OpenAsync("create table t (); commit; begin; lock table t");
-        ShardForgeCluster client = cluster[await cluster.AddClientNodeAsync()];
-        Assert.That(client.GetStatus().FeatureLevel, Is.EqualTo(FeatureLevels.ClientNodes));
-        Assert.That(await client.RunAsync("begin; lock t in row share mode nowait").StateAsync(), Is.EqualTo("55P03"));
     }
 
     [Category("Slow")]

@@ -1,10 +1,8 @@
-using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
 using ShardForge.Testing;
-using ShardForge.Transactions;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -292,22 +290,6 @@ public sealed class NamespaceTests
 
             return sets;
         }
-    }
-
-    [Test]
-    public async Task R42_The_first_row_raises_the_feature_level_and_waits_until_all_nodes_support_it()
-    {
-        await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.First });
-        await node.PutAsync(Bytes("k"), Bytes("v"));
-        ClusterFeatures present = node.Node.Transactions.Features;
-        Func<int> older = static () => FeatureLevels.Expiry;
-        node.Node.Transactions.Features = new ClusterFeatures(older, older, static (_, _) => new(false));
-        Assert.ThrowsAsync<FeatureNotReadyException>(() => WriteRowsAsync(node, Row(1)));
-        node.Node.Transactions.Features = present;
-        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.First), "an older build may still come back");
-        await WriteRowsAsync(node, Row(1));
-        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Namespaces));
     }
 
     [Test]

@@ -1,6 +1,4 @@
-using ShardForge.Metadata;
 using ShardForge.Testing;
-using ShardForge.Transactions;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -35,15 +33,13 @@ public sealed class SettingsTests
     [Test]
     public async Task An_invalid_setting_is_rejected_and_changes_nothing()
     {
-        await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.First });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         ConfigurationException unknown = Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.windw", "1h"))!;
         Assert.That(unknown.Message, Does.Contain("history.window"));
         Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.window", "long"));
         Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync(ClusterSetting.ReplicationFactor, 0));
         Assert.That(await node.Settings.GetHistoryAsync(), Is.Empty);
         Assert.That((await node.Settings.ListAsync()).Select(static setting => setting.IsChanged), Has.All.False);
-        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.First), "an older build may still come back");
     }
 
     [Test]
@@ -55,18 +51,6 @@ public sealed class SettingsTests
         Assert.That(await node.Settings.TrySetAsync(read.Name, "2GiB", read.Revision), Is.False);
         Assert.That(await node.Settings.GetAsync(ClusterSetting.MaxShardBytes), Is.EqualTo(1L << 30));
         Assert.That((await node.Settings.ResetAsync(read.Name)).Value, Is.EqualTo(read.Default));
-    }
-
-    [Test]
-    public async Task A_setting_is_refused_until_all_nodes_support_cluster_settings()
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        node.Node.Transactions.Features = new ClusterFeatures(
-            static () => FeatureLevels.Expiry, static () => FeatureLevels.Expiry, static (_, _) => new(false));
-        FeatureNotReadyException refused = Assert.ThrowsAsync<FeatureNotReadyException>(
-            () => node.Settings.SetAsync("history.window", "1h"))!;
-        Assert.That(refused.Message, Does.StartWith("Settings of the cluster need"));
-        Assert.That(await node.Settings.GetHistoryAsync(), Is.Empty);
     }
 
     [Test]

@@ -1,7 +1,5 @@
-using ShardForge.Metadata;
 using ShardForge.Storage;
 using ShardForge.Testing;
-using ShardForge.Transactions;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -97,26 +95,6 @@ public sealed class TimeToLiveTests
         Assert.That(await node.GetAsync(Bytes("k")), Is.Null);
         await node.PutAsync(Bytes("k"), Bytes("v"), new WriteOptions { TimeToLive = TimeSpan.FromDays(36_500) });
         Assert.That(Text(await node.GetAsync(Bytes("k"))), Is.EqualTo("v"));
-    }
-
-    [Test]
-    public async Task R42_No_value_with_a_TTL_is_written_until_every_node_supports_expiry()
-    {
-        await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.First });
-        ClusterFeatures present = node.Node.Transactions.Features;
-        node.Node.Transactions.Features = new ClusterFeatures(
-            static () => FeatureLevels.First, static () => FeatureLevels.First, static (_, _) => new(false));
-        Assert.ThrowsAsync<FeatureNotReadyException>(async () => await node.PutAsync(Bytes("k"), Bytes("v"), s_hour));
-        Assert.ThrowsAsync<FeatureNotReadyException>(
-            async () => await node.WriteAsync(new WriteBatch().Put(Bytes("k"), Bytes("v"), TimeSpan.FromHours(1))));
-        Assert.Throws<FeatureNotReadyException>(() => node.ScanEntriesAsync(KeyRange.All));
-        await node.PutAsync(Bytes("k"), Bytes("v"), new WriteOptions());
-        Assert.That(await node.DeleteRangeAsync(KeyRange.All), Is.EqualTo(1));
-        node.Node.Transactions.Features = present;
-        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.First), "an older build may still come back");
-        await node.PutAsync(Bytes("k"), Bytes("v"), s_hour);
-        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Expiry));
     }
 
     [Test]

@@ -17,6 +17,15 @@ internal sealed class MembershipPolicyTests
     public void A_member_is_accepted() => Assert.That(Check(Member()), Is.EqualTo(RefusalCode.None));
 
     [Test]
+    public void R195_A_node_before_0_4_is_refused_and_holds_up_the_upgrade_only_if_it_is_a_member()
+    {
+        Assert.That(Check(Member() with { NodeId = "n9", FeatureLevel = 4 }), Is.EqualTo(RefusalCode.FeatureLevel));
+        Assert.That(_policy.Unsupported.Describe("n1"), Is.Null);
+        Assert.That(Check(Member() with { FeatureLevel = 3, Purpose = HandshakePurpose.Call }), Is.EqualTo(RefusalCode.FeatureLevel));
+        Assert.That(_policy.Unsupported.Describe("n1"), Does.Contain("while n2 runs 0.2.0"));
+    }
+
+    [Test]
     public void Another_cluster_is_refused_by_name_and_by_id()
     {
         Assert.That(Check(Member() with { ClusterName = "other" }), Is.EqualTo(RefusalCode.WrongCluster));
@@ -117,7 +126,7 @@ internal sealed class MembershipPolicyTests
         InstanceId = new Guid(2, 0, 0, new byte[8]),
         OpenCounter = 1,
         LogEnd = 100,
-        FeatureLevel = 1,
+        FeatureLevel = 5,
         AdvertisedEndPoint = new IPEndPoint(IPAddress.Loopback, 1),
     };
 

@@ -274,29 +274,29 @@ internal sealed class MetadataServiceTests
         await using MetadataNodes nodes = new();
         for (int number = 1; number <= 3; number++)
             await nodes.StartAsync(
-                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 1 });
+                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 5 });
         await NextAsync(nodes["n1"]);
         for (int number = 1; number <= 3; number++)
         {
-            Assert.That(await nodes["n1"].RaiseFeatureLevelAsync(2, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.False);
+            Assert.That(await nodes["n1"].RaiseFeatureLevelAsync(6, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.False);
             await nodes.StopAsync(number);
             await nodes.StartAsync(
-                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 2 });
+                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 6 });
             await MetadataNodes.WaitAsync(
-                () => nodes.Services.All(service => service.Current?.FindNode($"n{number}")!.SupportedFeatureLevel == 2),
+                () => nodes.Services.All(service => service.Current?.FindNode($"n{number}")!.SupportedFeatureLevel == 6),
                 $"the new build of n{number}");
         }
 
-        Assert.That(nodes["n1"].State.FeatureLevel, Is.EqualTo(1));
-        Assert.That(await nodes["n2"].RaiseFeatureLevelAsync(2, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);
-        await MetadataNodes.WaitAsync(() => nodes.Services.All(static service => service.State.FeatureLevel == 2), "the level");
+        Assert.That(nodes["n1"].State.FeatureLevel, Is.EqualTo(5));
+        Assert.That(await nodes["n2"].RaiseFeatureLevelAsync(6, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);
+        await MetadataNodes.WaitAsync(() => nodes.Services.All(static service => service.State.FeatureLevel == 6), "the level");
     }
 
     [Test]
     public async Task R42_a_single_node_that_lost_its_saved_state_is_not_too_old_for_its_own_cluster()
     {
         await using MetadataNodes nodes = new();
-        await nodes.StartAsync(1, static options => options with { Link = null, InitialFeatureLevel = FeatureLevels.First });
+        await nodes.StartAsync(1, static options => options with { Link = null, InitialFeatureLevel = FeatureLevels.MinSupported });
         await NextAsync(nodes["n1"]);
         Assert.That(
             await nodes["n1"].RaiseFeatureLevelAsync(FeatureLevels.Supported, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);

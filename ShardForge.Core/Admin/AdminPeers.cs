@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
-using ShardForge.Metadata;
 using ShardForge.Network;
 
 namespace ShardForge.Admin;
@@ -106,8 +105,6 @@ internal enum AdminQuestion : byte
     None = 0,
     Report = 1,
     Locks = 2,
-
-    /// <summary>Known from <see cref="FeatureLevels.Locks"/> on.</summary>
     SessionLocks = 3,
 
     /// <summary>The answer is a <see cref="NodeHealthReport"/>.</summary>

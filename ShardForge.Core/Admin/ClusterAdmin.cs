@@ -51,7 +51,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
 
     private async Task<IEnumerable<LockOverview>> GetSqlLocksAsync(CancellationToken cancellationToken)
     {
-        if (host.State is not { } state || !host.Sql.Client.Context.Features.AreKnown(FeatureLevels.Namespaces))
+        if (host.State is not { } state)
             return [];
         SqlLocks described = await SqlLocks.ReadAsync(host.Sql, cancellationToken).ConfigureAwait(false);
         ClusterStatus status = host.GetStatus();
@@ -414,9 +414,6 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         host.State ?? throw new ShardUnavailableException(
             $"The node is not a member of a formed cluster yet. {string.Join(' ', host.GetStatus().Problems)} Nothing was changed.");
 
-    private bool Knows(string nodeId, AdminQuestion question) => question != AdminQuestion.SessionLocks
-        || StateOrThrow().FindNode(nodeId) is not { SupportedFeatureLevel: < FeatureLevels.Locks };
-
     private async Task<List<(string Node, byte[] Answer)>> AskAllAsync(
         AdminQuestion question, ClusterStatus status, CancellationToken cancellationToken)
     {
@@ -424,7 +421,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
         List<(string Node, Task<byte[]?> Answer)> asked = [];
         foreach (NodeStatus node in status.Nodes.Concat(status.ClientNodes))
         {
-            if (node is { IsLocal: false, IsConnected: true } && Knows(node.NodeId, question))
+            if (node is { IsLocal: false, IsConnected: true })
                 asked.Add((node.NodeId, host.AskAsync(node.NodeId, request, s_askLimit, cancellationToken)));
         }
 

@@ -311,7 +311,7 @@ internal sealed record NodeInfo
     public bool IsInMemory => InMemoryInstance.Is(InstanceId);
 
     /// <summary>Whether the node is known to keep its data. Older builds do not say, so they have neither property.</summary>
-    public bool HasDisk => !IsInMemory && SupportedFeatureLevel >= FeatureLevels.Deployments;
+    public bool HasDisk => !IsInMemory && SupportedFeatureLevel >= FeatureLevels.Release04;
 
     public NodeListing Listing { get; init; } = NodeListing.None;
 

@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
 using ShardForge.Consensus;
-using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formation;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Group;
@@ -326,12 +325,12 @@ internal sealed class MetadataService : IAsyncDisposable
     };
 
     /// <summary>Adopts the state of a member or a seed, without needing a link. Returns false if none has answered.</summary>
-    public async Task<bool> InquireAsync(CancellationToken cancellationToken)
+    public async Task<bool> InquireAsync(bool waitsForAll, CancellationToken cancellationToken)
     {
         ClusterState own = State;
         ClusterSurvey survey = await new ClusterInquiry(_options).SurveyAsync(
             [.. _options.Seeds, .. own.AddressesExcept(NodeId)], cancellationToken,
-            isEnough: answers => answers.Find(own.ClusterId)?.IsServing == true).ConfigureAwait(false);
+            isEnough: answers => !waitsForAll && answers.Find(own.ClusterId)?.IsServing == true).ConfigureAwait(false);
         if (survey.Find(own.ClusterId)?.State is not { } state)
             return false;
         Publish(state);
@@ -554,6 +553,8 @@ internal sealed class MetadataService : IAsyncDisposable
         waiters.SetResult();
         _files.Wake();
         StateChanged?.Invoke(state);
+        if (state.FeatureLevel >= FeatureLevels.MinSupported)
+            _client.AllowTimestamps();
         _membership.Check(state);
     }
 

@@ -28,8 +28,7 @@ internal enum PeerService : ushort
     /// <summary>A node's status, requested by the node that builds a cluster overview.</summary>
     Admin = 7,
 
-    /// <summary>The table locks of feature level 3: DDL finds a table's writers and blocks them.</summary>
-    TableGates = 8,
+    // Version 0.2 used the number 8.
 
     /// <summary>Listing and signalling the SQL clients connected to a node.</summary>
     SqlClients = 9,

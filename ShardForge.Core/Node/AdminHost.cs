@@ -87,10 +87,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         await node.Client.GetAsync(key, options, cancellationToken).ConfigureAwait(false);
 
     public IAsyncEnumerable<ScanEntry> ScanAsync(KeyRange range, ScanOptions? options, CancellationToken cancellationToken) =>
-        // Below the feature level for expiry, no value has a TTL, so a plain scan is enough.
-        node.Transactions.Features.AreKnown(FeatureLevels.Expiry)
-            ? node.Client.ScanEntriesAsync(range, options, cancellationToken)
-            : node.Client.ScanAsync(range, options, cancellationToken).Select(static entry => new ScanEntry(entry.Key, entry.Value));
+        node.Client.ScanEntriesAsync(range, options, cancellationToken);
 
     public async Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken) =>
         await node.Client.WriteAsync(batch, cancellationToken).ConfigureAwait(false);
@@ -101,7 +98,6 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public async Task<long> FillAsync(IEnumerable<ScanEntry> entries, CancellationToken cancellationToken)
     {
         TransactionContext context = node.Transactions;
-        await context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
         DateTimeOffset now = context.TimeProvider.GetUtcNow();
         BulkWrites writes = new(context);
         try

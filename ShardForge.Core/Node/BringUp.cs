@@ -19,18 +19,34 @@ internal sealed class BringUp(
     NodeCore core, ShardMaps maps, OpenReplicas replicas, ReplicaFolders folders, ReplicaFaults faults,
     Func<ClusterState, Task> startLoops)
 {
+    private static readonly TimeSpan s_singleUpgradeWait = TimeSpan.FromSeconds(10);
+
+    private readonly OldClusterUpgrade _upgrade = new(core);
     private Task _running = Task.CompletedTask, _loops = Task.CompletedTask;
 
     /// <summary>
     /// Starts the bring-up. If the node is already a member, its replicas are open when this returns, so a replica error fails the node's
-    /// open, unless the replica can be rebuilt from another node.
+    /// open, unless the replica can be rebuilt from another node. The upgrade of an old cluster needs its other nodes, and so goes
+    /// on in the background.
     /// </summary>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
-        if (core.Metadata.Formed.IsCompletedSuccessfully)
+        bool isMember = core.Metadata.Formed.IsCompletedSuccessfully;
+        if (isMember && !_upgrade.IsNeeded)
+        {
             await RunAsync(cancellationToken).ConfigureAwait(false);
-        else
-            _running = RunWhenFormedAsync();
+            return;
+        }
+
+        _running = RunWhenFormedAsync();
+        if (!isMember || core.Metadata.State.HasSeveralNodes)
+            return;
+
+        // The stored state may be out of date, so even a single node does not wait without a limit.
+        await _running.WaitAsync(s_singleUpgradeWait, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancellationToken.ThrowIfCancellationRequested();
+        if (core.BroughtUp.Task.IsFaulted)
+            await core.BroughtUp.Task.ConfigureAwait(false);
     }
 
     /// <summary>Resumes a member that was in doubt about its cluster, if the nodes that its settings name allow it (R162).</summary>
@@ -63,26 +79,43 @@ internal sealed class BringUp(
             core.Directory.SetClusterId(record.ClusterId);
         if (!core.IsClient)
             WarnOfOtherSettings(core.Metadata.State);
+        await _upgrade.WaitForUnsupportedNodesAsync(cancellationToken).ConfigureAwait(false);
         HashSet<ReplicaId> created = await CreateReplicasAsync(record, cancellationToken).ConfigureAwait(false);
         folders.RemoveOrphans();
-        maps.Of(core.Metadata.State);
+        maps.OnState(core.Metadata.State);
 
         // A data directory that the cluster rejects must neither vote nor serve (R38). This is checked before the groups open, and again
         // afterwards.
         core.ThrowIfRejected();
-        Task[] opening = [.. core.Directory.Log.Replicas.Select(
-            log => OpenAsync(log, record, created.Contains(log.Replica), cancellationToken))];
-        await Task.WhenAll(opening).ConfigureAwait(false);
-        if (core.Metadata.Rejection is { } rejection)
-            core.Raft.FailAll(rejection);
-        core.ThrowIfRejected();
+        IReplicaLog[] logs = [.. core.Directory.Log.Replicas];
+        if (_upgrade.IsNeeded)
+        {
+            // No shard is opened at a level that this build does not serve (R195).
+            await OpenAllAsync(logs.Where(log => ShardOf(log) == ShardId.Metadata)).ConfigureAwait(false);
+            await _upgrade.RaiseAsync(cancellationToken).ConfigureAwait(false);
+            logs = Array.FindAll(logs, log => ShardOf(log) != ShardId.Metadata);
+        }
+
+        maps.Of(core.Metadata.State);
+        await OpenAllAsync(logs).ConfigureAwait(false);
         _loops = startLoops(record);
         core.BroughtUp.TrySetResult();
+
+        async Task OpenAllAsync(IEnumerable<IReplicaLog> some)
+        {
+            await Task.WhenAll(some.Select(log => OpenAsync(log, record, created.Contains(log.Replica), cancellationToken)))
+                .ConfigureAwait(false);
+            if (core.Metadata.Rejection is { } rejection)
+                core.Raft.FailAll(rejection);
+            core.ThrowIfRejected();
+        }
     }
+
+    private ShardId ShardOf(IReplicaLog log) => ReplicaDescriptor.Decode(core.Directory.Log.GetDescriptor(log.Replica).Span).Shard;
 
     private async Task OpenAsync(IReplicaLog log, ClusterState record, bool isNew, CancellationToken cancellationToken)
     {
-        ShardId shard = ReplicaDescriptor.Decode(core.Directory.Log.GetDescriptor(log.Replica).Span).Shard;
+        ShardId shard = ShardOf(log);
         try
         {
             await replicas.OpenAsync(log, record, isNew, cancellationToken).ConfigureAwait(false);

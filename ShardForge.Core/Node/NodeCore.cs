@@ -117,6 +117,8 @@ internal sealed class NodeCore
 
     public ClusterCheck Check { get; }
 
+    public UnsupportedNodes Unsupported { get; } = new();
+
     /// <summary>The data directory, which has the node log.</summary>
     public DataDirectory Directory { get; private set; } = null!;
 
@@ -165,7 +167,10 @@ internal sealed class NodeCore
             Config.ValidateForming();
         ColdStore = await ColdStart.CheckAsync(Config, Location, cancellationToken).ConfigureAwait(false);
         MembershipPolicy policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys],
-            () => Metadata?.InDoubt ?? Metadata?.Current);
+            () => Metadata?.InDoubt ?? Metadata?.Current)
+        {
+            Unsupported = Unsupported,
+        };
         Founder = new SoleFounder(this, policy)
         {
             Waits = !Location.IsFormed && _environment is { IsNewAddress: false, FormerMembers.Count: 0 } && SoleFounder.Is(Config),

@@ -120,6 +120,10 @@ internal static partial class NodeEvents
             + "When you no longer need a rollback, run `shardforge upgrade finish` to get level {Supported}")]
     public static partial void LogUpgradeUnfinished(this ILogger logger, string node, int level, int supported);
 
+    [LoggerMessage(EventId = 1113, Level = LogLevel.Information,
+        Message = "Node {Node}: the cluster's feature level has risen from {Before} to {Level}. Versions before 0.4 can no longer open it")]
+    public static partial void LogLevelRaised(this ILogger logger, string node, int before, int level);
+
     [LoggerMessage(EventId = 1150, Level = LogLevel.Warning,
         Message = "Node {Node}: check the setting {Setting}: {Reading}")]
     public static partial void LogDoubtfulSetting(this ILogger logger, string node, string setting, string reading);

@@ -230,7 +230,7 @@ internal sealed class NodeRuntime
         await _core.StartAsync(_snapshots.Oldest, cancellationToken).ConfigureAwait(false);
         _core.Founder.ThrowIfStopped();
         MetadataService metadata = _core.Metadata;
-        metadata.StateChanged += state => _maps.Of(state);
+        metadata.StateChanged += _maps.OnState;
         metadata.Rejected += rejection => _core.Raft.FailAll(rejection);
         _core.Network.PeerRefused += metadata.OnPeerRefused;
         _core.Network.PeerStateChanged += metadata.OnPeerStateChanged;
@@ -341,7 +341,7 @@ internal sealed class NodeRuntime
         Transactions.LockLease = new NodeLockLease(Transactions, Config.NodeId, metadata.ProposeAsync);
         Transactions.RollCall = new RollCall(Transactions.LockLease, _core.Network, () => metadata.State, _core.Stopping);
         _core.Network.Register(PeerService.RollCall, Transactions.RollCall);
-        Settings = new SettingRequests(_core, Transactions);
+        Settings = new SettingRequests(_core);
         BoundedStalenessReads nearest = new(Router, new NearestReadSettings
         {
             Replicas = _replicas,
@@ -393,8 +393,7 @@ internal sealed class NodeRuntime
     private Action<ClusterState> StartLocalReads(PeerBroadcast broadcast)
     {
         MetadataService metadata = _core.Metadata;
-        Router.Barriers = new ReadBarriers(Router, _core.Network, _replicas.FindShard, metadata,
-            () => Transactions.Features.AreKnown(FeatureLevels.Locks));
+        Router.Barriers = new ReadBarriers(Router, _core.Network, _replicas.FindShard, metadata);
         _core.Network.Register(PeerService.ReadBarrier, Router.Barriers);
         _replicas.FindOutcome = transaction => Transactions.Known.Find(transaction)?.Commit;
 
@@ -413,8 +412,7 @@ internal sealed class NodeRuntime
 
         return state =>
         {
-            bool mayLease = state.Nodes.Count > 1
-                && state.NodesExcept(Config.NodeId).All(static node => node.SupportedFeatureLevel >= FeatureLevels.Locks);
+            bool mayLease = state.Nodes.Count > 1;
             lease.Enable(mayLease);
             tables.Leases.Enable(mayLease && state.HistoryWindow >= TableLeases.HistoryWindowMin);
         };

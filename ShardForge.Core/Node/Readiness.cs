@@ -3,6 +3,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using ShardForge.Common;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
 using ShardForge.Network;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
@@ -52,6 +53,9 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
             {
                 either.Token.ThrowIfCancellationRequested();
                 ThrowIfNotTrusted();
+                ThrowIfBesideUnsupported();
+                if (faults.FinalFaultOf(ShardId.Metadata) is not null)
+                    ThrowIfFaulted(ShardId.Metadata, new ShardUnavailableException("the node has not started."));
             }
 
             await core.BroughtUp.Task.ConfigureAwait(false);
@@ -122,6 +126,13 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
                 $"Shard {shard} has no leader that node {core.NodeId} can reach, and its replica here has stopped: "
                 + $"{fault.Message} ({error.Message})",
                 isTransient: false, fault);
+    }
+
+    // The node goes on waiting, and serves once the older nodes have stopped.
+    private void ThrowIfBesideUnsupported()
+    {
+        if (core.Unsupported.IsAnyStaying && core.Unsupported.Describe(core.NodeId) is { } cause)
+            throw new ConfigurationException(nameof(ShardForgeConfig.DataDirectory), $"{cause} {UnsupportedNodes.Remedy}");
     }
 
     // Throws only if every other node refuses to authenticate, which points to this node's settings. The node keeps dialling, since

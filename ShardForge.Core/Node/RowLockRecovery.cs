@@ -1,5 +1,4 @@
 using System.Buffers;
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
@@ -12,10 +11,7 @@ namespace ShardForge.Node;
 
 /// <summary>Asks all nodes, for a shard's leader, which row and key locks their transactions hold (R60), and answers such questions.
 /// </summary>
-/// <remarks>
-/// A node that does not answer loses its lock lease (R102). Below feature level 5 it only loses the locks, and its transactions fail only
-/// if their keys have changed.
-/// </remarks>
+/// <remarks>A node that does not answer loses its lock lease (R102).</remarks>
 internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
 {
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(100);
@@ -31,29 +27,24 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
         context.RollCall.Register(RollCallTopic.OpenTransactions, question => Task.FromResult(ReportOpen(question)));
     }
 
-    public bool HaveLeases => _context.LockLease!.IsNeeded;
-
     public bool IsOpenHere(OperationId transaction) => _context.RowLocks.Contains(transaction);
 
     /// <summary>Collects the row locks of all nodes for a new lock table. Returns null if this node stops first.</summary>
     public async Task<IReadOnlyList<ReportedRowLock>?> RecoverAsync(SlotRange slots)
     {
-        if (!HaveLeases)
-            return await CollectAsync(slots, holders: null).ConfigureAwait(false);
         List<ReportedRowLock> locks = _context.RowLocks.Report(slots, isRecovery: true);
         List<byte[]>? answers = await AskAllAsync(RollCallTopic.RowLocks, Encode(slots, isRecovery: true)).ConfigureAwait(false);
         answers?.ForEach(answer => OpenRowLocks.Decode(answer, locks));
         return answers is null ? null : locks;
     }
 
-    /// <summary>Collects the row locks of the nodes that answer, or only until some holders have been reported (R94).</summary>
-    public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots, IReadOnlyList<OperationId>? holders)
+    /// <summary>Collects the row locks of the nodes that answer, until some holders have been reported (R94).</summary>
+    public async Task<IReadOnlyList<ReportedRowLock>> CollectAsync(SlotRange slots, IReadOnlyList<OperationId> holders)
     {
-        bool isRecovery = holders is null;
-        List<ReportedRowLock> locks = _context.RowLocks.Report(slots, isRecovery);
-        if (!_context.Features.AreKnown(FeatureLevels.Locks) || HasAll(locks, holders))
+        List<ReportedRowLock> locks = _context.RowLocks.Report(slots, isRecovery: false);
+        if (HasAll(locks, holders))
             return locks;
-        IEnumerable<Task<byte[]?>> asked = _peers.AskEach(PeerService.RowLocks, Encode(slots, isRecovery));
+        IEnumerable<Task<byte[]?>> asked = _peers.AskEach(PeerService.RowLocks, Encode(slots, isRecovery: false));
         await foreach (Task<byte[]?> answer in Task.WhenEach(asked).ConfigureAwait(false))
         {
             OpenRowLocks.Decode(await answer.ConfigureAwait(false), locks);
@@ -73,7 +64,10 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
         foreach (byte[] answer in answers.Append(ReportKeyLocks(question)))
         {
             for (ShardReader reader = new(answer); !reader.IsAtEnd;)
-                locks.Add(new ReportedKeyLock(reader.Id(), reader.Timestamp(), reader.Bytes(), reader.Boolean()));
+            {
+                locks.Add(new ReportedKeyLock(reader.Id(), reader.Timestamp(), reader.Bytes()));
+                _ = reader.Byte();
+            }
         }
 
         return locks;
@@ -95,8 +89,8 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
         return PeerReply.Copy(ReportRowLocks(question));
     }
 
-    private static bool HasAll(List<ReportedRowLock> locks, IReadOnlyList<OperationId>? holders) =>
-        holders is not null && !holders.Except(locks.Select(static each => each.Transaction)).Any();
+    private static bool HasAll(List<ReportedRowLock> locks, IReadOnlyList<OperationId> holders) =>
+        !holders.Except(locks.Select(static each => each.Transaction)).Any();
 
     private async Task<List<byte[]>?> AskAllAsync(RollCallTopic topic, byte[] question)
     {
@@ -118,7 +112,7 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
     private byte[] ReportRowLocks(byte[] question) =>
         OpenRowLocks.Encode(_context.RowLocks.Report(new ShardReader(question).Slots(), isRecovery: question is not [.., 0]));
 
-    /// <remarks>Each lock is <c>| transaction 16 | age 8 | key | shared 1 |</c>.</remarks>
+    /// <remarks>Each lock is <c>| transaction 16 | age 8 | key | unused 1 |</c>.</remarks>
     private byte[] ReportKeyLocks(byte[] question)
     {
         SlotRange slots = new ShardReader(question).Slots();
@@ -133,7 +127,7 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
             writer.Id(held.Transaction);
             writer.UInt64(held.Age.Value);
             writer.Bytes(held.Key);
-            writer.Byte(held.IsShared ? (byte)1 : (byte)0);
+            writer.Byte(0);
         }
 
         return bytes.WrittenSpan.ToArray();

@@ -3,14 +3,11 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Metadata.Settings;
-using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
 /// <summary>Reads and changes the settings of the cluster, for programs in this process and for administrators.</summary>
-/// <param name="core">The node's shared services.</param>
-/// <param name="context">Tells whether all nodes support run-time settings.</param>
-internal sealed class SettingRequests(NodeCore core, TransactionContext context)
+internal sealed class SettingRequests(NodeCore core)
 {
     public async Task<IReadOnlyList<SettingValue>> ListAsync(CancellationToken cancellationToken)
     {
@@ -42,7 +39,6 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
             await core.BroughtUp.Task.WaitAsync(deadline.Token).ConfigureAwait(false);
             if (PlacementForecast.WhyRefused(core.Metadata.State, setting, value) is { } refusal)
                 throw new ConfigurationException(setting.Name, $"{refusal} Nothing was changed.");
-            await context.Features.RequireAsync(LevelOf(setting), deadline.Token, "Settings of the cluster").ConfigureAwait(false);
             Timestamp at = await core.Metadata.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
             SetSettingCommand command = new(
                 setting.Name, value, (ulong?)ifRevision, at, by is null ? core.NodeId : $"{core.NodeId}: {by}");
@@ -62,11 +58,6 @@ internal sealed class SettingRequests(NodeCore core, TransactionContext context)
             throw isSent ? new OutcomeUnknownException(message, error) : new ShardUnavailableException(message, error);
         }
     }
-
-    // An older build would keep such a setting, but would ignore it while it leads the metadata group.
-    private static int LevelOf(ClusterSetting setting) =>
-        setting == ClusterSetting.RequiredLabels || setting == ClusterSetting.ForbiddenLabels || setting == ClusterSetting.ReplaceAfter
-            ? FeatureLevels.Locks : FeatureLevels.Settings;
 
     private async Task<ClusterState> GetStateAsync(CancellationToken cancellationToken)
     {

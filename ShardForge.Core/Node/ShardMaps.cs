@@ -9,15 +9,24 @@ internal sealed class ShardMaps(NodeCore core) : IShardMapSource
 {
     private ShardMap? _map;
 
-    /// <summary>The newest map, or null if the cluster is not formed yet as far as this node knows.</summary>
+    /// <summary>The newest map, or null until the cluster is formed and has a feature level at which this node serves (R195).</summary>
     public ShardMap? Current => Volatile.Read(ref _map);
 
     public async ValueTask<ShardMap> WaitForNewerAsync(ulong version, CancellationToken cancellationToken)
     {
         core.ThrowIfRejected();
-        ClusterState state = await core.Metadata.WaitForAsync(state => state.Version > version, cancellationToken).ConfigureAwait(false);
+        ClusterState state = await core.Metadata.WaitForAsync(state => state.Version > version && IsServed(state), cancellationToken)
+            .ConfigureAwait(false);
         return Of(state);
     }
+
+    public void OnState(ClusterState state)
+    {
+        if (IsServed(state))
+            Of(state);
+    }
+
+    private static bool IsServed(ClusterState state) => state.FeatureLevel >= FeatureLevels.MinSupported;
 
     /// <summary>Returns the shard map of a cluster state, or a newer map if one is already known.</summary>
     public ShardMap Of(ClusterState state)

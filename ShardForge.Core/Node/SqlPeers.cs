@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Session.Clients;
 
@@ -11,8 +10,7 @@ internal sealed class SqlPeers(NodeRuntime node) : ISqlPeers, IPeerRequestHandle
 
     public IEnumerable<string> Nodes => node.Metadata.Current?.NodesExcept(node.Config.NodeId)
         .Concat(node.Metadata.ClientNodes.Nodes.Where(client => client.NodeId != node.Config.NodeId))
-        .Where(peer => peer is { IsRemoved: false, SupportedFeatureLevel: >= FeatureLevels.Namespaces }
-            && !node.Network.IsDown(peer.NodeId))
+        .Where(peer => !peer.IsRemoved && !node.Network.IsDown(peer.NodeId))
         .Select(static peer => peer.NodeId) ?? [];
 
     public async Task<byte[]> AskAsync(string peer, byte[] request, CancellationToken cancellationToken)

@@ -97,6 +97,8 @@ internal sealed class StatusReport(
                 "Stop the node, and correct its configuration or its data directory."));
         }
 
+        if (!core.BroughtUp.Task.IsCompleted && core.Unsupported.Describe(core.NodeId) is { } cause)
+            problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.Version, core.NodeId, cause, UnsupportedNodes.Remedy));
         if (core.Metadata.Current is not { } state)
         {
             if (problems.Count == 0)

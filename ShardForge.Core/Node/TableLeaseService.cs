@@ -2,7 +2,6 @@ using System.Buffers;
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Text;
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
@@ -36,9 +35,7 @@ internal sealed class TableLeaseService : IPeerRequestHandler
 
     public TableLeases Leases { get; }
 
-    // An older build holds no leases.
-    private IEnumerable<string> OtherHolders => _peers.State.NodesExcept(_peers.NodeId)
-        .Where(static node => node.SupportedFeatureLevel >= FeatureLevels.Locks).Select(static node => node.NodeId);
+    private IEnumerable<string> OtherHolders => _peers.State.NodesExcept(_peers.NodeId).Select(static node => node.NodeId);
 
     public async Task<bool> RevokeAsync(string node, KeyRange rows)
     {

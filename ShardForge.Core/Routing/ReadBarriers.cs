@@ -23,10 +23,9 @@ namespace ShardForge.Routing;
 /// <param name="router">Knows the shard map and the leaders.</param>
 /// <param name="network">The links to the other nodes.</param>
 /// <param name="findReplica">Finds this node's replica of a shard.</param>
-/// <param name="metadata">Knows the timestamps, the oracle and the feature level.</param>
-/// <param name="isSupported">Whether all nodes know barriers.</param>
+/// <param name="metadata">Knows the timestamps and the oracle.</param>
 internal sealed class ReadBarriers(
-    Router router, PeerNetwork network, Func<ShardId, ShardReplica?> findReplica, MetadataService metadata, Func<bool> isSupported)
+    Router router, PeerNetwork network, Func<ShardId, ShardReplica?> findReplica, MetadataService metadata)
     : IPeerRequestHandler
 {
     // How long a leader waits for writes in flight, and a follower for its apply loop. A read may not even need those writes.
@@ -38,8 +37,6 @@ internal sealed class ReadBarriers(
     private readonly Lock _gate = new();
     private readonly Dictionary<(string Node, SlotRange Slots), Round> _newest = [];
     private readonly ConcurrentDictionary<string, long> _failedAt = new(StringComparer.Ordinal);
-
-    private bool MayCombine => metadata.State.FeatureLevel >= FeatureLevels.CombinedRequests;
 
     /// <summary>Prepares this node's followers of some shards for reads at a timestamp. It never fails, and may achieve nothing.</summary>
     /// <param name="shards">The shards that the caller is about to read.</param>
@@ -64,11 +61,11 @@ internal sealed class ReadBarriers(
             if (FindFollower(route.Shard, readAt) is not { } follower)
                 continue;
             (behind ??= []).Add(follower);
-            if (route.Slots.First > slots.Last || route.Slots.Last < slots.First || !MayCombine)
+            if (route.Slots.First > slots.Last || route.Slots.Last < slots.First)
                 slots = SlotRange.All;
         }
 
-        return behind is null || behind.Count < shardsMin || readAt > metadata.Timestamps.LastKnown || !isSupported()
+        return behind is null || behind.Count < shardsMin || readAt > metadata.Timestamps.LastKnown
             ? new(result: false) : WaitAsync(behind, slots, readAt, cancellationToken);
     }
 
@@ -80,7 +77,7 @@ internal sealed class ReadBarriers(
     /// <summary>Returns the other node that has the oracle and leads all the slots, if this node follows them all, or null.</summary>
     private string? FindSnapshotNode(SlotRange slots)
     {
-        if (router.Maps.Current is not { } map || !MayCombine || metadata.OracleNode is not { } node || HasJustFailed(node))
+        if (router.Maps.Current is not { } map || metadata.OracleNode is not { } node || HasJustFailed(node))
             return null;
         foreach (ShardRoute route in map.FindAll(slots))
         {

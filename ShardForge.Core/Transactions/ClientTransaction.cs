@@ -1,7 +1,5 @@
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Replication.Protocol;
-using ShardForge.Replication.Reads;
 using ShardForge.Routing;
 using ShardForge.Transactions.Commits;
 using ShardForge.Transactions.History;
@@ -89,7 +87,7 @@ internal sealed class ClientTransaction
     public bool IsAbandoned => Lease.HasEnded || (IsOverdue && Volatile.Read(ref _isCommitting) == 0);
 
     /// <summary>The transaction's SQL row locks, and the timestamps from which those rows are validated.</summary>
-    public TransactionRowLocks Rows => _rows ??= new TransactionRowLocks(_context, this, _locks);
+    public TransactionRowLocks Rows => _rows ??= new TransactionRowLocks(_context, this);
 
     /// <summary>Whether <see cref="Rows"/> has been created. Other threads may use that property only if this is true.</summary>
     public bool HasRowLocks => Volatile.Read(ref _rows) is not null;
@@ -309,11 +307,11 @@ internal sealed class ClientTransaction
             // Locking in key order keeps two calls for the same keys from deadlocking.
             foreach (byte[] key in ownKeys.Length == 1 ? ownKeys : [.. ownKeys.Order(ByteOrder.Instance)])
             {
-                if (_locks.TryGet(key, out TransactionLocks.HeldKey held) && !held.IsShared)
+                if (_locks.TryGet(key, out _))
                     continue;
-                TransactionLocks.HeldKey? taken = _locks.TryTakeNow(key, _start, !_reads.HasRead)
-                    ?? await _locks.TakeAsync(key, _start, !_reads.HasRead, waits: true, isShared: false, deadline).ConfigureAwait(false);
-                MoveTo(taken!.Value.At);
+                TransactionLocks.HeldKey taken = _locks.TryTakeNow(key, _start, !_reads.HasRead)
+                    ?? await _locks.TakeAsync(key, _start, !_reads.HasRead, deadline).ConfigureAwait(false);
+                MoveTo(taken.At);
             }
         }
         catch (ShardForgeException error) when (error is ShardUnavailableException or TransactionConflictException && IsOverdue)
@@ -415,13 +413,10 @@ internal sealed class ClientTransaction
         _writes.Put(key, value, lifeMilliseconds);
     }
 
-    /// <summary>
-    /// Lifts the size limit for rows, unless the user has chosen one or a node is too old. Call this before the first write.
-    /// </summary>
+    /// <summary>Lifts the size limit for rows, unless the user has chosen one. Call this before the first write.</summary>
     public void AllowStaging()
     {
-        if (_writes.Count == 0 && !_context.Limits.IsChosen(nameof(Limits.TransactionBytesMax))
-            && _context.Features.AreKnown(FeatureLevels.Locks))
+        if (_writes.Count == 0 && !_context.Limits.IsChosen(nameof(Limits.TransactionBytesMax)))
             _writes.Journal = new WriteJournal();
     }
 
@@ -589,8 +584,6 @@ internal sealed class ClientTransaction
             return null;
         if (_rows is not null)
             lockedAt = AddRowMoments(writes, lockedAt);
-        if (_writes.HasNamespaces)
-            await _context.Features.RequireAsync(FeatureLevels.Namespaces, cancellationToken).ConfigureAwait(false);
 
         // If there are other reads to validate, or a shard may be too narrow to hold a copy of the fence, validate one copy as a normal
         // read at the commit timestamp instead.
@@ -602,7 +595,7 @@ internal sealed class ClientTransaction
             readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
         }
         else if (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots
-            || (Guards.Count > 0 && (_staging is { HasSent: true } || !_context.Features.AreKnown(FeatureLevels.Locks))))
+            || (Guards.Count > 0 && _staging is { HasSent: true }))
         {
             readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
             if (Fence is { } fence)
@@ -622,10 +615,10 @@ internal sealed class ClientTransaction
             Known = _known,
             IsPatient = _options.IsPatient,
             RollbackWaitsMax = RollbackWaitsMax,
-            MayUseReserve = (MayUseReserve || _options.MayUseReserve) && _context.Features.AreKnown(FeatureLevels.Locks),
+            MayUseReserve = MayUseReserve || _options.MayUseReserve,
             Writes = writes,
             LockedAt = lockedAt,
-            KeepsRowLocks = !Releases.Early && _rows is { IsEmpty: false } && _context.Features.AreKnown(FeatureLevels.KeptRowLocks),
+            KeepsRowLocks = !Releases.Early && _rows is { IsEmpty: false },
             LockLease = Lease.Number,
             Fence = Fence,
             ReadKeys = readKeys,

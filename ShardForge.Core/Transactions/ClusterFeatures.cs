@@ -1,5 +1,3 @@
-using ShardForge.Metadata;
-
 namespace ShardForge.Transactions;
 
 /// <summary>Decides which features may be used during a rolling upgrade, when nodes run different versions (R42).</summary>
@@ -20,29 +18,19 @@ internal sealed class ClusterFeatures(Func<int> known, Func<int> agreed, Func<in
     /// <summary>Whether the cluster has been raised to a level, so that data of that level can be stored without further effect.</summary>
     public bool IsAgreed(int level) => agreed() >= level;
 
-    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support the level.</exception>
-    public void CheckKnown(int level)
-    {
-        if (!AreKnown(level))
-            throw NotReady(level);
-    }
-
     /// <summary>
     /// Raises the cluster's feature level before data is stored that older builds cannot read. The first use costs one round of the
     /// metadata group; later calls are free.
     /// </summary>
     /// <exception cref="FeatureNotReadyException">A node runs a build that does not support the level. Nothing was written.</exception>
     /// <exception cref="ShardUnavailableException">The metadata group did not answer in time. Nothing was written.</exception>
-    public ValueTask RequireAsync(int level, CancellationToken cancellationToken, string? what = null) =>
+    public ValueTask RequireAsync(int level, CancellationToken cancellationToken, string what = "Such data") =>
         agreed() >= level ? default : AgreeAsync(level, what, cancellationToken);
 
-    private async ValueTask AgreeAsync(int level, string? what, CancellationToken cancellationToken)
+    private async ValueTask AgreeAsync(int level, string what, CancellationToken cancellationToken)
     {
         if (!AreKnown(level) || !await agree(level, cancellationToken).ConfigureAwait(false))
-            throw NotReady(level, what);
+            throw new FeatureNotReadyException($"{what} need feature level {level}, and a node runs an older build, which knows {known()}. "
+                + "Upgrade all of them. Nothing was written.");
     }
-
-    private FeatureNotReadyException NotReady(int level, string? what = null) =>
-        new($"{what ?? (level == FeatureLevels.Expiry ? "Values that expire" : "Tables")} need feature level {level}, "
-            + $"and a node runs an older build, which knows {known()}. Upgrade all of them. Nothing was written.");
 }

@@ -2,7 +2,6 @@ using System.Buffers.Binary;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Mvcc;
 
 namespace ShardForge.Transactions;
@@ -43,9 +42,6 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
 
     private TransactionContext Context => client.Context;
 
-    // Storing an event must not raise the feature level, because that would end the possibility of a downgrade.
-    private bool MayStore => Context.Features.IsAgreed(FeatureLevels.Namespaces);
-
     /// <summary>Stores an event that has already happened. It never fails: if the cluster cannot store the event, it is noted.</summary>
     /// <param name="kind">One of this class's constants.</param>
     /// <param name="text">A sentence that says what happened.</param>
@@ -56,15 +52,12 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
         byte[] key = NewKey(Context.Timestamps.LastKnown);
         try
         {
-            if (MayStore)
+            await client.RunInTransactionAsync((transaction, _) =>
             {
-                await client.RunInTransactionAsync((transaction, _) =>
-                {
-                    Write(transaction, key, happened);
-                    return Task.FromResult(true);
-                }, s_brief, CancellationToken.None).ConfigureAwait(false);
-                return;
-            }
+                Write(transaction, key, happened);
+                return Task.FromResult(true);
+            }, s_brief, CancellationToken.None).ConfigureAwait(false);
+            return;
         }
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
         {
@@ -103,8 +96,6 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     public async Task<List<NotedEvent>> ReadStoredAsync(CancellationToken cancellationToken)
     {
         List<NotedEvent> events = [];
-        if (!Context.Features.AreKnown(FeatureLevels.Namespaces))
-            return events;
         Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
         await foreach ((byte[] key, StoredVersion version, ReadOnlyMemory<byte> value) in
             client.ExportAsync(s_range, after: null, now, cancellationToken).ConfigureAwait(false))
@@ -129,8 +120,7 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
             Volatile.Write(ref _trimWanted, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
             try
             {
-                if (MayStore)
-                    await TrimAsync().ConfigureAwait(false);
+                await TrimAsync().ConfigureAwait(false);
             }
             catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
             {

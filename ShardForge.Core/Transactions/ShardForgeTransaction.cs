@@ -1,6 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Transactions;
 
 namespace ShardForge;
@@ -272,18 +271,8 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
         NamespaceKey.RefuseReserved(key.Span);
         if (value is null)
             TransactionContext.CheckDelete(options);
-        long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
-        if (life != 0)
-            return BufferExpiringAsync(key, value, life, cancellationToken);
-        _transaction.Put(key, value, life);
+        _transaction.Put(key, value, WriteOptions.ToTtlMilliseconds(options?.TimeToLive));
         return default;
-    }
-
-    private async ValueTask BufferExpiringAsync(
-        ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, long life, CancellationToken cancellationToken)
-    {
-        await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
-        _transaction.Put(key, value, life);
     }
 }
 

@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Protocol;
@@ -151,11 +150,9 @@ internal sealed class StoreClient
         _scan.RunAsync<KeyValuePair<byte[], byte[]>, PlainEntry>(range, options, ScanContent.Values, cancellationToken);
 
     /// <summary>As <see cref="ScanAsync(KeyRange, ScanOptions, CancellationToken)"/>, with the time at which each value expires.</summary>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support expiry.</exception>
     public IAsyncEnumerable<ScanEntry> ScanEntriesAsync(KeyRange range, ScanOptions? options, CancellationToken cancellationToken)
     {
         ScanOptions checkedOptions = CheckScan(range, options);
-        _context.Features.CheckKnown(FeatureLevels.Expiry);
         return _scan.RunAsync<ScanEntry, FullEntry>(range, checkedOptions, ScanContent.ValuesAndExpiries, cancellationToken);
     }
 
@@ -165,13 +162,11 @@ internal sealed class StoreClient
     /// that have a value.</param>
     /// <param name="upTo">The read timestamp.</param>
     /// <param name="cancellationToken">Cancels the export.</param>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that cannot export versions.</exception>
     /// <exception cref="HistoryGoneException">Tombstones written after <paramref name="after"/> may have been collected.</exception>
     public IAsyncEnumerable<(byte[] Key, StoredVersion Version, ReadOnlyMemory<byte> Value)> ExportAsync(
         PlacedRange range, Timestamp? after, Timestamp upTo, CancellationToken cancellationToken)
     {
         _context.ThrowIfDisposed();
-        _context.Features.CheckKnown(FeatureLevels.Namespaces);
         return _scan.RunAsync<(byte[], StoredVersion, ReadOnlyMemory<byte>), WholeVersion>(
             range, new ScanOptions { AtTimestamp = upTo }, ScanContent.Versions, cancellationToken, after);
     }
@@ -238,7 +233,7 @@ internal sealed class StoreClient
             TimeProvider = _context.TimeProvider,
             ProgressInterval = options.ProgressInterval,
             Demand = options.Demand,
-            MayOmit = () => mayOmit && _context.Features.AreKnown(FeatureLevels.Locks),
+            MayOmit = mayOmit,
             PageBytesMax = _context.Limits.ScanPageBytesMax,
         }, ranges);
         using OpenFeeds.Reader reader = _context.Feeds.Open();
@@ -270,8 +265,6 @@ internal sealed class StoreClient
         else
             TransactionContext.CheckDelete(options);
         long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
-        if (life != 0)
-            await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
         await WriteOneAsync(NewWrite(new KeyWrite(key, value) { LifeMilliseconds = life }), deadline).ConfigureAwait(false);
     }
@@ -293,8 +286,6 @@ internal sealed class StoreClient
         if (value is not null)
             _context.CheckValue(value);
         long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
-        if (life != 0)
-            await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
         WriteRequest request = NewWrite(new KeyWrite(key, AsMemory(value)) { LifeMilliseconds = life }) with
         {
             HasCondition = true,
@@ -375,8 +366,6 @@ internal sealed class StoreClient
         if (batch.Count == 0)
             return;
         KeyWrite[] writes = CollapseWrites(batch, out long bytes);
-        if (Array.Exists(writes, static write => write.LifeMilliseconds != 0))
-            await _context.Features.RequireAsync(FeatureLevels.Expiry, cancellationToken).ConfigureAwait(false);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
         AdmissionGate gate = _context.Gates.Of(bytes);
         await gate.EnterAsync(bytes, deadline).ConfigureAwait(false);
@@ -424,13 +413,10 @@ internal sealed class StoreClient
     public async ValueTask<long> DeleteRangeAsync(KeyRange range, CancellationToken cancellationToken)
     {
         Check(cancellationToken);
-
-        // The values are not needed, but older builds cannot scan keys only.
-        ScanContent content = _context.Features.AreKnown(FeatureLevels.Expiry) ? ScanContent.None : ScanContent.Values;
         ScanOptions options = CheckScan(range, options: null);
         using (Deadline deadline = _context.StartDeadline(cancellationToken))
             await _context.Router.Abandoned.SettleAsync(range, deadline).ConfigureAwait(false);
-        IAsyncEnumerable<byte[]> keys = _scan.RunAsync<byte[], KeyOnlyEntry>(range, options, content, cancellationToken);
+        IAsyncEnumerable<byte[]> keys = _scan.RunAsync<byte[], KeyOnlyEntry>(range, options, ScanContent.None, cancellationToken);
         return await new RangeDelete(_context).RunAsync(keys, cancellationToken).ConfigureAwait(false);
     }
 

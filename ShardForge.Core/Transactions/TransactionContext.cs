@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Replication;
 using ShardForge.Routing;
 using ShardForge.Transactions.Commits;
@@ -61,6 +60,9 @@ internal sealed class TransactionContext
 
     public ClusterFeatures Features { get; set; } = ClusterFeatures.All;
 
+    /// <summary>Whether large values stay in their rows, and definitions get no ids. Only tests set this, to make old data.</summary>
+    public bool StoresAsRelease03 { get; set; }
+
     /// <summary>The cluster's holds on history, or null if this node does not support holds.</summary>
     public HoldList? Holds { get; init; }
 
@@ -114,8 +116,6 @@ internal sealed class TransactionContext
 
     /// <summary>Returns a new random id, unique over the cluster's lifetime.</summary>
     public required Func<OperationId> NextId { get; init; }
-
-    public EndedTransactions Ended { get; } = new();
 
     /// <summary>Returns a number from 0 to 1 from the node's seeded random source.</summary>
     public required Func<double> NextRandom { get; init; }
@@ -188,13 +188,7 @@ internal sealed class TransactionContext
     }
 
     /// <summary>Validates a key of any namespace.</summary>
-    /// <exception cref="FeatureNotReadyException">The key is not a user key, and a node runs a build without namespaces.</exception>
-    public void CheckAnyKey(ReadOnlyMemory<byte> key)
-    {
-        if (NamespaceKey.IsReserved(key.Span))
-            Features.CheckKnown(FeatureLevels.Namespaces);
-        Limits.CheckKey(key.Span);
-    }
+    public void CheckAnyKey(ReadOnlyMemory<byte> key) => Limits.CheckKey(key.Span);
 
     public void CheckValue(ReadOnlyMemory<byte> value) => Limits.CheckValue(value.Length);
 

@@ -65,9 +65,6 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>The total size of the buffered keys and values.</summary>
     public long Bytes => _writes?.Bytes ?? 0;
 
-    /// <summary>Whether a key outside the user's namespace was ever written, even if the write was rolled back.</summary>
-    public bool HasNamespaces { get; private set; }
-
     /// <summary>The number of writes so far. A rollback does not lower it.</summary>
     public long PutCount { get; private set; }
 
@@ -118,7 +115,6 @@ internal sealed class TransactionWrites(Limits limits)
                 + $"{limits.TransactionBytesMax:N0} (Limits.TransactionBytesMax). It goes on without this write.");
         }
 
-        HasNamespaces |= NamespaceKey.IsReserved(key);
         value = lifeMilliseconds == 0 ? value : CopyWithLife(value!, lifeMilliseconds);
         (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
         if (isStageable)

@@ -92,16 +92,25 @@ internal sealed class MixedCluster : IAsyncDisposable
     }
 
     /// <summary>Stops all nodes, and then starts them with one build.</summary>
-    public async Task RestartAllAsync(Build build, bool isKilled = false)
+    public async Task RestartAllAsync(Build build, bool isKilled = false) => await StartAllAsync(build, await StopAllAsync(isKilled));
+
+    /// <summary>Stops all nodes, and returns their ids.</summary>
+    public async Task<string[]> StopAllAsync(bool isKilled)
     {
         string[] nodes = [.. _nodes.Keys];
         foreach (string node in nodes)
             await RestAsync(node);
         foreach (string node in nodes)
             await StopAsync(node, isKilled);
+        return nodes;
+    }
+
+    /// <summary>Starts nodes that were stopped, all at once.</summary>
+    public async Task StartAllAsync(Build build, params string[] nodes)
+    {
         foreach (string node in nodes)
             Start(node, build);
-        await Task.WhenAll(_nodes.Values.Select(static node => node.WaitUntilReadyAsync()));
+        await Task.WhenAll(nodes.Select(node => _nodes[node].WaitUntilReadyAsync()));
     }
 
     /// <summary>Connects to a storage node as today's command line does.</summary>

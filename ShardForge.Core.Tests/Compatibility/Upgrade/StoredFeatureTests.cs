@@ -51,11 +51,11 @@ public sealed class StoredFeatureTests
         ("update big set n = n + 1 where id in (1, 9000) returning n", "2 2"),
     ];
 
-    [TestCase(nameof(Build.Release03), 4, false)]
-    [TestCase(nameof(Build.Release03), 4, true, Category = "Compatibility")]
-    [TestCase(nameof(Build.Release04), 5, false)]
-    [TestCase(nameof(Build.Release04), 5, true, Category = "Compatibility")]
-    public async Task A_directory_opens_whole_and_can_go_back(string name, int level, bool isKilled)
+    [TestCase(nameof(Build.Release03), false)]
+    [TestCase(nameof(Build.Release03), true, Category = "Compatibility")]
+    [TestCase(nameof(Build.Release04), false)]
+    [TestCase(nameof(Build.Release04), true, Category = "Compatibility")]
+    public async Task A_directory_opens_whole_and_can_go_back_to_0_4(string name, bool isKilled)
     {
         Build release = Enum.Parse<Build>(name);
         await using MixedCluster cluster = await MixedCluster.StartAsync((Node, release));
@@ -74,14 +74,14 @@ public sealed class StoredFeatureTests
         await cluster.RestartAsync(Node, Builds.ProgramOf(release));
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(released));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
-        await cluster.UntilAsync(Node, report => report.FeatureLevel == level && report.Problems.Count == 0, "is healthy at its old level");
+        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 5, Problems: [] }, "is healthy at level 5");
         if (release == Build.Release04)
             await Level5Features.CheckStatisticsAsync(await cluster[Node].FindPostgresPortAsync());
         await UseAsync(cluster[Node]);
         string changed = await AskAsync(cluster, Node);
 
         await cluster.StopAsync(Node, isKilled);
-        await cluster.RestartAsync(Node, release);
+        await cluster.RestartAsync(Node, Build.Release04);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(changed), "after the rollback");
 
         await cluster.StopAsync(Node);
@@ -94,16 +94,16 @@ public sealed class StoredFeatureTests
 
     [Test]
     [Category("Compatibility")]
-    public async Task An_upgrade_that_was_never_finished_keeps_both_ways_back()
+    public async Task An_upgrade_that_was_never_finished_gets_level_5_and_keeps_the_way_back_to_0_4()
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.Release03));
         await RunAsync("create table t (id serial primary key, body text); create view v as select count(*), sum(length(body)) from t");
         int rows = 0;
-        foreach (Build build in (Build[])[Build.Release04, Build.Present, Build.Release03, Build.Present])
+        foreach (Build build in (Build[])[Build.Release04, Build.Present, Build.Release04, Build.Present])
         {
             await cluster.RestartAllAsync(build);
             await WriteAsync();
-            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.LessThanOrEqualTo(4));
+            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, rows == 1 ? Is.LessThan(5) : Is.EqualTo(5));
         }
 
         Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.True);

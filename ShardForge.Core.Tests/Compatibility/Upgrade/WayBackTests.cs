@@ -22,7 +22,7 @@ public sealed class WayBackTests
             DirectoryManifest manifest = DirectoryManifest.Read(Path.Combine(folder.FullName, "manifest.json"));
             string directory = Path.Combine(folder.FullName, "n1");
             await CheckAsync(Build.Present);
-            await CheckAsync(Build.Released);
+            await CheckAsync(Build.Release04);
             await CheckAsync(Build.Present, "finish");
             await CheckAsync(Build.Present);
 
@@ -71,16 +71,14 @@ public sealed class WayBackTests
     }
 
     [Test]
-    public async Task A_stopped_cluster_of_any_release_is_upgraded_and_can_go_back(
+    public async Task A_stopped_cluster_of_any_release_is_upgraded_and_can_go_back_to_0_4(
         [ValueSource(typeof(Builds), nameof(Builds.Releases))] string name)
     {
         Build release = Enum.Parse<Build>(name);
         await using MixedCluster cluster =
             await MixedCluster.StartAsync(isListed: release == Build.Release04, ("n1", release), ("n2", release), ("n3", release));
-
-        // A leader of 0.1.0 raises the feature level to what the nodes have reported, so a whole cluster cannot go back to it.
-        (Build, bool)[] back = release == Build.Released ? [] : [(release, false), (Build.Present, false)];
-        foreach ((Build build, bool isKilled) in back.Prepend((Builds.ProgramOf(release), true)))
+        foreach ((Build build, bool isKilled) in
+            ((Build, bool)[])[(Builds.ProgramOf(release), true), (Build.Release04, false), (Build.Present, false)])
         {
             await cluster.WorkAsync("n1");
             await cluster.WaitForWorkAsync(Operations);

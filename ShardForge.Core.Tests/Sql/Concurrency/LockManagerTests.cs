@@ -1,4 +1,3 @@
-using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Rows.Locks;
 
 namespace ShardForge.Tests.Sql.Concurrency;
@@ -22,29 +21,6 @@ public sealed class LockManagerTests
         LockingSession writer = new(s_other, processId: 3);
         Assert.That(node.Enqueue(writer, new TableLock(1, TableLockMode.RowExclusive), heldModes: 0).IsGranted, Is.False);
         Assert.That(node.Enqueue(writer, new TableLock(2, TableLockMode.RowExclusive), heldModes: 0).IsGranted, Is.True);
-    }
-
-    [Test]
-    public void A_row_lock_without_heartbeats_expires_only_if_its_transaction_is_on_another_node()
-    {
-        RowLockTable table = new(shape: null!, TimeProvider.System, ownerLife: TimeSpan.Zero, TaskCreationOptions.None)
-        {
-            Recovery = Task.CompletedTask,
-            IsOpenHere = static transaction => transaction == s_local,
-        };
-        Assert.That(TryLock(s_local, key: 1) && TryLock(s_remote, key: 2), Is.True);
-
-        Assert.That(TryLock(s_other, key: 2), Is.True);
-        table.Sweep();
-        Assert.That(TryLock(s_other, key: 1), Is.False);
-
-        bool TryLock(OperationId transaction, byte key)
-        {
-            RowLockResult[] results = new RowLockResult[1];
-            RowLockItem item = new([key], RowLockLevel.Writer, RowLockKeep.Always);
-            table.TryLock(new RowLockRequest { Step = RowLockStep.Try, Transaction = transaction, Items = [item] }, results);
-            return !results[0].IsBlocked;
-        }
     }
 
     [Test]

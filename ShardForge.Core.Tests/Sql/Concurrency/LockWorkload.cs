@@ -37,10 +37,6 @@ internal sealed class LockWorkload(int nodes, Func<int, Task<DbConnection>> open
     private readonly int[] _commits = new int[s_kinds.Length + 1];
     private readonly ConcurrentDictionary<(int Kind, int Node), string> _lastErrors = [];
 
-    /// <summary>Lets <c>SHARDFORGE_FEATURE_LEVEL=4</c> run a test without lock leases, to show that it fails then.</summary>
-    public static ShardForgeConfig AtChosenLevel(int node, ShardForgeConfig config) =>
-        config with { InitialFeatureLevel = TestSettings.Number("SHARDFORGE_FEATURE_LEVEL", config.InitialFeatureLevel) };
-
     public async Task StartAsync()
     {
         await using DbConnection session = await open(0);

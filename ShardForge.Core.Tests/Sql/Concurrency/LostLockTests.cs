@@ -257,7 +257,6 @@ public sealed class LostLockTests
             ElectionTimeout = TimeSpan.FromTicks(Math.Max(options.ElectionTimeout.Ticks, 500 * TimeSpan.TicksPerMillisecond)),
             OperationTimeout = TimeSpan.FromMinutes(1),
             ReadyTimeout = TimeSpan.FromMinutes(2),
-            Configure = LockWorkload.AtChosenLevel,
         });
         TestContext.Out.WriteLine($"seed {cluster.Seed}");
         return cluster;

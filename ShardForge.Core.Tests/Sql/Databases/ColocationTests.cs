@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using Npgsql;
 using ShardForge.Admin;
-using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -54,26 +53,6 @@ public sealed class ColocationTests
         Assert.That(all[..^1].CountBy(static each => each.Shards.Single()).Select(static each => each.Value), Is.All.EqualTo(2));
         Assert.That(all[^1] is { IsColocated: false, Shards.Count: 4 }, Is.True);
         Assert.That(SystemTables.Slot.Value, Is.InRange(all[0].Home.First, all[0].Home.Last));
-    }
-
-    [Test]
-    public async Task Databases_from_before_feature_level_5_stay_spread_until_they_are_colocated()
-    {
-        await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, InitialFeatureLevel = FeatureLevels.Locks });
-        await node.RunAsync("create table a (id serial); insert into a default values");
-        await node.RunAsync("create database earlier");
-        Assert.That(node.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Locks));
-        await node.Admin.FinishUpgradeAsync();
-        await node.RunAsync("create table b (id int)");
-        await node.RunAsync("create database later");
-        Assert.That((await node.Admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Null);
-        Assert.That((await node.HomeAsync("earlier")).IsColocated, Is.False);
-        Assert.That((await node.HomeAsync("later")).IsColocated, Is.True);
-
-        await node.RunAsync("alter database postgres colocation true");
-        Assert.That((await node.Admin.GetTablesAsync()).Select(static table => table.Home), Is.All.Not.Null);
-        Assert.That(await node.RunAsync("insert into a default values; select id from a order by 1"), Is.EqualTo("1 2"));
     }
 
     [Test]

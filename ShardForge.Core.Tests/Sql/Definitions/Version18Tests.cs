@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Tests.Sql.Monitoring;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -9,20 +8,6 @@ namespace ShardForge.Tests.Sql.Definitions;
 public sealed class Version18Tests
 {
     private const string OwnFunction = "create function uuidv7() returns uuid language sql as 'select md5(''own'')::uuid'";
-
-    [TestCase("create table t (n int, m int generated always as (n + 1))", true)]
-    [TestCase("create table t (id uuid default uuidv7())", true)]
-    [TestCase("create view v as select uuidv7()", true)]
-    [TestCase("create domain d as uuid default pg_catalog.uuidv7()", true)]
-    [TestCase("create function f() returns uuid language plpgsql as 'begin return UUIDV7 (); end'", true)]
-    [TestCase("select uuidv7(); create table t (uuidv7 int, m int generated always as (uuidv7 + 1) stored)", false)]
-    [TestCase(OwnFunction + "; create table t (id uuid default uuidv7()); create view v as select uuidv7()", false)]
-    public async Task Only_a_stored_definition_raises_the_feature_level(string statement, bool raises)
-    {
-        await using ShardForgeCluster node = await MonitoringCalls.OpenNodeAsync(config => config with { InitialFeatureLevel = 4 });
-        await node.RunAsync(statement);
-        Assert.That(node.Node.Sql.Client.Context.Features.IsAgreed(FeatureLevels.VirtualColumns), Is.EqualTo(raises));
-    }
 
     [Test]
     public async Task Function_of_the_user_is_still_called()

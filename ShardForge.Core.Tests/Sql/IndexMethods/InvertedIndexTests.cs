@@ -1,10 +1,8 @@
 using ShardForge.Admin;
-using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
-using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.IndexMethods;
 
@@ -170,18 +168,6 @@ public sealed class InvertedIndexTests
             truncate posts; insert into posts select i, array[i % 10] from generate_series(1, 5000) i; {Count}; commit; {Count}
             """), Is.EqualTo("20 10 20 500 500"));
         Assert.That((await node.Admin.CheckAsync()).Problems, Is.Empty);
-    }
-
-    [TestCase("create index on t using gin (a)")]
-    [TestCase("create table u (r int4range, exclude using gist (r with &&))")]
-    public async Task An_index_that_older_nodes_would_not_maintain_is_refused_during_an_upgrade(string statement)
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
-        await node.RunAsync("create table t (a int[])");
-        Func<int> older = static () => FeatureLevels.Namespaces;
-        node.Node.Transactions.Features = new ClusterFeatures(older, older, static (_, _) => new(false));
-
-        Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
     }
 
     [Test]

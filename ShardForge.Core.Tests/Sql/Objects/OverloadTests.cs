@@ -41,17 +41,13 @@ public sealed class OverloadTests
         Assert.That(await SqlAnswers.AnswerAsync(connection, "select a from t where size(a::bigint) = 'big'"), Is.EqualTo(answer));
     }
 
-    [TestCase(Better, false)]
-    [TestCase(Ambiguous, true)]
-    [TestCase(Operator, false)]
-    public async Task Only_a_call_that_casts_cannot_keep_raises_the_feature_level(string change, bool isRaised)
+    [Test]
+    public async Task A_unique_index_keeps_its_function([Values(Better, Ambiguous, Operator)] string change)
     {
-        await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.RunAsync($"{Schema}; create unique index on t (size(a))");
         await node.RunAsync(change);
 
-        Assert.That(node.Node.Client.Context.Features.IsAgreed(5), Is.EqualTo(isRaised));
         Assert.That(await node.RunAsync("insert into t values (1)").StateAsync(), Is.EqualTo("23505"));
     }
 

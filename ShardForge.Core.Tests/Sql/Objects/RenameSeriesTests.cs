@@ -55,24 +55,25 @@ public sealed class RenameSeriesTests
 
     [Category("Slow")]
     [Test]
-    public async Task Definitions_keep_their_meaning([Values(4, 6)] int level)
+    public async Task Definitions_keep_their_meaning([Values] bool beginsWithoutIds)
     {
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
             Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
         int seed = int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED") ?? "1", CultureInfo.InvariantCulture);
-        Random random = new((seed * 10) + level);
+        Random random = new((seed * 10) + (beginsWithoutIds ? 4 : 6));
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = level, OperationTimeout = SqlCalls.Limit });
+            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+        node.Node.Transactions.StoresAsRelease03 = beginsWithoutIds;
         await using ShardForgeConnection session = await node.Sql.OpenConnectionAsync();
         List<string> history = [];
         foreach (string statement in Schema.Split('\n'))
             Assert.That(await CompareAsync(statement), Does.Not.StartWith("ERROR"), statement);
         for (int step = 0; step < Steps; step++)
         {
-            // A cluster that has begun at level 4 then has definitions with and without stored ids.
+            // A cluster that has begun without ids then has definitions with and without stored ids.
             if (step == Steps / 2)
-                await node.Admin.FinishUpgradeAsync();
+                node.Node.Transactions.StoresAsRelease03 = false;
             history.Add(Pick(postgres.Answer($"{NextChoices()} order by 1").Split('\n')[1..]));
             foreach (string statement in s_probes.Prepend(history[^1]))
                 await CompareAsync(statement);

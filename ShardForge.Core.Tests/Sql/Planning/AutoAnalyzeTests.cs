@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Monitoring;
@@ -71,16 +70,6 @@ public sealed class AutoAnalyzeTests
         await node.UntilAnswerAsync("select reltuples from pg_class where relname = 'outbox'", "3000");
         await connection.RunAsync(statement);
         await connection.RunAsync("commit");
-    }
-
-    [Test]
-    [Category("Slow")]
-    public async Task Upgraded_cluster_gets_statistics_and_keeps_its_feature_level()
-    {
-        await using ShardForgeCluster node = Hurry(await MonitoringCalls.OpenNodeAsync(config => config with { InitialFeatureLevel = 4 }));
-        await node.RunAsync($"{Outbox}; create index on outbox (lower(state))");
-        await node.UntilAnswerAsync("select reltuples from pg_class where relname = 'outbox'", "3000");
-        Assert.That(node.Node.Sql.Client.Context.Features.IsAgreed(FeatureLevels.ExpressionStatistics), Is.False);
     }
 
     [Test]

@@ -1,5 +1,4 @@
 using ShardForge.Backup;
-using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Testing;
@@ -83,8 +82,7 @@ public sealed class LargeValueTests(int nodes, int replicas)
         await using ShardForgeTestCluster cluster = await StartAsync();
         await using ShardForgeCluster inline = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await inline.RunAsync(Schema);
-        inline.Node.Transactions.Features =
-            new(static () => FeatureLevels.Locks, static () => FeatureLevels.Locks, static (_, _) => default);
+        inline.Node.Transactions.StoresAsRelease03 = true;
         List<string> errors = [];
         foreach ((int i, string statement) in s_statements.Index())
         {

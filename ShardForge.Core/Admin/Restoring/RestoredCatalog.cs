@@ -1,7 +1,6 @@
 using System.Buffers;
 using ShardForge.Backup;
 using ShardForge.Backup.Restore;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl;
@@ -69,9 +68,6 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         _databases = options.IsPartOfSql ? [_source] : [.. catalogs.AllOf(_source)];
         _target = options.TargetDatabase ?? options.Database;
         _chosen = options.Tables.Count == 0 ? null : [.. options.Tables.Select(Find).DistinctBy(static table => table.Id)];
-        if (_chosen is null && _target is not null)
-            await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
-                .ConfigureAwait(false);
     }
 
     public async Task<IReadOnlyList<PrefixMove>> PlaceAsync(CancellationToken cancellationToken)
@@ -147,9 +143,6 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
             target = engine.Catalogs.Of(target, target.Databases.Find(_target, engine.ClusterName)?.Id
                 ?? throw new InvalidOperationException($"The cluster has no database {_target}. Create it first. No table was restored."));
             store = new TransactionStore(transaction, engine.Client) { Database = target.Database };
-            if (!target.Database.IsDefault)
-                await engine.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
-                    .ConfigureAwait(false);
         }
 
         if (_chosen is not null)

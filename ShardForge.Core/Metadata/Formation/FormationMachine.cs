@@ -238,10 +238,7 @@ internal sealed class FormationMachine
             };
         }
 
-        // Versions before 0.4 expect a new cluster at the first level.
-        int lowest = nodes.Min(static node => node.SupportedFeatureLevel);
-        int level = lowest >= _settings.InitialFeatureLevel ? _settings.InitialFeatureLevel
-            : lowest >= FeatureLevels.Release04 ? lowest : FeatureLevels.First;
+        int level = Math.Min(_settings.InitialFeatureLevel, nodes.Min(static node => node.SupportedFeatureLevel));
         nodes = [.. nodes.OrderBy(static node => node.NodeId, StringComparer.Ordinal)];
         bool isDurable = nodes.Any(static node => node.HasDisk);
         string[] hosts = [.. nodes.Where(node => !isDurable || !node.IsInMemory).Select(static node => node.NodeId)];

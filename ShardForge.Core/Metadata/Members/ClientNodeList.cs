@@ -17,7 +17,7 @@ internal sealed class ClientNodeList(ClusterState? state, LockLeases leases)
         Address = "",
         InstanceId = Guid.Empty,
         OpenCounter = 0,
-        SupportedFeatureLevel = Math.Max(state!.FeatureLevel, FeatureLevels.ClientNodes),
+        SupportedFeatureLevel = state!.FeatureLevel,
     })];
 
     public bool Contains(string nodeId) => _ids.Contains(nodeId);

@@ -33,6 +33,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     private readonly Dictionary<Guid, (ulong Run, ulong LogEnd)> _overtaken = [];
     private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // what was observed of each run of a node
 
+    public UnsupportedNodes Unsupported { get; init; } = new();
+
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
     {
         ClusterState? state = _current();
@@ -46,6 +48,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         if (remote.Role == PeerRole.Client && remote.FeatureLevel < state?.FeatureLevel)
             return HandshakeVerdict.Refuse(RefusalCode.FeatureLevel,
                 $"the cluster has feature level {state.FeatureLevel}, {remote.NodeId} knows {remote.FeatureLevel}");
+        if (state is not { FeatureLevel: >= FeatureLevels.MinSupported } && UnsupportedNodes.IsUnsupported(remote))
+            return RefuseUnsupported(state, remote);
         if (remote.Purpose != HandshakePurpose.Link || remote.Role == PeerRole.Client)
             return HandshakeVerdict.Accept;
         if (state is null)
@@ -65,6 +69,14 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     {
         if (_runs.TryGetValue(reach.Run, out ObservedRun? seen))
             seen.Raise((ulong)reach.End);
+    }
+
+    private HandshakeVerdict RefuseUnsupported(ClusterState? state, HandshakeHello remote)
+    {
+        if (state is null || state.FindNode(remote.NodeId) is { IsRemoved: false })
+            Unsupported.Note(remote);
+        return HandshakeVerdict.Refuse(RefusalCode.FeatureLevel,
+            $"node {nodeId} shares a cluster only with version 0.4 or later, and {remote.NodeId} is older");
     }
 
     private HandshakeVerdict CheckMember(ClusterState state, HandshakeHello remote) => state.FindNode(remote.NodeId) switch

@@ -9,18 +9,13 @@ namespace ShardForge.Metadata.Members;
 /// <summary>
 /// Keeps this node's record in the metadata group current: its address, data directory, log end (R38) and supported feature level (R42).
 /// </summary>
-/// <remarks>
-/// A single node reports the first feature level until something needs a higher one, so that it can be downgraded. The first release
-/// automatically raises the cluster's level to what all nodes have reported, and would then find itself too old for that level.
-/// <para>The class is thread-safe.</para>
-/// </remarks>
+/// <remarks>The class is thread-safe.</remarks>
 [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed class NodeRegistration(
     MetadataOptions options, KnownClusterState known, MetadataClient client, NodeAddresses addresses, LocalMembership membership,
     CancellationToken stop)
 {
     private readonly SemaphoreSlim _segmentBegan = new(0);
-    private volatile bool _tellsFeatureLevel;
 
     /// <summary>The highest feature level that all nodes support, according to their registrations and handshakes.</summary>
     public int KnownFeatureLevel
@@ -33,15 +28,9 @@ internal sealed class NodeRegistration(
 
             // A client node has no registration. It supports the level with which it was admitted, which is the cluster's.
             int agreed = known.State.FeatureLevel;
-            return agreed >= FeatureLevels.ClientNodes && level > agreed && options.Link?.HasClientBelow(level) == true ? agreed : level;
+            return level > agreed && options.Link?.HasClientBelow(level) == true ? agreed : level;
         }
     }
-
-    private int ReportedFeatureLevel =>
-        _tellsFeatureLevel || known.Current is not { } state || state.FeatureLevel > FeatureLevels.First
-            || state.NodesExcept(options.NodeId).Any()
-            ? options.SupportedFeatureLevel
-            : FeatureLevels.First;
 
     /// <summary>Schedules a report of the log's end, after the node log has rolled to a new segment. Does not block.</summary>
     public void OnSegmentBegan() => _segmentBegan.Release();
@@ -52,7 +41,7 @@ internal sealed class NodeRegistration(
         // Keep a previously registered address rather than replace it with a wildcard.
         string? earlier = WildcardAddress.Is(addresses.Own) ? known.Current?.FindNode(options.NodeId)?.Address : null;
         string address = string.IsNullOrEmpty(earlier) ? addresses.OwnText : earlier;
-        return new(options.NodeId, address, options.InstanceId, options.OpenCounter, ReportedFeatureLevel);
+        return new(options.NodeId, address, options.InstanceId, options.OpenCounter, options.SupportedFeatureLevel);
     }
 
     /// <summary>
@@ -68,7 +57,6 @@ internal sealed class NodeRegistration(
     /// <returns>False if a node does not support the level.</returns>
     public async ValueTask<bool> RaiseFeatureLevelAsync(int level, CancellationToken cancellationToken)
     {
-        _tellsFeatureLevel = true;
         if (known.State.FindNode(options.NodeId)?.SupportedFeatureLevel < level)
             await client.ProposeAsync(Describe(), cancellationToken).ConfigureAwait(false);
         if (await client.ProposeAsync(new RaiseFeatureLevelCommand(level), cancellationToken).ConfigureAwait(false) != MetadataOutcome.Ok)
@@ -100,15 +88,10 @@ internal sealed class NodeRegistration(
         await TryProposeAsync(own).ConfigureAwait(false);
     }
 
-    /// <summary>
-    /// Registers the real feature level and address once there are other nodes. The two proposals are sequential: each carries both values,
-    /// so concurrent ones could restore the old address.
-    /// </summary>
+    /// <summary>Registers the address at which the others reach this node, once there are others.</summary>
     private async Task TellOthersAsync()
     {
         await known.WaitForAsync(state => state.NodesExcept(options.NodeId).Any(), stop).ConfigureAwait(false);
-        if (known.State.FindNode(options.NodeId)?.SupportedFeatureLevel < options.SupportedFeatureLevel)
-            await TryProposeAsync(Describe()).ConfigureAwait(false);
         if (await addresses.FindOwnAmongOthersAsync().ConfigureAwait(false) is { } found)
             await TryProposeAsync(Describe() with { Address = EndPointText.Format(found) }).ConfigureAwait(false);
     }
@@ -151,15 +134,6 @@ internal sealed class NodeRegistration(
     private async ValueTask<bool> TryProposeAsync(MetadataCommand command)
     {
         MetadataOutcome outcome = await client.ProposeAsync(command, stop).ConfigureAwait(false);
-        if (outcome == MetadataOutcome.LevelNotKnown && command is RegisterNodeCommand told
-            && told.SupportedFeatureLevel < options.SupportedFeatureLevel)
-        {
-            // The saved state predates the rise of the cluster's level, as after a crash, so this node reported less than it supports.
-            _tellsFeatureLevel = true;
-            outcome = await client.ProposeAsync(told with { SupportedFeatureLevel = options.SupportedFeatureLevel },
-                stop).ConfigureAwait(false);
-        }
-
         if (outcome == MetadataOutcome.Ok)
             return true;
         MetadataLog.RegistrationRefused(options.Logger, options.NodeId, outcome);

@@ -43,6 +43,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     private string? _leaderHint, _avoided, _relay, _reportedLeader;
     private long _relaySince;
     private int _rotation;
+    private volatile bool _givesTimestamps;
     private LockLeases _leases = LockLeases.None;
 
     public LockLeases Leases => Volatile.Read(ref _leases);
@@ -79,10 +80,13 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
         cancellationToken.ThrowIfCancellationRequested();
     }
 
+    /// <summary>Ends the time in which the node waits for its feature level, and so begins no transaction (R195).</summary>
+    public void AllowTimestamps() => _givesTimestamps = true;
+
     public bool TryNext(out Timestamp timestamp)
     {
         timestamp = default;
-        if (Replica is not { } replica || !replica.Oracle.TryNext(1, out timestamp))
+        if (!_givesTimestamps || Replica is not { } replica || !replica.Oracle.TryNext(1, out timestamp))
             return false;
         Adopt(replica.Leases);
         return true;
@@ -97,6 +101,8 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     public async ValueTask<Timestamp?> RequestAsync(int count, Timestamp oldestOpenSnapshot, CancellationToken cancellationToken)
     {
+        if (!_givesTimestamps)
+            return null;
         oldestOpenSnapshot = forwarded.With(oldestOpenSnapshot);
         if (Replica is { } replica && replica.TryGetServingTerm(out Term _))
         {

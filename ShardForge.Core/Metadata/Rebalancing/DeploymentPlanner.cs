@@ -48,8 +48,6 @@ internal static class DeploymentPlanner
 
         TimeSpan? PatienceWith(NodeInfo node)
         {
-            if (state.FeatureLevel < FeatureLevels.Deployments)
-                return null;
             if (unlisted.Contains(node.NodeId))
                 return node.Stop is null && !IsSuperseded(node) ? s_patience : TimeSpan.Zero;
 

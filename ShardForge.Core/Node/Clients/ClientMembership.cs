@@ -33,7 +33,6 @@ internal sealed class ClientMembership : IPeerRequestHandler
     private static readonly TimeSpan s_pauseAfterEnd = TimeSpan.FromMilliseconds(500), s_leaveLimit = TimeSpan.FromMilliseconds(500);
 
     private readonly NodeCore _core;
-    private readonly ClusterFeatures _features;
     private readonly NodeLockLease _lease;
     private readonly PeerBroadcast _peers;
     private readonly long _startedAt = Stopwatch.GetTimestamp();
@@ -43,7 +42,7 @@ internal sealed class ClientMembership : IPeerRequestHandler
 
     public ClientMembership(NodeCore core, TransactionContext context, PeerBroadcast peers)
     {
-        (_core, _features, _lease, _peers) = (core, context.Features, context.LockLease!, peers);
+        (_core, _lease, _peers) = (core, context.LockLease!, peers);
         core.Network.Clients.IsMember = node => core.Metadata.ClientNodes.Contains(node);
         core.Metadata.HasClientLeft = HasLeft;
         core.Network.Register(PeerService.ClientNodes, this);
@@ -108,7 +107,7 @@ internal sealed class ClientMembership : IPeerRequestHandler
         switch (request.Payload.Span)
         {
             case [Admit]:
-                return PeerReply.Copy(await AdmitAsync(cancellationToken).ConfigureAwait(false));
+                return PeerReply.Copy(AnswerAdmission());
             case [Refresh]:
                 await ((Task)_lease.RefreshAsync()).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 break;
@@ -123,13 +122,14 @@ internal sealed class ClientMembership : IPeerRequestHandler
         return PeerReply.Empty;
     }
 
-    private async Task<byte[]> AdmitAsync(CancellationToken cancellationToken)
+    private byte[] AnswerAdmission()
     {
         MetadataWriter answer = new();
         try
         {
             _core.ThrowIfRejected();
-            await _features.RequireAsync(FeatureLevels.ClientNodes, cancellationToken, "Client nodes").ConfigureAwait(false);
+            if (_core.Metadata.Current is not { FeatureLevel: >= FeatureLevels.MinSupported })
+                throw new ShardUnavailableException($"Node {_core.NodeId} does not serve yet.");
             ClusterStateCodec.Write(answer.Flag(true).Text(_core.NodeId), _core.Metadata.State);
         }
         catch (Exception error) when (error is ShardForgeException or ObjectDisposedException)

@@ -95,7 +95,7 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
 
                 // Its peers refuse the links of a node that was removed or replaced, but still tell it the state that says so.
                 if (!core.IsClient && state.HasSeveralNodes && !core.Network.ConnectedNodes.Any(node => state.FindNode(node) is not null))
-                    await core.Metadata.InquireAsync(core.Stopping).ConfigureAwait(false);
+                    await core.Metadata.InquireAsync(waitsForAll: false, core.Stopping).ConfigureAwait(false);
             }
         }
         catch (ConfigurationException otherCluster)

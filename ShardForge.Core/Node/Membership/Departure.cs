@@ -69,7 +69,7 @@ internal sealed class Departure(NodeCore core)
 
     private bool IsNeeded(ClusterState state)
     {
-        if (state.FeatureLevel < FeatureLevels.Deployments || state.FindNode(core.NodeId) is not { IsRemoved: false } own)
+        if (state.FindNode(core.NodeId) is not { IsRemoved: false } own)
             return false;
         if (!state.MayHoldReplicas(own) || own.Listing.WasDropped)
             return true;

@@ -31,7 +31,8 @@ internal static class RemovedDirectory
         if (!core.Location.IsFormed || core.Config.ListenEndPoint is null || core.Metadata.Current is not { Nodes.Count: > 1 })
             return false;
         NodeIdentity identity = core.Directory.Identity;
-        for (int i = 0; i < InquiriesMax && await core.Metadata.InquireAsync(cancellationToken).ConfigureAwait(false) && IsInDoubt(); i++)
+        for (int i = 0; i < InquiriesMax
+            && await core.Metadata.InquireAsync(waitsForAll: false, cancellationToken).ConfigureAwait(false) && IsInDoubt(); i++)
             await Task.Delay(s_pause, cancellationToken).ConfigureAwait(false);
 
         // A refusal proves nothing, because an outdated peer may mean an earlier directory. This node's own state is at least as new as

@@ -7,8 +7,6 @@ namespace ShardForge.Node.Membership;
 /// <summary>Tells the cluster this node's list of storage nodes (R136), and reports listed nodes that are not in the cluster.</summary>
 internal sealed class StorageListWatch(NodeCore core)
 {
-    private static readonly TimeSpan s_pause = TimeSpan.FromSeconds(2);
-
     public async Task RunAsync()
     {
         try
@@ -39,9 +37,6 @@ internal sealed class StorageListWatch(NodeCore core)
             state => state.FindNode(core.NodeId)?.OpenCounter == command.OpenCounter, core.Stopping).ConfigureAwait(false);
         if (registered.FindNode(core.NodeId)!.Listing is var before && command.After(before) == before)
             return;
-        while (metadata.KnownFeatureLevel < FeatureLevels.Deployments
-            || !await metadata.RaiseFeatureLevelAsync(FeatureLevels.Deployments, core.Stopping).ConfigureAwait(false))
-            await Task.Delay(s_pause, core.Stopping).ConfigureAwait(false);
         await metadata.ProposeAsync(command, core.Stopping).ConfigureAwait(false);
     }
 }

@@ -3,7 +3,6 @@ using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
-using ShardForge.Replication;
 
 namespace ShardForge.Node.Monitoring;
 
@@ -89,7 +88,7 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
 
         // A state without this run is from before the start, and may lack replicas that the node has been given since.
         bool isCurrent = !state.HasSeveralNodes || (own.OpenCounter == run && (core.Config.Role.Own is not { } entry
-            || own.Listing.Name == entry.Name || core.Metadata.KnownFeatureLevel < FeatureLevels.Deployments));
+            || own.Listing.Name == entry.Name));
         NodeShare share = NodeShare.Of(state, own, core.IsReachable);
 
         // Until the cluster knows that the log has grown, it would accept a copy of the directory from before this start (R38).
@@ -141,11 +140,8 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
                 return group.AppliedIndex >= mark.Index;
         }
 
-        // Versions before 0.3 send no report, so only the commit index that the leader has told is known.
-        if (group.Status.Members.FirstOrDefault(member => member.Replica == group.Status.Leader).NodeId is not { } leader)
-            return false;
-        progress.NeedsMarks = true;
-        return peers.IsOlder(leader) && group.AppliedIndex >= group.CommitIndex;
+        progress.NeedsMarks |= group.Status.Members.Any(member => member.Replica == group.Status.Leader);
+        return false;
     }
 
     // A deposed leader may not know it yet, so the highest index of all replicas is taken.

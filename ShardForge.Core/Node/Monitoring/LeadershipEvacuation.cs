@@ -35,7 +35,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
 
     /// <summary>Whether a node is as warm as this one (R128). A drained node does not wait for that.</summary>
     private bool IsWarmEnough(string nodeId) =>
-        !WarmUp.OfProcess.IsWarm || core.IsThisNode(nodeId) || peers.Of(nodeId) is { IsCold: false } || peers.IsOlder(nodeId)
+        !WarmUp.OfProcess.IsWarm || core.IsThisNode(nodeId) || peers.Of(nodeId) is { IsCold: false }
         || LeaderRanks.Of(core.Metadata.State).IsDrained(core.NodeId);
 
     /// <summary>Whether a node's disk lets it lead, and its replica of the shard is not known to be corrupt or to differ.</summary>
@@ -112,7 +112,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
             || (disk.CannotLead && members.Count(member => !MayLead(member.NodeId)) > (members.Count - 1) / 2))
             return [];
 
-        // An older build does not report its disk, and would hand the leadership straight back. A drained node leaves other drained nodes
+        // A drained node leaves other drained nodes
         // alone, or the two would pass the shard back and forth.
         LeaderRanks ranks = LeaderRanks.Of(core.Metadata.State);
 
@@ -120,7 +120,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         bool needsBetterLinks = links.IsPoorlyLinked && !ranks.IsDrained(core.NodeId)
             && replicas.FindShard(group.Shard) is not { Handle.IsSound: false };
         List<RaftMember> able = [.. members.Where(member => core.Network.IsConnected(member.NodeId) && !core.IsThisNode(member.NodeId)
-            && CanLead(member.NodeId, group.Shard) && !peers.IsOlder(member.NodeId)
+            && CanLead(member.NodeId, group.Shard)
             && (disk.CannotLead || (!ranks.IsDrained(member.NodeId) && (!needsBetterLinks || links.IsBetterLinked(member.NodeId)))))];
 
         // If the election needs this node's vote, its log must have room for it.

@@ -29,10 +29,6 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
     /// <summary>Whether a connected node has stopped answering.</summary>
     public bool IsSilent(string nodeId) => _known.GetValueOrDefault(nodeId)?.Misses >= MissesMax;
 
-    /// <summary>Whether a connected node runs a build from before health reports.</summary>
-    public bool IsOlder(string nodeId) => core.Network.ConnectedHellos(nodeId) is { Count: > 0 } hellos
-        && hellos.All(static hello => hello.FeatureLevel < FeatureLevels.Locks);
-
     /// <summary>Asks every node for its health, which it knows without I/O, and corrects the router's cache of leaders.</summary>
     /// <remarks>In a large cluster in which all is well, only every second or third call asks.</remarks>
     public async Task PollAsync(ClusterState state)
@@ -42,7 +38,7 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
         _callsSincePoll = 0;
         long round = Interlocked.Increment(ref _lastRound);
         string?[] believed = [.. state.Shards.Select(shard => router.GetLeader(shard.Shard))];
-        string[] nodes = [.. ConnectedNodes(state).Where(node => !IsOlder(node))];
+        string[] nodes = [.. ConnectedNodes(state)];
         foreach (string gone in _known.Keys.Except(nodes, StringComparer.Ordinal))
             _known.TryRemove(gone, out _);
         Dictionary<string, NodeHealthReport> answers = new(StringComparer.Ordinal);

@@ -1,16 +1,13 @@
 namespace ShardForge.Replication.Locks;
 
 /// <summary>A pessimistic lock that a transaction's own node reports to a new leader (R60).</summary>
-internal readonly record struct ReportedKeyLock(OperationId Transaction, Timestamp Age, byte[] Key, bool IsShared);
+internal readonly record struct ReportedKeyLock(OperationId Transaction, Timestamp Age, byte[] Key);
 
 /// <summary>How a leader asks the nodes about their locks. A node that does not answer has lost its lease by the end of a call (R102).
 /// </summary>
 /// <remarks>A call returns null if this node stops first.</remarks>
 internal interface ILockHolders
 {
-    /// <summary>Whether locks are held under leases. If not, which is so below feature level 5, a silent holder's locks lapse.</summary>
-    bool HaveLeases { get; }
-
     /// <summary>Returns those of the transactions that are still open on their nodes.</summary>
     Task<IReadOnlySet<OperationId>?> FindOpenAsync(IReadOnlyList<OperationId> transactions);
 

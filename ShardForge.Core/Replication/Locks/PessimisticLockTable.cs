@@ -6,13 +6,12 @@ namespace ShardForge.Replication.Locks;
 /// <remarks>
 /// <code>
 /// key | holder | waiter | waiter ...        one queue position each; the first holds the lock
-/// key | shared | shared | waiter ...        several share the lock; one that upgrades to exclusive queues a second position
 /// </code>
 /// <para>Waiters are served in arrival order, except that retried transactions and those that already hold another key queue by age, oldest
 /// first. The oldest transaction never loses a deadlock, so a lock that a younger victim releases must go to it. Giving that lock to an
 /// earlier arrival would only start the next deadlock.</para>
 /// <para>The table is not replicated. It is rebuilt from the nodes' reports before it grants a lock (R60), and a silent holder is dropped
-/// only after the nodes were asked about it (R102). Without lock leases neither happens, and the commit only validates the keys.</para>
+/// only after the nodes were asked about it (R102).</para>
 /// <para>Invariants: no queue is empty; held positions come first; a position is in both its key's queue and its owner's list, or in
 /// neither.</para>
 /// <para>Thread-safe; waiters are woken outside the table's lock. There is no timer: waiters ask again regularly, and silent owners are
@@ -45,7 +44,7 @@ internal sealed class PessimisticLockTable(
     public ILockHolders? Holders { get; init; }
 
     /// <summary>Whether the table knows the locks that were granted before it was created or last dropped, or need not know them.</summary>
-    public bool IsRecovered => Volatile.Read(ref _recovery) is { Task.IsCompleted: true } || Holders is not { HaveLeases: true };
+    public bool IsRecovered => Volatile.Read(ref _recovery) is { Task.IsCompleted: true } || Holders is null;
 
     /// <summary>Whether no lock is held or awaited.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
@@ -67,7 +66,7 @@ internal sealed class PessimisticLockTable(
         List<QueuePosition>? granted = null;
         QueuePosition? position;
         lock (_gate)
-            position = EnterLocked(key, id, age, order, isShared: false, ref granted);
+            position = EnterLocked(key, id, age, order, ref granted);
         Wake(granted);
         return position;
     }
@@ -81,16 +80,14 @@ internal sealed class PessimisticLockTable(
     /// <param name="order">The sort key in the queue.</param>
     /// <param name="wasReleased">Whether a release arrived first. Nothing is queued then; a sender that still wants the lock asks
     /// again.</param>
-    /// <param name="isShared">Whether to take the lock in shared mode.</param>
-    public QueuePosition? EnterUnlessReleased(
-        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, out bool wasReleased, bool isShared = false)
+    public QueuePosition? EnterUnlessReleased(ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, out bool wasReleased)
     {
         List<QueuePosition>? granted = null;
         QueuePosition? position;
         lock (_gate)
         {
             wasReleased = _released.Remove((id, KeyComparer.Instance.GetHashCode(key)));
-            position = wasReleased ? null : EnterLocked(key, id, age, order, isShared, ref granted);
+            position = wasReleased ? null : EnterLocked(key, id, age, order, ref granted);
         }
 
         Wake(granted);
@@ -150,12 +147,8 @@ internal sealed class PessimisticLockTable(
         {
             // Remember the release even if a position exists, because a repeated request may still be in flight.
             NoteReleasedLocked((id, KeyComparer.Instance.GetHashCode(key)));
-            while (FindLocked(id, key) is { } position)
-            {
+            if (FindLocked(id, key) is { } position)
                 RemoveLocked(position, ref granted);
-                if (!position.IsShared)
-                    break;
-            }
         }
 
         Wake(granted);
@@ -253,16 +246,13 @@ internal sealed class PessimisticLockTable(
                     continue;
 
                 // A node that begins a lease during the roll call answers twice.
-                if (_queues.GetValueOrDefault(held.Key)?.Exists(
-                    each => each.Owner.Id == held.Transaction && each.IsShared == held.IsShared) == true)
-                {
+                if (_queues.GetValueOrDefault(held.Key)?.Exists(each => each.Owner.Id == held.Transaction) == true)
                     continue;
-                }
 
                 LockOwner owner = CountInLocked(held.Transaction, held.Age, now);
                 if (!_queues.TryGetValue(held.Key, out List<QueuePosition>? queue))
                     _queues.Add(held.Key, queue = []);
-                queue.Add(Hold(held.Key, owner, held.Age, now, held.IsShared));
+                queue.Add(Hold(held.Key, owner, held.Age, now));
             }
 
             recovery.TrySetResult();
@@ -410,7 +400,7 @@ internal sealed class PessimisticLockTable(
     }
 
     private QueuePosition? EnterLocked(
-        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, bool isShared, ref List<QueuePosition>? granted)
+        ReadOnlySpan<byte> key, OperationId id, Timestamp age, Timestamp order, ref List<QueuePosition>? granted)
     {
         long now = timeProvider.GetTimestamp();
         if (_owners.TryGetValue(id, out LockOwner? owner))
@@ -420,7 +410,7 @@ internal sealed class PessimisticLockTable(
         if (queues.TryGetValue(key, out List<QueuePosition>? queue))
         {
             DropSilentLocked(queue, ref granted);
-            if (FindOwn(queue, owner, isShared) is { } there)
+            if (FindOwn(queue, owner) is { } there)
             {
                 there.IsTaken |= there.IsHeld;
                 return there;
@@ -432,14 +422,11 @@ internal sealed class PessimisticLockTable(
         // Dropping silent holders may have removed the key's queue, and this transaction's owner entry too.
         owner = CountInLocked(id, age, now);
         if (queue is null or [])
-            return AddFirstLocked(key.ToArray(), owner, order, now, isShared);
+            return AddFirstLocked(key.ToArray(), owner, order, now);
 
-        QueuePosition entered = new(queue[0].Key, owner, order, now, continuations) { IsShared = isShared };
-
-        // As in PostgreSQL, a request that can join the shared holders, or that upgrades a held lock, goes ahead of the waiters.
-        bool passes = queue[0].IsShared && (isShared || FindOwn(queue, owner, mayBeShared: true) is { IsHeld: true });
+        QueuePosition entered = new(queue[0].Key, owner, order, now, continuations);
         int place = queue.Count;
-        while (place > 0 && !queue[place - 1].IsHeld && (passes || queue[place - 1].Order > order))
+        while (place > 0 && !queue[place - 1].IsHeld && queue[place - 1].Order > order)
             place--;
         queue.Insert(place, entered);
         owner.Positions.Add(entered);
@@ -458,18 +445,17 @@ internal sealed class PessimisticLockTable(
         return owner;
     }
 
-    private QueuePosition AddFirstLocked(byte[] key, LockOwner owner, Timestamp order, long now, bool isShared)
+    private QueuePosition AddFirstLocked(byte[] key, LockOwner owner, Timestamp order, long now)
     {
-        QueuePosition only = Hold(key, owner, order, now, isShared);
+        QueuePosition only = Hold(key, owner, order, now);
         _queues.Add(key, [only]);
         return only;
     }
 
-    private static QueuePosition Hold(byte[] key, LockOwner owner, Timestamp order, long now, bool isShared)
+    private static QueuePosition Hold(byte[] key, LockOwner owner, Timestamp order, long now)
     {
         QueuePosition held = new(key, owner, order, now, continuations: null)
         {
-            IsShared = isShared,
             IsHeld = true,
             IsTaken = true,
             GrantedAt = now,
@@ -478,11 +464,11 @@ internal sealed class PessimisticLockTable(
         return held;
     }
 
-    private static QueuePosition? FindOwn(List<QueuePosition> queue, LockOwner? owner, bool mayBeShared)
+    private static QueuePosition? FindOwn(List<QueuePosition> queue, LockOwner? owner)
     {
         foreach (QueuePosition position in queue)
         {
-            if (position.Owner == owner && (mayBeShared || !position.IsShared))
+            if (position.Owner == owner)
                 return position;
         }
 
@@ -495,7 +481,7 @@ internal sealed class PessimisticLockTable(
         for (int at = 0; at < queue.Count && queue[at].IsHeld;)
         {
             bool isSilent = IsSilent(queue[at], now);
-            if (isSilent && (!queue[at].IsTaken || Holders is not { HaveLeases: true }))
+            if (isSilent && (!queue[at].IsTaken || Holders is null))
             {
                 RemoveLocked(queue[at], ref granted);
                 continue;
@@ -522,7 +508,7 @@ internal sealed class PessimisticLockTable(
     private void GrantLocked(List<QueuePosition> queue, ref List<QueuePosition>? granted)
     {
         long now = timeProvider.GetTimestamp();
-        while (NextToGrant(queue) is { } first)
+        while (queue is [{ IsHeld: false } first, ..])
         {
             if (timeProvider.GetElapsedTime(first.Owner.Heard, now) >= s_waiterLife)
             {
@@ -535,23 +521,6 @@ internal sealed class PessimisticLockTable(
             first.GrantedAt = now;
             (granted ??= []).Add(first);
         }
-    }
-
-    /// <summary>Returns the first waiter if it is compatible with the holders. An upgrade by the only shared holder goes first.</summary>
-    private static QueuePosition? NextToGrant(List<QueuePosition> queue)
-    {
-        int held = queue.FindIndex(static position => !position.IsHeld);
-        if (held <= 0 || !queue[held - 1].IsShared)
-            return held == 0 ? queue[0] : null;
-        for (int at = held; held == 1 && at < queue.Count; at++)
-        {
-            if (queue[at].Owner != queue[0].Owner)
-                continue;
-            (queue[1], queue[at]) = (queue[at], queue[1]);
-            return queue[1];
-        }
-
-        return queue[held].IsShared ? queue[held] : null;
     }
 
     private void TakeOutLocked(List<QueuePosition> queue, QueuePosition position)
@@ -607,8 +576,6 @@ internal sealed class QueuePosition(byte[] key, LockOwner owner, Timestamp order
     public Timestamp Order => order;
 
     public long EnteredAt => enteredAt;
-
-    public bool IsShared { get; init; }
 
     /// <summary>Whether the lock is granted. Guarded by the table.</summary>
     public bool IsHeld { get; set; }

@@ -203,7 +203,6 @@ internal sealed class PessimisticLocks(ReplicaCore core, PointReads reads) : Rep
         // A retry, or a transaction whose snapshot was advanced by an earlier lock, has a start later than its age. Such a request queues
         // by its age, so that it keeps its seniority. Any other request queues by its time of arrival.
         Timestamp order = request.Start > request.Age ? request.Age : Timestamps.LastKnown;
-        return leader.PessimisticLocks.EnterUnlessReleased(
-            request.Key.Span, request.Transaction, request.Age, order, out wasReleased, request.IsShared);
+        return leader.PessimisticLocks.EnterUnlessReleased(request.Key.Span, request.Transaction, request.Age, order, out wasReleased);
     }
 }

@@ -165,7 +165,7 @@ internal static class ShardCodec
                 writer.Bytes(wanted.Key.Span);
                 writer.Decided(wanted.Decided);
                 if (IsOfTable(wanted))
-                    writer.Byte(wanted.IsShared ? (byte)1 : (byte)0);
+                    writer.Byte(0);
                 break;
             case AdmissionRequest admission:
                 writer.Id(admission.Call);
@@ -409,7 +409,11 @@ internal static class ShardCodec
             Key = reader.Bytes(),
             Decided = reader.Decided(),
         };
-        return IsOfTable(request) && reader.Boolean() ? request with { IsShared = true } : request;
+
+        // Version 0.4 has a flag for a shared lock here. It sets that only below feature level 4, and an exclusive lock serves as well.
+        if (IsOfTable(request))
+            _ = reader.Boolean();
+        return request;
     }
 
     private static bool IsOfTable(PessimisticLockRequest request) => NamespaceKey.NamespaceOf(request.Key.Span) == KeyNamespace.Tables;

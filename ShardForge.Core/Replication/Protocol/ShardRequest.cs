@@ -77,7 +77,7 @@ internal sealed record ChangesRequest : ShardRequest
     public required Timestamp UpTo { get; init; }
 
     /// <summary>
-    /// Whether a commit that is too large for a page may be cut short (R92). It needs feature level 4 and a range of tables.
+    /// Whether a commit that is too large for a page may be cut short (R92). It needs a range of tables.
     /// </summary>
     public bool MayOmit { get; init; }
 
@@ -229,12 +229,6 @@ internal sealed record PessimisticLockRequest : ReadRequest
 
     /// <summary>Whether the snapshot is still unread and may move up to a newer version. If not, a newer version is a conflict.</summary>
     public bool MayMove { get; init; }
-
-    /// <summary>
-    /// Whether the lock is shared: it blocks writers but not other shared locks. Used only for table keys, which implies that every node
-    /// supports it (R42).
-    /// </summary>
-    public bool IsShared { get; init; }
 }
 
 /// <summary>

@@ -8,7 +8,7 @@ namespace ShardForge.Replication.RowLocks;
 /// The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait. The others
 /// are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
 /// <para>There is no timer. If a request conflicts with a holder that has been silent for <paramref name="ownerLife"/>, the nodes are
-/// asked whether it is still open (R102). Without lock leases, it loses its locks at once.</para>
+/// asked whether it is still open (R102).</para>
 /// </remarks>
 internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
 {
@@ -37,8 +37,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     public ILockHolders? Holders { get; init; }
 
-    private bool HasLeases => Holders is { HaveLeases: true };
-
     /// <summary>The number of keys that are locked.</summary>
     public int Count => Volatile.Read(ref _count);
 
@@ -50,7 +48,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// </summary>
     public void TryLock(RowLockRequest request, RowLockResult[] results)
     {
-        List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {
             RowLockOwner owner = HearLocked(request.Transaction);
@@ -59,7 +56,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
                 RowLockItem item = request.Items[i];
-                if (IsBlockedLocked(item.Key, owner.Id, item.Level, ref woken)
+                if (IsBlockedLocked(item.Key, owner.Id, item.Level)
                     || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(item.Key) == true))
                 {
                     if (item.Level.Mode == RowLockMode.KeyShare
@@ -78,8 +75,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
             ForgetIfIdleLocked(owner);
         }
-
-        Wake(woken);
     }
 
     /// <summary>Returns the keys under the request's prefix that SKIP LOCKED passes, or null if the shard has too many locks.</summary>
@@ -110,7 +105,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             RowLockOwner owner = HearLocked(transaction);
             if (owner.Waiter is { } stale && (stale.Level != level || !stale.Key.Key.AsSpan().SequenceEqual(key)))
                 DequeueLocked(owner, ref woken);
-            if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level, ref woken))
+            if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level))
             {
                 owner.Waiter = new RowLockWaiter(_keys[key], owner) { Item = item, Woken = new(continuations), LastGrant = _lastGrant };
                 (_keys[key].Waiters ??= []).Add(owner.Waiter);
@@ -396,7 +391,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     /// </summary>
     public OperationId? FindHolder(ReadOnlySpan<byte> key, OperationId writer)
     {
-        long now = timeProvider.GetTimestamp();
         lock (_gate)
         {
             if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out LockedKey? locked))
@@ -408,7 +402,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             }
 
             RowLockGrant? grant = locked.First;
-            while (grant is not null && (grant.Owner.Id == writer || HasLapsed(grant.Owner, now)))
+            while (grant?.Owner.Id == writer)
                 grant = grant.Next;
             return grant?.Owner.Id;
         }
@@ -436,26 +430,15 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
     }
 
-    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level, ref List<TaskCompletionSource>? woken)
-    {
-        while (_keys.TryGetValue(key, out LockedKey? locked) && locked.FindGrant(owner)?.Level.Covers(level) != true
-            && locked.FindConflict(owner, level) is { } conflict)
-        {
-            if (!HasLapsed(conflict.Owner, timeProvider.GetTimestamp()))
-                return true;
-            ReleaseLocked(conflict.Owner, ref woken);
-        }
-
-        return level.Mode == RowLockMode.Share && _keys.GetValueOrDefault(key)?.QueuesShare(owner) == true;
-    }
+    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level) => _keys.TryGetValue(key, out LockedKey? locked)
+        && ((locked.FindGrant(owner)?.Level.Covers(level) != true && locked.FindConflict(owner, level) is not null)
+            || (level.Mode == RowLockMode.Share && locked.QueuesShare(owner)));
 
     // A bulk load is often alone in its shard, and then need not look up each key once more for every kind of holder.
     private bool HasOthersLocked(OperationId own) => _owners.Count > 1 || !_owners.ContainsKey(own);
 
     private bool IsSilent(RowLockOwner owner, long now) =>
         timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
-
-    private bool HasLapsed(RowLockOwner owner, long now) => IsSilent(owner, now) && !HasLeases;
 
     private RowLockOwner HearLocked(OperationId id)
     {
@@ -476,7 +459,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             {
                 (byte[] key, RowLockLevel level, _) = request.Items[i];
                 if (_keys.GetValueOrDefault(key)?.FindConflict(request.Transaction, level) is { } held && IsSilent(held.Owner, now))
-                    return HasLeases ? StartReviewLocked(now) : Task.CompletedTask;
+                    return StartReviewLocked(now);
             }
 
             return Task.CompletedTask;
@@ -497,7 +480,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife && IsSilent(owner, now)).ToArray())
             {
                 owner.NumberMin = 0;
-                if (HasLeases && owner.Grants.Count > 0)
+                if (owner.Grants.Count > 0)
                     _ = StartReviewLocked(now);
                 else
                     ReleaseLocked(owner, ref woken);
@@ -513,7 +496,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     private async Task ReviewAsync(RowLockOwner[] silent)
     {
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        if (await Holders!.FindOpenAsync(Array.ConvertAll(silent, static owner => owner.Id)).ConfigureAwait(false) is not { } open)
+        if (Holders is null
+            || await Holders.FindOpenAsync(Array.ConvertAll(silent, static owner => owner.Id)).ConfigureAwait(false) is not { } open)
             return;
         List<TaskCompletionSource>? woken = null;
         lock (_gate)

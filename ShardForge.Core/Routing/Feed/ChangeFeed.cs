@@ -207,7 +207,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             After = cursor.Resolved,
             UpTo = upTo,
             BytesMax = _settings.PageBytesMax,
-            MayOmit = _settings.MayOmit(),
+            MayOmit = _settings.MayOmit,
         };
         try
         {
@@ -411,6 +411,6 @@ internal sealed record ChangeFeedSettings
 
     public required int PageBytesMax { get; init; }
 
-    /// <summary>Tells whether shards may cut large commits short; see <see cref="ChangesRequest.MayOmit"/>.</summary>
-    public Func<bool> MayOmit { get; init; } = static () => false;
+    /// <summary>Whether shards may cut large commits short; see <see cref="ChangesRequest.MayOmit"/>.</summary>
+    public bool MayOmit { get; init; }
 }

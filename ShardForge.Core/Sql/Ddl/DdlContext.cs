@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -145,14 +144,8 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     public TransactionDdl Schema =>
         (TransactionDdl)(Store.Schema ??= new TransactionDdl(Evaluation.Server!.SessionAs<IDdlSession>(), Store));
 
-    /// <summary>Refuses a definition that nodes of older builds cannot read. <paramref name="what"/> is a noun in the plural.</summary>
-    public ValueTask RequireNewestLevelAsync(string what) =>
-        Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, Cancellation, what);
-
     /// <summary>Applies the COLLATE clause of a column, a field or a domain.</summary>
-    /// <remarks>Older nodes ignore <c>"C"</c>, and would compute other index entries, so it is ignored while there are any.</remarks>
-    public SqlType Collate(SqlType type, ObjectName? name) => CollationBinder.Collate(CreatePlan(), type, name) is var collated
-        && name is not null && Schema.HasOlderNodes && collated.Collation is { IsAscii: true, IsUserDefined: false } ? type : collated;
+    public SqlType Collate(SqlType type, ObjectName? name) => CollationBinder.Collate(CreatePlan(), type, name);
 
     /// <summary>The name of the command, as shown in messages and in the progress view.</summary>
     public string Command { get; set; } = "ALTER TABLE";

@@ -40,7 +40,6 @@ internal sealed class DdlLocks(DdlContext context)
     {
         // DROP OWNED and REASSIGN OWNED would hold a role while they wait for a table, and other DDL takes the two the other way round.
         TableLockMode ofCatalog = statement is Alter { Kind: ObjectKind.Role or ObjectKind.Database } or DropOwned or ReassignOwned
-            || (context.Schema.HasOlderNodes && ObjectLocks.RolesOf(statement).Any())
             ? TableLockMode.AccessExclusive : TableLockMode.AccessShare;
         if (!IsOfTemporaryTable(statement))
         {
@@ -66,8 +65,7 @@ internal sealed class DdlLocks(DdlContext context)
     /// </remarks>
     private async ValueTask TakeRelationsAsync(Statement statement)
     {
-        bool addsIndex = statement is CreateIndex index && !context.Schema.HasOlderNodes
-            && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
+        bool addsIndex = statement is CreateIndex index && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
         (long Id, TableLockMode Mode)[] wanted =
             [.. FindNamed(statement).SelectMany(each => WithPartitions(statement, each)), .. FindReferenced(statement)];
         try

@@ -194,7 +194,6 @@ internal sealed class DdlRunner(DdlContext context)
                 throw new SqlException(SqlState.DuplicateTable, $"relation \"{index.Name}\" already exists");
         }
 
-        await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);
         if (create.PartitionBy is not null)
             table = await new PartitionRunner(context).AddKeyAsync(table, create).ConfigureAwait(false);
         context.Change.Replace(null, table);

@@ -19,7 +19,7 @@ internal sealed class ObjectLocks(DdlContext context)
     private CatalogImage Catalog => context.Catalog;
 
     /// <summary>Returns the roles that a statement drops.</summary>
-    public static IEnumerable<string> RolesOf(Statement statement) =>
+    private static IEnumerable<string> RolesOf(Statement statement) =>
         statement is Drop { Kind: ObjectKind.Role } drop ? drop.Names.Select(static name => name.Name) : [];
 
     /// <summary>Returns the user-defined types of a new operator or cast, or null for any other statement.</summary>
@@ -55,7 +55,7 @@ internal sealed class ObjectLocks(DdlContext context)
     // Roles are dropped in turn, by a lock on role 0. Two statements may remove the same membership, and would wait for each other.
     private async ValueTask TakeRolesAsync(IEnumerable<string> names)
     {
-        foreach (string name in context.Schema.HasOlderNodes ? [] : names)
+        foreach (string name in names)
         {
             await TakeAsync(new TableLock(0, TableLockMode.Exclusive, LockTargetKind.Role)).ConfigureAwait(false);
             if (name is "current_user" or "current_role" or "session_user" || Catalog.Security.Find(name) is not null)
@@ -79,9 +79,9 @@ internal sealed class ObjectLocks(DdlContext context)
             return;
         foreach (string schema in context.Change.UsedSchemas)
             await TakeSchemaAsync(schema, TableLockMode.AccessShare).ConfigureAwait(false);
-        foreach (uint role in context.Change.UsedRoles.Where(oid => oid >= Oids.FirstUserOid && !context.Schema.HasOlderNodes))
+        foreach (uint role in context.Change.UsedRoles.Where(static oid => oid >= Oids.FirstUserOid))
             await TakeAsync(new TableLock(role, TableLockMode.AccessShare, LockTargetKind.Role)).ConfigureAwait(false);
-        foreach (string database in context.Schema.HasOlderNodes ? [] : context.Change.UsedDatabases)
+        foreach (string database in context.Change.UsedDatabases)
             await TakeDatabaseAsync(database, TableLockMode.AccessShare).ConfigureAwait(false);
         HashSet<uint> seen = [];
         for (Queue<uint> open = new(context.Change.UsedObjects); open.TryDequeue(out uint used);)
@@ -115,7 +115,7 @@ internal sealed class ObjectLocks(DdlContext context)
 
     /// <returns>Null if neither the schema nor the objects in it need locks.</returns>
     private TableLock? FindLock(string schema, TableLockMode mode) =>
-        context.Schema.HasOlderNodes || SchemaNames.IsTemporary(schema) || !Catalog.HasSchema(schema) ? null
+        SchemaNames.IsTemporary(schema) || !Catalog.HasSchema(schema) ? null
         : new TableLock(Catalog.Objects.FindSchema(schema)!.Oid, mode, LockTargetKind.Schema);
 
     private async ValueTask TakeAsync(TableLock wanted) =>

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -20,8 +19,6 @@ internal sealed class Homes(TransactionContext context, bool colocates)
     /// <summary>Asked once by each node that opens. Only tests change it, to run their statements on spread tables.</summary>
     public static Func<bool> ColocatesByDefault { get; set; } = static () => true;
 
-    private bool Colocates => colocates && context.Features.IsAgreed(FeatureLevels.Homes);
-
     private ShardMap Map => context.Router.Maps.Current!;
 
     /// <summary>Returns the slot of the sequences and advisory locks of a database with this home.</summary>
@@ -34,7 +31,7 @@ internal sealed class Homes(TransactionContext context, bool colocates)
     /// <summary>Returns the home of a table in a database. Without an option, that is the database's home.</summary>
     public SlotRange ForTable(CatalogImage catalog, bool? colocation = null) => colocation switch
     {
-        null => catalog.Home ?? ForTable(catalog, Colocates),
+        null => catalog.Home ?? ForTable(catalog, colocates),
         false => SlotRange.All,
         true when catalog.Home is { } home && home != SlotRange.All => home,
 
@@ -46,7 +43,7 @@ internal sealed class Homes(TransactionContext context, bool colocates)
     /// <summary>Chooses a home for a database that has none. The catalog may be that of any database.</summary>
     public SlotRange ForDatabase(CatalogImage catalog, DatabaseId database, bool? colocation)
     {
-        if (!(colocation ?? Colocates))
+        if (!(colocation ?? colocates))
             return SlotRange.All;
         ShardMap map = Map;
         SlotRange ofCatalog = Widen(map.Find(SystemTables.Slot).Slots);

@@ -40,11 +40,6 @@ internal sealed class PeerBroadcast(PeerNetwork network, string nodeId, Func<Clu
     public IEnumerable<Task<byte[]?>> AskStorageNodes(PeerService service, byte[] request) =>
         State.NodesExcept(nodeId).Where(node => network.IsConnected(node.NodeId)).Select(node => AskAsync(node.NodeId, service, request));
 
-    /// <summary>Asks the connected nodes whose supported feature level satisfies <paramref name="fitsLevel"/>.</summary>
-    public Task<byte[]?[]> AskAsync(PeerService service, byte[] request, Predicate<int> fitsLevel) => Task.WhenAll(Others
-        .Where(node => fitsLevel(node.SupportedFeatureLevel) && network.IsConnected(node.NodeId))
-        .Select(node => AskAsync(node.NodeId, service, request)));
-
     /// <returns>Null if the node did not answer in time.</returns>
     public async Task<byte[]?> AskAsync(string node, PeerService service, byte[] request)
     {

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -42,8 +41,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             Action release = store.Tables!.SetSavepoint();
             if (await LockAsync(planned, cancellationToken).ConfigureAwait(false) is { } table)
             {
-                bool rewrites = IsOn("full") && store.Client.Context.Features.IsAgreed(FeatureLevels.VacuumFull)
-                    && await HasDroppedValuesAsync(table, cancellationToken).ConfigureAwait(false);
+                bool rewrites = IsOn("full") && await HasDroppedValuesAsync(table, cancellationToken).ConfigureAwait(false);
                 if (rewrites)
                     table = await RewriteAsync(table, cancellationToken).ConfigureAwait(false);
                 Column[] described = [.. table.Columns.Where(
@@ -131,7 +129,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             throw denial;
         found = found with { AnalyzedAt = now };
         RowServices engine = store.Session!.Engine;
-        foreach ((byte[] key, byte[] value) in StoredStatistics.Encode(table, found, columns, engine.Client.Context.Features))
+        foreach ((byte[] key, byte[] value) in StoredStatistics.Encode(table, found, columns))
             store.Put(key, value);
         if (columns.Length > 0)
         {

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
@@ -104,7 +103,6 @@ internal readonly struct CommitChecks(TransactionStore store)
     private bool CommitsInShardOf(List<(byte[] Key, Timestamp Moment)> keys)
     {
         if (store.Schema is not null || Transaction.Writes.Staged is not null || Transaction.IsStagingDue
-            || !store.Client.Context.Features.IsAgreed(FeatureLevels.CombinedRequests)
             || store.Client.Context.Router.Maps.Current is not { } map)
         {
             return false;
@@ -126,12 +124,11 @@ internal readonly struct CommitChecks(TransactionStore store)
         foreach (byte[] prefix in store.DroppedKeys)
             store.Write(DroppedRangeSweeper.NoteOf(prefix), prefix);
 
-        // Older versions compare the stored epoch with their plan's epoch. Newer ones only check whether the key was written.
+        // A commit only checks whether an epoch key was written, and ignores its value.
         CatalogImage catalog = await store.Session!.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         foreach ((Table table, Timestamp since) in exclusive)
         {
-            Guid? epoch = catalog.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch
-                : store.Client.Context.Features.AreKnown(FeatureLevels.Locks) ? null : store.TakeRowId();
+            Guid? epoch = catalog.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch : null;
             Timestamp moment = store.Tables.TakeFence(table) ?? store.CatalogAt;
             for (int part = 0; part < TableEpoch.PartCount; part++)
             {

@@ -81,7 +81,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     }
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
-    public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this, _broadcast).RunAsync());
+    public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this).RunAsync());
 
     /// <summary>Finishes schema changes, rebuilds outdated indexes, analyzes tables and trims events, until the node stops.</summary>
     public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(

@@ -93,8 +93,7 @@ internal static class BatchCommit
             {
                 // After a conflict, the batch queues for pessimistic locks on its keys, so that other writers cannot starve it.
                 foreach (KeyWrite write in locks is null ? [] : writes)
-                    await locks!.TakeAsync(write.Key.ToArray(), age, mayMove: true, waits: true, isShared: false, deadline)
-                        .ConfigureAwait(false);
+                    await locks!.TakeAsync(write.Key.ToArray(), age, mayMove: true, deadline).ConfigureAwait(false);
                 await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
                 isWritten = true;
                 return;

@@ -1,5 +1,4 @@
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.History;
 using ShardForge.Replication.Protocol;
@@ -31,10 +30,8 @@ internal sealed class HistoryHolds(StoreClient client)
     /// <param name="life">How long the hold lasts unless it is renewed.</param>
     /// <param name="cancellationToken">Ends the wait. The hold may have been taken, and then expires by itself.</param>
     /// <exception cref="HistoryGoneException">Versions as of that timestamp may already have been collected.</exception>
-    /// <exception cref="FeatureNotReadyException">A node runs a build that does not support holds.</exception>
     public async Task<HistoryHold> TakeAsync(string name, Timestamp? at, string reason, TimeSpan life, CancellationToken cancellationToken)
     {
-        await _context.Features.RequireAsync(FeatureLevels.Holds, cancellationToken).ConfigureAwait(false);
         for (int attempt = 1; ; attempt++)
         {
             Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
@@ -83,7 +80,6 @@ internal sealed class HistoryHolds(StoreClient client)
     /// <summary>Posts a notice that every node lists among its problems until <see cref="DropAsync"/> removes it.</summary>
     public async Task PostNoticeAsync(string name, string text, CancellationToken cancellationToken)
     {
-        await _context.Features.RequireAsync(FeatureLevels.Holds, cancellationToken).ConfigureAwait(false);
         Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
         HistoryHold notice = new(name, HoldKind.Notice, now, List.NodeId, text, now, Timestamp.Max);
         await SetAsync(new SetHoldCommand(notice, now, IsRenewal: false, Drops: ""), cancellationToken).ConfigureAwait(false);

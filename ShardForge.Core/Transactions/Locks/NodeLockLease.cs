@@ -1,5 +1,4 @@
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Replication.Locks;
 
@@ -24,9 +23,6 @@ internal sealed class NodeLockLease(
     /// <summary>The number that tells this process from the node's earlier and later ones.</summary>
     public ulong Run { get; } = context.NextId().High;
 
-    /// <summary>Whether the cluster has reached the feature level at which locks are held under leases.</summary>
-    public bool IsNeeded => All.Version > 0 || context.Features.IsAgreed(FeatureLevels.LockLeases);
-
     /// <summary>The leases of all nodes, as of this node's last timestamp from the oracle.</summary>
     public LockLeases All => context.Timestamps.Leases;
 
@@ -40,7 +36,7 @@ internal sealed class NodeLockLease(
     public Task BeginAsync()
     {
         lock (_gate)
-            return _beginning.IsCompleted && IsNeeded && Current == 0 ? _beginning = BeginInBackgroundAsync() : _beginning;
+            return _beginning.IsCompleted && Current == 0 ? _beginning = BeginInBackgroundAsync() : _beginning;
     }
 
     /// <summary>Ends the leases of nodes that have not answered.</summary>

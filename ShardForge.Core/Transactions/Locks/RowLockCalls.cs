@@ -1,20 +1,15 @@
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Routing;
 
 namespace ShardForge.Transactions.Locks;
 
 /// <summary>Sends the row lock requests of one transaction to the leaders of its shards.</summary>
-/// <remarks>While a node of the cluster is below feature level 4, the pessimistic locks of the key-value store stand in (R20): they have
-/// two modes, are taken one at a time, and stay until the transaction ends. Validation at commit is the same with both.</remarks>
-internal sealed class RowLockCalls(
-    TransactionContext context, ClientTransaction transaction, TransactionRowLocks owner, TransactionLocks pessimistic)
+internal sealed class RowLockCalls(TransactionContext context, ClientTransaction transaction, TransactionRowLocks owner)
 {
     // With more keys, other nodes should begin their part while this one still works on its own.
     private const int SharedWriteKeysMax = 64;
 
-    private readonly bool _isLegacy = !context.Features.AreKnown(FeatureLevels.Locks);
     private readonly long _created = context.TimeProvider.GetTimestamp();
 
     // The slot ranges of the shards that were asked for locks. Releases look them up in the current map, so they follow splits.
@@ -36,8 +31,6 @@ internal sealed class RowLockCalls(
         await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
         if (!transaction.Lease.TryUse())
             await transaction.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
-        if (_isLegacy)
-            return await LockOneByOneAsync(request, cancellationToken).ConfigureAwait(false);
         using Deadline deadline = transaction.StartDeadline(cancellationToken);
         if (_asked.Length == 0)
         {
@@ -139,8 +132,6 @@ internal sealed class RowLockCalls(
 
     public async ValueTask<OperationId[]> InspectAsync(byte[] key)
     {
-        if (_isLegacy)
-            return pessimistic.WaitsFor is { } holder ? [holder] : [];
         using Deadline deadline = context.StartBackground();
         RowLockRequest request = new() { Step = RowLockStep.Inspect, Transaction = transaction.Id };
         RowLockAnswer? answer = null;
@@ -239,48 +230,5 @@ internal sealed class RowLockCalls(
         {
             // The leader drops the locks of a transaction that it does not hear from.
         }
-    }
-
-    // ---- a cluster with older nodes
-
-    private async ValueTask<RowLockResult[]> LockOneByOneAsync(RowLockRequest request, CancellationToken cancellationToken)
-    {
-        RowLockResult[] results = new RowLockResult[request.Items.Count];
-        for (int i = 0; i < results.Length; i++)
-        {
-            results[i] = request.Step == RowLockStep.Peek ? new RowLockResult(RowLockOutcome.Present)
-                : await LockOneAsync(request, request.Items[i], cancellationToken).ConfigureAwait(false);
-        }
-
-        return results;
-    }
-
-    private async ValueTask<RowLockResult> LockOneAsync(RowLockRequest request, RowLockItem item, CancellationToken cancellationToken)
-    {
-        bool isShared = item.Level is { Mode: RowLockMode.Share, Writes: false };
-        (byte[]? Value, Timestamp At) read;
-        if (item.Keep == RowLockKeep.Never || item.Level.Mode == RowLockMode.KeyShare
-            || pessimistic.Held.Count >= context.Limits.TransactionLocksMax)
-        {
-            read = await context.Reads.AskAsync(item.Key, readAt: null, cancellationToken).ConfigureAwait(false);
-        }
-        else
-        {
-            using Deadline deadline = transaction.StartDeadline(cancellationToken);
-
-            // A pessimistic lock wait cannot be resumed in a later call, so a short first wait becomes a no-wait attempt.
-            bool waits = request.WaitMilliseconds > 100;
-            if (await pessimistic.TakeAsync(item.Key, transaction.Start, mayMove: true, waits, isShared, deadline).ConfigureAwait(false)
-                is not { } held)
-            {
-                return new RowLockResult(RowLockOutcome.Blocked, Written: request.Snapshot);
-            }
-
-            // A pessimistic lock returns its own timestamp. REPEATABLE READ needs the version's timestamp, so read the key again.
-            owner.ValidateFrom(item.Key, held.At, evenUnwritten: true);
-            read = await context.Reads.AskAsync(item.Key, held.At, cancellationToken).ConfigureAwait(false);
-        }
-
-        return new RowLockResult(read.Value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, read.Value, read.At);
     }
 }

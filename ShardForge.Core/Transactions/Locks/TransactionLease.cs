@@ -14,7 +14,7 @@ internal sealed class TransactionLease(TransactionContext context, ClientTransac
     private ulong _number;
     private long _usedSince;
 
-    /// <summary>The lease's number, or zero if the transaction has taken no lock or the cluster has no leases.</summary>
+    /// <summary>The lease's number, or zero if the transaction has taken no lock.</summary>
     public ulong Number => Volatile.Read(ref _number);
 
     /// <summary>Whether this node knows that the transaction's locks are lost, so that it cannot commit.</summary>
@@ -25,7 +25,7 @@ internal sealed class TransactionLease(TransactionContext context, ClientTransac
     {
         if (_number != 0)
             return !HasEnded;
-        if (context.LockLease is not { IsNeeded: true } lease)
+        if (context.LockLease is not { } lease)
             return true;
         _usedSince = Stopwatch.GetTimestamp();
         Volatile.Write(ref _number, lease.Current);

@@ -37,7 +37,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     public ClientTransaction? Owner { get; init; }
 
     /// <summary>A locked key's value, and the timestamp at which it was read.</summary>
-    internal readonly record struct HeldKey(byte[]? Value, Timestamp At, bool IsShared);
+    internal readonly record struct HeldKey(byte[]? Value, Timestamp At);
 
     /// <summary>Whether no lock is held. Only the transaction's thread may read this.</summary>
     public bool IsEmpty => _held.Count == 0;
@@ -69,8 +69,8 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     {
         long recoveries = BeginRequest();
         return _held.Count < context.Limits.TransactionLocksMax && _withdrawn.IsCompleted
-            && context.Local?.TryLock(RequestOf(key, start, mayMove, isShared: false)) is { } response
-            ? TryAdd(key, response, isShared: false, recoveries) : null;
+            && context.Local?.TryLock(RequestOf(key, start, mayMove)) is { } response
+            ? TryAdd(key, response, recoveries) : null;
     }
 
     // The transaction is known to the node before a leader can grant it a lock, so that a roll call finds it (R102).
@@ -82,24 +82,21 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         return recoveries;
     }
 
-    private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove, bool isShared) =>
-        new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove, IsShared = isShared };
+    private PessimisticLockRequest RequestOf(byte[] key, Timestamp start, bool mayMove) =>
+        new() { Transaction = id, Age = age, Key = key, Start = start, MayMove = mayMove };
 
     /// <summary>Takes a lock, queueing behind earlier requests.</summary>
     /// <param name="key">The key, which the caller must not change afterwards.</param>
     /// <param name="start">The snapshot timestamp.</param>
     /// <param name="mayMove">Whether the snapshot may move up to a newer version. If not, a newer version is a conflict.</param>
-    /// <param name="waits">Whether to wait for other transactions.</param>
-    /// <param name="isShared">Whether to take the lock in shared mode.</param>
     /// <param name="deadline">The deadline of the wait.</param>
-    /// <returns>The key, or null if the request does not wait and another transaction holds the lock or is ahead in its queue.</returns>
     /// <exception cref="DeadlockException">This transaction is the youngest in a deadlock.</exception>
     /// <exception cref="TransactionConflictException">The key has a version above the snapshot, or the wait timed out.</exception>
-    public async ValueTask<HeldKey?> TakeAsync(byte[] key, Timestamp start, bool mayMove, bool waits, bool isShared, Deadline deadline)
+    public async ValueTask<HeldKey> TakeAsync(byte[] key, Timestamp start, bool mayMove, Deadline deadline)
     {
         if (_held.Count >= context.Limits.TransactionLocksMax)
             throw new LimitExceededException(nameof(Limits.TransactionLocksMax), context.Limits.TransactionLocksMax, _held.Count + 1);
-        PessimisticLockRequest request = RequestOf(key, start, mayMove, isShared);
+        PessimisticLockRequest request = RequestOf(key, start, mayMove);
         ShardResponse? met = null;
         bool isHeld = false;
         try
@@ -113,7 +110,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                     deadline).ConfigureAwait(false);
                 switch (response.Status)
                 {
-                    case ShardStatus.Ok when TryAdd(key, response, isShared, recoveries) is { } held:
+                    case ShardStatus.Ok when TryAdd(key, response, recoveries) is { } held:
                         isHeld = true;
                         return held;
                     case ShardStatus.Ok:
@@ -129,11 +126,6 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
                     case ShardStatus.PessimisticallyLocked when response.Lock!.Transaction == id:
                         // This transaction released the key a moment ago, and the leader took this request for an older, delayed one. Ask
                         // again.
-                        break;
-                    case ShardStatus.PessimisticallyLocked when !waits:
-                        if (!context.Ended.Contains(response.Lock!.Transaction))
-                            return null;
-                        deadline.Token.ThrowIfCancellationRequested();
                         break;
                     default:
                         _met = met = response;
@@ -154,8 +146,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             if (met is not null)
                 context.Background.Track(EndWaitAsync(met.Lock!.Transaction, key));
 
-            // Leave the queue, unless this was an upgrade: a release would drop the shared lock too, and the queue position times out
-            // anyway.
+            // Leave the queue, unless the transaction held the key before.
             if (!isHeld && !_held.ContainsKey(key))
                 context.Background.Track(_withdrawn = ReleaseAsync([key]));
         }
@@ -181,7 +172,6 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         if (!_isOpen)
             return;
         _isOpen = false;
-        context.Ended.Add(id);
         context.OpenLocks.TryRemove(id, out _);
         // A new leader may have restored the locks after the commit had released them.
         if (context.RowLocks.Recoveries != _recoveriesAtFirst)
@@ -226,14 +216,14 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
             foreach ((byte[] key, HeldKey held) in _held)
             {
                 if (Owner?.Lease.HasEnded != true && slots.Contains(context.Router.Maps.Current!.PartitionRule.SlotOf(key)))
-                    target.Add(new ReportedKeyLock(id, age, key, held.IsShared));
+                    target.Add(new ReportedKeyLock(id, age, key));
             }
         }
     }
 
-    private HeldKey? TryAdd(byte[] key, ShardResponse read, bool isShared, long recoveries)
+    private HeldKey? TryAdd(byte[] key, ShardResponse read, long recoveries)
     {
-        HeldKey held = new(read.Value, read.Timestamp, isShared);
+        HeldKey held = new(read.Value, read.Timestamp);
         lock (_gate)
         {
             if (context.RowLocks.Recoveries != recoveries)

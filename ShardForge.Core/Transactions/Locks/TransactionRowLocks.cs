@@ -41,10 +41,10 @@ internal sealed class TransactionRowLocks
     // The locks of the last round of staged writes. A new leader must learn of them until that round has succeeded (R155).
     private (Task Round, List<(byte[] Key, RowLockLevel Level)> Locks)? _handedOver;
 
-    public TransactionRowLocks(TransactionContext context, ClientTransaction transaction, TransactionLocks pessimistic)
+    public TransactionRowLocks(TransactionContext context, ClientTransaction transaction)
     {
         (_context, _transaction) = (context, transaction);
-        _calls = new RowLockCalls(context, transaction, this, pessimistic);
+        _calls = new RowLockCalls(context, transaction, this);
     }
 
     /// <summary>

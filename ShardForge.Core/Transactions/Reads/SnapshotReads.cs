@@ -1,6 +1,5 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
@@ -168,9 +167,8 @@ internal sealed class SnapshotReads(TransactionContext context)
             ? own.MergeAsync(ScanAsync(range, readAt, options, limit: null, cancellationToken), range, options, cancellationToken)
             : ScanAsync(range, readAt, own.Buffered, options, cancellationToken);
 
-    /// <summary>Returns whether a range needs a request to another node in any case, and all nodes know lookups.</summary>
-    public bool IsForLookup(PlacedRange range) =>
-        context.Local?.LacksReplicaOf(range) == true && context.Features.AreKnown(FeatureLevels.Locks);
+    /// <summary>Returns whether a range needs a request to another node in any case.</summary>
+    public bool IsForLookup(PlacedRange range) => context.Local?.LacksReplicaOf(range) == true;
 
     /// <inheritdoc cref="RangeLookups.RunAsync"/>
     public async ValueTask<LookupPage[]?> LookUpAsync(RangeLookups lookups, Timestamp readAt, CancellationToken cancellationToken)

@@ -2,7 +2,6 @@ using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
@@ -84,7 +83,6 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         if (Writes.StageableBytes == 0 || Writes.Journal is not { } journal)
             return;
 
-        await context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "Large transactions").ConfigureAwait(false);
         context.Staging.Open[transaction.Id] = transaction;
         long recoveries = context.RowLocks.Recoveries;
         List<byte[]> replaced = [];

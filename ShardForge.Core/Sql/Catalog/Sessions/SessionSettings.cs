@@ -383,9 +383,6 @@ internal sealed record SettingsView(
     /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
     public TimeSpan DeadlockTimeout { get; private init; }
 
-    /// <summary>How long a statement with a strong table lock waits for a session on a node below feature level 4.</summary>
-    public TimeSpan SchemaChangeWait { get; private init; }
-
     /// <summary>The options for the session's read-write transactions.</summary>
     public TransactionOptions Transactions { get; private init; } = null!;
 
@@ -429,7 +426,6 @@ internal sealed record SettingsView(
             LogMinDuration = SettingParser.ToMilliseconds("log_min_duration_statement", values["log_min_duration_statement"]),
             LogParameterLengthMax = (int)SettingParser.ToBytes("log_parameter_max_length", values["log_parameter_max_length"]),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
-            SchemaChangeWait = ParseTime(values, "schema_change_wait"),
             Transactions = OptionsFor(ParseTime(values, "transaction_timeout")),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),

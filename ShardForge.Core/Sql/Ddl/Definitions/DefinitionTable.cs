@@ -1,6 +1,5 @@
 using System.IO.Hashing;
 using System.Text;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -16,7 +15,7 @@ namespace ShardForge.Sql.Ddl.Definitions;
 ///    a reference:  kind, oid, part, position, name, table, position of the alias, keeps its name
 /// </code>
 /// The text stays in the row of its object, where every release reads it. A definition has no row here if it refers to nothing, or if it
-/// was last written below <see cref="FeatureLevels.Definitions"/>. That is version 0, which <see cref="DefinitionResolver"/> converts.
+/// was last written below feature level 5. That is version 0, which <see cref="DefinitionResolver"/> converts.
 /// </remarks>
 internal static class DefinitionTable
 {

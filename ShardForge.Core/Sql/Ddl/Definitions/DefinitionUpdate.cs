@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -56,17 +55,12 @@ internal sealed class DefinitionUpdate(DdlContext context)
             // An operator that is refused in new definitions stays refused, because it would keep their authors from repeating them.
             IEnumerable<DefinitionKey> open = lost.Where(key => !isById
                 || (!meant[key].IsPartial && _after.Resolve(_after.Find(key)!).Fault?.Hint != ExtensionResolver.ReplacementHint));
-            bool isChanged = await PrintAsync(open, key => new(meant[key], _before.Catalog, _after.Catalog)
+            await PrintAsync(open, key => new(meant[key], _before.Catalog, _after.Catalog)
             {
                 SpellsOut = [ReferenceKind.Object],
                 Pins = routine => isContested(routine) && _after.Catalog.Defined.FindRoutines(routine.Name, [routine.Schema]).Count > 1,
                 PinsById = isById,
             }).ConfigureAwait(false);
-            if (isChanged && isById)
-            {
-                await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Definitions, context.Cancellation,
-                    "Overloads, operators and casts that a stored definition must ignore").ConfigureAwait(false);
-            }
         }
 
         return FindLost();
@@ -152,19 +146,18 @@ internal sealed class DefinitionUpdate(DdlContext context)
     }
 
     /// <returns>Whether a text has changed.</returns>
-    private async ValueTask<bool> PrintAsync(IEnumerable<DefinitionKey> keys, Func<DefinitionKey, DefinitionPrinter> printerOf)
+    private async ValueTask PrintAsync(IEnumerable<DefinitionKey> keys, Func<DefinitionKey, DefinitionPrinter> printerOf)
     {
         Dictionary<DefinitionKey, string> texts = keys.Select(key => (Key: key, Text: printerOf(key).Print()))
             .Where(each => each.Text != _after.Find(each.Key)!.Text).ToDictionary();
         if (texts.Count == 0)
-            return false;
+            return;
         long[] owners = [.. texts.Keys.Select(static key => key.Owner).Distinct().Order()];
         context.Change.Reprinted.UnionWith(owners.Except(context.Change.ChangedIds));
         foreach (long id in owners)
             DefinitionSite.Rewrite(_after.Catalog, id, Put, site => texts.GetValueOrDefault(site.Key, site.Text));
         context.Change.Finish();
         await ReloadAsync().ConfigureAwait(false);
-        return true;
     }
 
     private void Put(object item)
@@ -182,7 +175,7 @@ internal sealed class DefinitionUpdate(DdlContext context)
     /// <summary>Writes the references of an object's new texts. Another transaction may be adding an index to it meanwhile.</summary>
     private void Store(long id, bool isRedefined)
     {
-        bool isStored = context.Store.Client.Context.Features.IsAgreed(FeatureLevels.Definitions);
+        bool isStored = !context.Store.Client.Context.StoresAsRelease03;
         foreach (DefinitionKey key in _before.SitesOf(id).Keys.Union(_after.SitesOf(id).Keys))
         {
             DefinitionSite? site = _after.Find(key);

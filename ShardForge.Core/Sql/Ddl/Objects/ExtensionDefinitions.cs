@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -30,12 +29,8 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         RequireVersion(code, create.Version);
         if (code == ExtensionFunctions.Statements && !context.Evaluation.Server!.User.IsSuperuser)
             throw AccessErrors.Denied($"permission denied to create extension \"{create.Name}\"");
-        if (code != ExtensionFunctions.Uuid && code != ExtensionFunctions.Crypto)
-        {
-            await context.Store.Client.Context.Features
-                .RequireAsync(code.Level, context.Cancellation, $"Extension {code.Name}").ConfigureAwait(false);
-        }
-
+        await context.Store.Client.Context.Features
+            .RequireAsync(code.Level, context.Cancellation, $"Extension {code.Name}").ConfigureAwait(false);
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
         string schema = context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name));
         Dictionary<SqlType, uint> types = [];
@@ -71,11 +66,7 @@ internal sealed class ExtensionDefinitions(DdlContext context)
             Put(type);
         }
 
-        // An older node cannot call the password and cipher functions of pgcrypto, so they then wait for ALTER EXTENSION … UPDATE.
-        bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
-        if (code == ExtensionFunctions.Crypto && !hasOlderNodes)
-            await context.RequireNewestLevelAsync("The password functions of pgcrypto").ConfigureAwait(false);
-        PutFunctions(extension, types, function => !hasOlderNodes || !IsPasswordFunction(function));
+        PutFunctions(extension, types, static _ => true);
     }
 
     private static bool IsPasswordFunction(SqlFunction function) =>
@@ -132,7 +123,6 @@ internal sealed class ExtensionDefinitions(DdlContext context)
             case ({ } extension, UpdateExtension update) when extension.Code == ExtensionFunctions.Crypto
                 && !context.Catalog.Defined.Routines.Values.Any(each => each.Extension == extension.Name && each.Name == "crypt"):
                 RequireVersion(extension.Code, update.Version);
-                await context.RequireNewestLevelAsync("The password functions of pgcrypto").ConfigureAwait(false);
                 PutFunctions(extension, [], IsPasswordFunction);
                 context.Change.Finish();
                 break;

@@ -1,7 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Rules;
-using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Ddl.Security;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Syntax;
@@ -43,11 +42,6 @@ internal sealed class ObjectRunner(DdlContext context)
         if (MayBreakIndexes(statement) && context.Catalog.Defined.Routines.Count > 0
             && context.Catalog.Links.With(CatalogMark.ComputedIndex).Any())
             StoredDefinitions.VerifyIndexes((await context.ReloadAsync().ConfigureAwait(false)).Catalog, context.Catalog);
-        if (statement is CreateDomain or CreateRoutine { IsReplaced: true }
-            or Alter { Kind: ObjectKind.Domain or ObjectKind.Function or ObjectKind.Routine })
-        {
-            await NewerExpressions.RequireLevelOfUsersAsync(context).ConfigureAwait(false);
-        }
 
         return tag;
     }
@@ -89,7 +83,6 @@ internal sealed class ObjectRunner(DdlContext context)
                 await new EventTriggerDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return "CREATE EVENT TRIGGER";
             case CreateRange create:
-                await context.RequireNewestLevelAsync("Range types").ConfigureAwait(false);
                 RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create);
                 context.Change.Finish();
                 return "CREATE TYPE";

@@ -1,5 +1,4 @@
 using System.Globalization;
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -42,7 +41,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
             ObjectKind.Operator or ObjectKind.Cast => new OperatorDefinitions(context, create).Build(),
             _ => Build(create),
         };
-        await RequireFeaturesAsync(routine).ConfigureAwait(false);
+        CheckLibrary(routine);
         Routine? old = FindSame(context.Catalog, routine);
         if (old is not null)
             CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
@@ -68,16 +67,10 @@ internal sealed class RoutineDefinitions(DdlContext context)
             CheckBody(after.Catalog.Defined.Routines[routine.Oid], isPolymorphic ? null : inputs, after);
     }
 
-    // An older node would take the routine for a function in SQL, or ignore its settings.
-    private async ValueTask RequireFeaturesAsync(Routine routine)
+    private static void CheckLibrary(Routine routine)
     {
         if (routine.Library is not null)
             _ = ExtensionCalls.BindLibraryBody(routine);
-        if (routine.IsProcedural || routine.Settings.Count + routine.Parts.Count > 0)
-        {
-            await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation,
-                "PL/pgSQL routines, aggregates, operators, casts and SET clauses").ConfigureAwait(false);
-        }
     }
 
     // Whoever calls the routine needs no privilege on the schemas of its types and functions, so its author does.
@@ -268,7 +261,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
     public async ValueTask AlterAsync(Routine routine, IReadOnlyList<OptionItem> options)
     {
         routine = routine.IsAggregate ? throw IsAggregate(routine.Name) : options.Aggregate(routine, Apply);
-        await RequireFeaturesAsync(routine).ConfigureAwait(false);
+        CheckLibrary(routine);
         context.Change.Put(routine);
     }
 

@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -19,13 +18,8 @@ internal sealed class TextSearchDefinitions(DdlContext context)
         .. table.Checks.Select(static check => check.Condition), .. table.Indexes.SelectMany(static index => index.Expressions),
     ];
 
-    private async ValueTask RequireLevelAsync() =>
-        await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation, "Text search")
-            .ConfigureAwait(false);
-
     public async ValueTask CreateAsync(CreateTextSearch create)
     {
-        await RequireLevelAsync().ConfigureAwait(false);
         (long id, string schema) = (context.Change.TakeId(), context.SchemaOf(create.Name));
         TextSearchObject created = create.Kind == ObjectKind.TextSearchDictionary
             ? WithOptions(new TextSearchDictionary(id, schema, create.Name.Name, GetTemplate(create.Options)),

@@ -123,7 +123,6 @@ internal sealed class InheritanceRunner(DdlContext context)
 
     private async ValueTask<Table> LockParentAsync(ObjectName name, string schemaOfChild, IEnumerable<long> earlier)
     {
-        await context.RequireNewestLevelAsync("Child tables").ConfigureAwait(false);
         if (context.Finder.GetOwn(ObjectKind.Table, name).Relation is not { Kind: 'r', Table: { IsPartitioned: false, Parent: 0 } parent })
             throw new SqlException(SqlState.WrongObjectType, $"cannot inherit from \"{name.Name}\", which is not a plain table");
         if (SchemaNames.IsTemporary(parent.Schema) || SchemaNames.IsTemporary(schemaOfChild))

@@ -69,7 +69,6 @@ internal sealed class PartitionRunner(DdlContext context)
     /// <summary>Applies PARTITION BY to a new table.</summary>
     public async ValueTask<Table> AddKeyAsync(Table table, CreateTable create)
     {
-        await context.RequireNewestLevelAsync("Partitioned tables").ConfigureAwait(false);
         table = new PartitionKeyBuilder(context).AddKey(table, create.PartitionBy!);
         foreach (AlterAction action in create.Constraints.Concat(create.Columns.SelectMany(static column => column.Constraints))
             .OfType<CheckConstraint>().Select(AlterAction (check) => new AddConstraint(0, check))

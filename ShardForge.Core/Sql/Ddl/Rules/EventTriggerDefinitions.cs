@@ -27,7 +27,6 @@ internal sealed class EventTriggerDefinitions(DdlContext context)
             ?? throw new SqlException(SqlState.UndefinedFunction, $"function {create.Function}() does not exist");
         if (function.Result != SqlTypes.EventTrigger.Oid)
             throw new SqlException(SqlState.InvalidObjectDefinition, $"function {create.Function} must return type event_trigger");
-        await context.RequireNewestLevelAsync("Event triggers").ConfigureAwait(false);
         context.Change.UsedObjects.Add(function.Oid);
         context.Change.Put(new EventTrigger(context.Change.TakeId(), create.Name, create.Event, function.Oid) { Tags = tags });
         context.Change.Finish();

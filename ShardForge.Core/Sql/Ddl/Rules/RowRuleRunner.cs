@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -50,14 +49,14 @@ internal sealed class RowRuleRunner(DdlContext context)
         }
 
         new TriggerCopies(context).Check(statement, relation, rules);
-        await PutAsync(statement switch
+        context.Change.Put(statement switch
         {
             CreateTrigger create => rules.With(new TriggerBuilder(context, relation).Build(create, rules)),
             CreateRule create => rules.With(new RewriteRuleBuilder(context, relation, create).Build(rules)),
             DefinePolicy define => rules.With(Define(define, relation, rules)),
             RenameRowRule rename => rules.With(Rename(Get(rules, rename.Kind, rename.Name, relation), rename.NewName, relation, rules)),
             _ => rules.Without(Get(rules, statement.Kind, statement.Name, relation)),
-        }).ConfigureAwait(false);
+        });
         if (relation.Table is { IsPartitioned: true } table && DdlReach.Reaches(statement, table, context.Catalog))
             new TriggerCopies(context).Update(context.Catalog.TreeOf(table).Skip(1), statement as CreateTrigger);
         context.Change.Finish();
@@ -67,12 +66,12 @@ internal sealed class RowRuleRunner(DdlContext context)
     }
 
     /// <summary>Runs an action of ALTER TABLE.</summary>
-    public ValueTask AlterAsync(Table table, AlterAction action)
+    public void Alter(Table table, AlterAction action)
     {
         if (context.Catalog.FindMaterialized(table.Id) is not null)
             throw new SqlException(SqlState.WrongObjectType, $"\"{table.Name}\" is not a table");
         RowRules rules = context.Change.RulesOf(table.Id);
-        return PutAsync(action switch
+        context.Change.Put(action switch
         {
             SetRowSecurity { IsForce: true } set => rules with { ForcesRowSecurity = set.IsOn },
             SetRowSecurity set => rules with { HasRowSecurity = set.IsOn },
@@ -111,17 +110,6 @@ internal sealed class RowRuleRunner(DdlContext context)
             : new(SqlState.UndefinedObject,
                 $"{NamedObject.WordOf(kind)} \"{name}\" for {(kind == ObjectKind.Rule ? "relation" : "table")} \"{relation.Name}\""
                 + " does not exist");
-
-    private async ValueTask PutAsync(RowRules rules)
-    {
-        if (!rules.IsEmpty)
-        {
-            await context.Store.Client.Context.Features
-                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "Triggers, rules and row-level security").ConfigureAwait(false);
-        }
-
-        context.Change.Put(rules);
-    }
 
     private static RowRule Rename(RowRule rule, string name, RelationEntry relation, RowRules rules) =>
         (rules.Find(rule.Kind, name) is { } other && (other != rule || rule is not Trigger))

@@ -3,7 +3,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Tables;
 using ShardForge.Sql.Executor;
-using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -11,7 +10,7 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Functions;
+using ShardForge.Sql.Types.Overloads;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
@@ -25,7 +24,7 @@ internal static class DdlCompletion
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
         await new DefinitionUpdate(context).RunAsync().ConfigureAwait(false);
         if (change.UsedObjects.Select(static oid => SqlTypes.TryGet(oid, out SqlType? type) ? type : null).MaxBy(static type => type?.Level)
-            is { Level: > 0 } added)
+            is { Level: > FeatureLevels.MinSupported } added)
         {
             await context.Store.Client.Context.Features
                 .RequireAsync(added.Level, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
@@ -33,22 +32,7 @@ internal static class DdlCompletion
 
         foreach (Table table in change.Tables)
             VirtualColumnRules.Require(table);
-        await NewerExpressions.RequireLevelAsync(context, change.Tables).ConfigureAwait(false);
-        await RequireLevelOfVersion18Async(context).ConfigureAwait(false);
-        if (change.Tables.Any(static table => table.Colocation is not null))
-            await Colocation.RequireLevelAsync(context).ConfigureAwait(false);
-        if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Marks.HasFlag(IndexMarks.DeferrablePrimary))))
-            await context.RequireNewestLevelAsync("Deferrable primary keys").ConfigureAwait(false);
-        if (change.HasRowTypes || change.UsedObjects.Any(
-            static oid => StoredRowTypes.IsRowType(oid) && CatalogTypes.SourceOf(oid) < Oids.FirstUserOid))
-        {
-            await context.RequireNewestLevelAsync("Stored row types, and row types of system relations,").ConfigureAwait(false);
-        }
-
-        if (change.NestsArrays || change.UsedObjects.Any(oid => context.Catalog.Defined.Types.Find(oid)?.Base.ElementDomain is not null))
-            await context.RequireNewestLevelAsync("Nested arrays and subscripts").ConfigureAwait(false);
-        if (change.HasCollations)
-            await context.RequireNewestLevelAsync("Collations").ConfigureAwait(false);
+        await RequireLevelOfCallsAsync(context).ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {
@@ -83,13 +67,11 @@ internal static class DdlCompletion
             work.Job.Filled = null;
     }
 
-    /// <summary>Raises the feature level for what comes from PostgreSQL 18.</summary>
-    private static async ValueTask RequireLevelOfVersion18Async(DdlContext context)
+    /// <summary>Raises the feature level for stored calls of built-in functions that an older node lacks.</summary>
+    private static async ValueTask RequireLevelOfCallsAsync(DdlContext context)
     {
         ClusterFeatures features = context.Store.Client.Context.Features;
-        if (context.Change.Tables.Any(static table => table.Columns.Any(static column => column.IsVirtual)))
-            await features.RequireAsync(FeatureLevels.VirtualColumns, context.Cancellation, "Virtual columns").ConfigureAwait(false);
-        if (features.IsAgreed(FeatureLevels.UuidVersion7))
+        if (features.IsAgreed(FeatureLevels.Supported))
             return;
 
         // A routine's body is stored as it was written, so there the name may mean a function of the user's.
@@ -98,13 +80,18 @@ internal static class DdlCompletion
             List<Token> tokens = Lexer.Read(text, null, out _);
             for (int at = 0; at < tokens.Count - 1; at++)
             {
-                if (NewerExpressions.LevelOfCall(tokens, at) is > FeatureLevels.Release03 and int level
+                if (LevelOfCall(tokens, at) is > FeatureLevels.MinSupported and int level
                     && (context.Catalog.Defined.OverloadsOf(tokens[at].Text) is null || context.Change.Texts.Contains(text)
                         || tokens.ElementAtOrDefault(at - 1).Is(".")))
                     await features.RequireAsync(level, context.Cancellation, $"Stored calls of {tokens[at].Text}").ConfigureAwait(false);
             }
         }
     }
+
+    /// <summary>Returns the level of the oldest built-in function that a token may call, or 0 if it calls none.</summary>
+    private static int LevelOfCall(List<Token> tokens, int at) => !TokenReader.IsName(tokens[at]) || !tokens[at + 1].Is("(")
+        || (at > 1 && tokens[at - 1].Is(".") && tokens[at - 2].Text is not (SystemRelation.PgCatalog or SystemRelation.InformationSchema))
+            ? 0 : FunctionCatalog.BuiltIn.GetFunctions(tokens[at].Text).Min(static each => (int?)each.Level) ?? 0;
 
     /// <summary>Fails the commit if a transaction that has lost its lock references a row of the old storage from now on.</summary>
     /// <remarks>A later delete of that row in this transaction would validate the child marks of the new storage only (R51).</remarks>
@@ -118,18 +105,12 @@ internal static class DdlCompletion
     /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
     public static IEnumerable<long> FindDependents(DdlContext context, Table old, Table table)
     {
-        // A changed index on the referencing columns affects the referenced table only while older nodes exist, because only they validate
-        // that index when they delete a parent row.
-        bool hasOlderNodes = !context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
-        IEnumerable<long> targets = table.ForeignKeys.Where(key => hasOlderNodes
-                && !IsSameRange(ForeignKeyLink.FindIndex(old, key.Columns), ForeignKeyLink.FindIndex(table, key.Columns)))
-            .Select(static key => key.ReferencedTable);
         bool keepsKeys = old.StorageId == table.StorageId && KeysOf(table).Take(KeysOf(old).Count()).SequenceEqual(KeysOf(old));
         IEnumerable<long> referring = (keepsKeys ? [] : context.Change.GetReferences(table.Id))
-            .Where(reference => reference.Table.Id != table.Id && (hasOlderNodes || !MovesWithSameKeys(reference.Key)))
+            .Where(reference => reference.Table.Id != table.Id && !MovesWithSameKeys(reference.Key))
             .Where(reference => !IsSameRange(reference.Key.TryFindTarget(old), reference.Key.TryFindTarget(table)))
             .Select(static reference => reference.Table.Id);
-        return targets.Concat(referring).Where(id => !context.Schema.IsPrivate(context.Change.GetCurrent(id)));
+        return referring.Where(id => !context.Schema.IsPrivate(context.Change.GetCurrent(id)));
 
         // A rewrite excludes the foreign key checks of other tables by its own lock, and by retiring the storage if a lock is lost (R47).
         bool MovesWithSameKeys(ForeignKey key) => old.StorageId != table.StorageId && key.ReferencedColumns.All(id =>

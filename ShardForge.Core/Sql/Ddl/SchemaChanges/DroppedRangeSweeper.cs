@@ -1,5 +1,4 @@
 using System.Buffers;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
@@ -134,8 +133,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     public async Task EraseAsync(CancellationToken cancellationToken)
     {
         TransactionContext context = _client.Context;
-        if (!context.Features.IsAgreed(FeatureLevels.Namespaces) || !context.Features.AreKnown(FeatureLevels.Locks)
-            || context.OldestSnapshotInCluster().IsZero)
+        if (context.OldestSnapshotInCluster().IsZero)
             return;
         foreach ((byte[] key, byte[] prefix) in await ReadAsync(ErasuresId, long.MaxValue, cancellationToken).ConfigureAwait(false))
         {
@@ -185,8 +183,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 
         return true;
 
-        long FindBytesMax() =>
-            !context.Features.AreKnown(FeatureLevels.Locks) ? long.MaxValue : context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
+        long FindBytesMax() => context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
     }
 
     private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) => KeyOf(TableIndex.PrimaryId, dueMilliseconds, prefix);

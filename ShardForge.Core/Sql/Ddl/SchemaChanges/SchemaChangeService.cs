@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
-using ShardForge.Metadata;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Transactions;
@@ -50,11 +49,8 @@ internal sealed class SchemaChangeService
     /// <summary>A hook that is awaited at the start of each phase. Tests use it to stop a node at that point.</summary>
     public Func<RebuildPhase, Task>? OnPhase { get; set; }
 
-    /// <summary>
-    /// Whether this node runs the cluster's cleanup work: it leads the catalog's shard, and the cluster supports SQL tables.
-    /// </summary>
-    public bool LeadsCatalogShard =>
-        _peers.State.FeatureLevel >= FeatureLevels.Namespaces && Client.Context.IsLocal(CatalogRows.VersionKey);
+    /// <summary>Whether this node runs the cluster's cleanup work, because it leads the catalog's shard.</summary>
+    public bool LeadsCatalogShard => Client.Context.IsLocal(CatalogRows.VersionKey);
 
     /// <summary>Deletes a job, and queues the ranges that it has not published for deletion.</summary>
     /// <returns>False if it had ended already.</returns>

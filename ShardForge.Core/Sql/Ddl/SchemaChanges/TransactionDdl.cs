@@ -1,7 +1,5 @@
 using System.Runtime.InteropServices;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -25,9 +23,6 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
 
     public IDdlSession Session { get; } = session;
 
-    /// <summary>Older versions take ids from the catalog's version row. While such nodes may exist, DDL locks that row first.</summary>
-    public bool HasOlderNodes { get; } = !session.Engine.Client.Context.Features.AreKnown(FeatureLevels.Locks);
-
     public SchemaChangeService Service => Session.SchemaChanges;
 
     public SchemaJob Job { get; } = outerJob ?? new SchemaJob(session.SchemaChanges);
@@ -46,31 +41,21 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     public object Mark => (_keptCount, _load?.Position ?? default);
 
     /// <summary>Called before each DDL statement, and before each restart of one.</summary>
-    /// <exception cref="StatementOutdatedException">The catalog has changed since the statement's snapshot.</exception>
     public async ValueTask BeginAsync(CatalogImage catalog, CancellationToken cancellationToken)
     {
-        if (!store.Database.IsDefault)
-            await store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, cancellationToken, "A second database")
-                .ConfigureAwait(false);
         Lowered.Clear();
         Checked.Clear();
         await PrepareIdsAsync(catalog, cancellationToken).ConfigureAwait(false);
         _drawnCount = 0;
-        if (!HasOlderNodes || store.HasChangedCatalog)
-            return;
-        byte[]? newest = await store.Rows.LockSystemKeyAsync(CatalogRows.VersionKey, cancellationToken).ConfigureAwait(false);
-        byte[]? seen = await store.ForCatalog().GetSharedAsync(Session.Engine.Catalogs.Version, cancellationToken).ConfigureAwait(false);
-        if (!newest.AsSpan().SequenceEqual(seen))
-            throw new StatementOutdatedException();
     }
 
     public ValueTask PrepareIdsAsync(CatalogImage catalog, CancellationToken cancellationToken) =>
-        HasOlderNodes ? default : Service.ObjectIds.PrepareAsync(catalog.NextId, _drawnCount, cancellationToken);
+        Service.ObjectIds.PrepareAsync(catalog.NextId, _drawnCount, cancellationToken);
 
     public long DrawId(long lowest)
     {
         _drawnCount++;
-        return HasOlderNodes ? lowest : Service.ObjectIds.Take(lowest);
+        return Service.ObjectIds.Take(lowest);
     }
 
     public void AddPrivate(byte[] prefix)

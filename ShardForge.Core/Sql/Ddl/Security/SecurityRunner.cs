@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -33,13 +32,6 @@ internal sealed class SecurityRunner(DdlContext context)
     /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> RunAsync(Statement statement)
     {
-        // A node of an older version would treat such a grant as a full membership.
-        if (statement is Grant { Kind: null } limited && limited.RoleOptions.Any(static option => option.Name is "inherit" or "set"))
-        {
-            await _server.SessionAs<IDdlSession>().Engine.Client.Context.Features
-                .RequireAsync(FeatureLevels.Locks, context.Cancellation, "The INHERIT and SET options").ConfigureAwait(false);
-        }
-
         string tag = statement switch
         {
             DefineRole { IsNew: true } role => Create(role),

@@ -85,7 +85,7 @@ internal sealed class AlterRunner(DdlContext context)
             case DropExpression drop:
                 return DropGenerated(table, drop);
             case SetTriggerMode or SetRuleMode or SetRowSecurity:
-                await new RowRuleRunner(context).AlterAsync(table, action).ConfigureAwait(false);
+                new RowRuleRunner(context).Alter(table, action);
                 return table;
             case SetPersistence or SetColumnOption or SetColumnSetting or SetReplicaIdentity or SetClusterIndex or SetIndexReady:
                 return Replace(table, new SettingAlterations(context).Apply(table, action));

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -14,9 +13,6 @@ internal static class Colocation
     public const string Option = "colocation";
 
     public static bool IsOption(OptionItem option) => option.Name == Option;
-
-    public static ValueTask RequireLevelAsync(DdlContext context) => context.Store.Client.Context.Features
-        .RequireAsync(FeatureLevels.Homes, context.Cancellation, "Databases and tables with the option colocation");
 
     /// <summary>Applies the WITH clause of a new table.</summary>
     public static Table Place(DdlContext context, Table table, IReadOnlyList<OptionItem> options)
@@ -43,7 +39,6 @@ internal static class Colocation
         SlotRange home = context.Homes.ForTable(context.Catalog, table.Colocation);
         if (home == old.Home)
             return change.Replace(old, table);
-        await RequireLevelAsync(context).ConfigureAwait(false);
         return await change.RebuildAsync(old, table with { Home = home, MoveCount = old.MoveCount + 1 }, RowRewrite.Unchanged)
             .ConfigureAwait(false);
     }

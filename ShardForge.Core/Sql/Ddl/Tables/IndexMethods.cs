@@ -1,5 +1,4 @@
 using System.Globalization;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
@@ -87,16 +86,6 @@ internal static class IndexMethods
 
         if (index.NumberOption("ef_construction", 64) < 2 * index.NumberOption("m", 16))
             throw new SqlException(SqlState.InvalidParameterValue, "ef_construction must be greater than or equal to 2 * m");
-    }
-
-    /// <summary>Refuses a table that a node below feature level 4 would write without its inverted indexes.</summary>
-    public static async ValueTask RequireLevelAsync(DdlContext context, Table table)
-    {
-        if (table.Indexes.FirstOrDefault(static index => index.Method is not null) is { } index)
-        {
-            await context.Schema.Service.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation,
-                index.IsExclusion ? "Exclusion constraints" : $"Indexes with the method {index.Method}").ConfigureAwait(false);
-        }
     }
 
     /// <summary>Checks the storage parameters of an index, and returns them as they are stored.</summary>

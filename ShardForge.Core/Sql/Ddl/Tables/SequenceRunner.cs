@@ -1,6 +1,4 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Ddl.Security;
@@ -171,12 +169,10 @@ internal sealed class SequenceRunner(DdlContext context)
 
         Store(sequence, options);
 
-        // Calls under the new definition may move the state backward. They get a copy, so that a rollback repeats no number. Nodes of
-        // older builds call without the lock that keeps the copy current.
+        // Calls under the new definition may move the state backward. They get a copy, so that a rollback repeats no number.
         bool mayGoBack = old.Increment > 0 != sequence.Increment > 0
             || (sequence.IsCycle && SequenceRule.Of(sequence) != SequenceRule.Of(old));
-        if (mayGoBack && !context.Change.NewStates.ContainsKey(sequence.Id)
-            && context.Store.Client.Context.Features.AreKnown(FeatureLevels.Locks))
+        if (mayGoBack && !context.Change.NewStates.ContainsKey(sequence.Id))
         {
             await context.Locks.KeepCallersOutAsync(old).ConfigureAwait(false);
             SequenceState state = await context.Schema.Session.Sequences.ReadAsync(old, context.Cancellation).ConfigureAwait(false);

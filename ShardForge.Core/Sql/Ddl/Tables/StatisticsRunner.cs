@@ -2,7 +2,6 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Definitions;
-using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -20,7 +19,6 @@ internal sealed class StatisticsRunner(DdlContext context)
     /// <returns>The command tag for the client.</returns>
     public async ValueTask<string> RunAsync(StatisticsStatement statement)
     {
-        await context.RequireNewestLevelAsync("Extended statistics").ConfigureAwait(false);
         if (statement is CreateStatistics create)
             Create(create);
         else if (statement is AlterStatistics alter && Find(alter.Name, alter.IfExists) is var (table, old))

@@ -1,8 +1,6 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
-using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
@@ -32,8 +30,7 @@ internal sealed class TableChange(DdlContext context)
         VirtualColumnRules.Require(table);
         foreach (TableIndex index in table.Indexes)
             IndexBuilder.Verify(table, index);
-        await IndexMethods.RequireLevelAsync(context, table).ConfigureAwait(false);
-        table = await WithDataVersionsAsync(table, index => rewrite is not null || RowConversion.IsNew(old, index)).ConfigureAwait(false);
+        table = WithDataVersions(table, index => rewrite is not null || RowConversion.IsNew(old, index));
         table = WithCollationVersions(table, index => rewrite is not null || RowConversion.IsNew(old, index));
         table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
         if (rewrite is not null)
@@ -56,17 +53,10 @@ internal sealed class TableChange(DdlContext context)
         bool IsOther(TableIndex index) => isFilled(index) && table.Storage.LayoutOf(index).CollationVersion != index.CollationVersion;
     }
 
-    /// <summary>
-    /// Records the version of the Unicode and time zone data with which the indexes are built. While an older node may still write entries
-    /// with the data of its host, nothing is recorded, and <c>OutdatedIndexes</c> rebuilds them after the upgrade.
-    /// </summary>
-    private async ValueTask<Table> WithDataVersionsAsync(Table table, Func<TableIndex, bool> isFilled)
+    /// <summary>Records the version of the Unicode and time zone data with which the indexes are built.</summary>
+    private static Table WithDataVersions(Table table, Func<TableIndex, bool> isFilled)
     {
-        ClusterFeatures features = context.Schema.Service.Client.Context.Features;
-        if (!table.Indexes.Any(IsOutdated) || !features.AreKnown(FeatureLevels.Locks))
-            return table;
-        await features.RequireAsync(FeatureLevels.Locks, context.Cancellation).ConfigureAwait(false);
-        return table with
+        return !table.Indexes.Any(IsOutdated) ? table : table with
         {
             Indexes = [.. table.Indexes.Select(
                 index => IsOutdated(index) ? index with { DataVersion = table.Storage.LayoutOf(index).DataVersion } : index)],

@@ -4,7 +4,6 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Definitions;
-using ShardForge.Sql.Ddl.Rules;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Syntax;
@@ -154,7 +153,6 @@ internal sealed class ViewBuilder(DdlContext context)
     /// <summary>Runs ALTER VIEW … SET DEFAULT and DROP DEFAULT.</summary>
     public async ValueTask SetDefaultsAsync(RelationEntry relation, IEnumerable<SetColumnDefault> actions)
     {
-        await context.RequireNewestLevelAsync("Defaults of views").ConfigureAwait(false);
         ViewColumn[] columns = [.. relation.View!.Columns];
         foreach (SetColumnDefault set in actions)
         {

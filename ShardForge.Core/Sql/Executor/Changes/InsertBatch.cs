@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Executor.Changes.ForeignKeys;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions;
@@ -158,8 +157,7 @@ internal sealed class InsertBatch
     /// <summary>Takes the locks of rows that are written one by one, if none of them has to wait (R83).</summary>
     private ValueTask LockAheadAsync(StatementRun run)
     {
-        if (!run.Transaction.Client.Context.Features.AreKnown(FeatureLevels.Locks) || run.Session.Settings.View.IsReplica
-            || run.Context.DisabledFastPaths.HasAny(FastPaths.LocksAhead))
+        if (run.Session.Settings.View.IsReplica || run.Context.DisabledFastPaths.HasAny(FastPaths.LocksAhead))
             return default;
         LocksAhead locks = new(run.Transaction);
         try

@@ -1,11 +1,8 @@
 using System.Buffers;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Planner.Statistics;
 
@@ -14,7 +11,7 @@ namespace ShardForge.Sql.Planner.Statistics;
 /// storage id | 0 | 0 | slot           rows, bytes, rows by the quick sample, time
 /// storage id | 0 | column id | slot   type, null fraction, width, distinct, common values, their fractions, bounds
 /// </code>
-/// An index expression has a negative id in place of a column's (<see cref="FeatureLevels.ExpressionStatistics"/>).
+/// An index expression has a negative id in place of a column's.
 /// Each value is a row (<see cref="RowEncoding"/>) with these fields as columns 1, 2 and so on. The common values and bounds are stored as
 /// text.
 /// </remarks>
@@ -43,13 +40,11 @@ internal static class StoredStatistics
     }
 
     /// <summary>Returns the entries that store a table's row count, and the statistics of some columns.</summary>
-    public static IEnumerable<(byte[] Key, byte[] Value)> Encode(
-        Table table, TableStatistics statistics, IReadOnlyList<Column> columns, ClusterFeatures features)
+    public static IEnumerable<(byte[] Key, byte[] Value)> Encode(Table table, TableStatistics statistics, IReadOnlyList<Column> columns)
     {
         yield return (KeyOf(table), Encode(s_tableFields, SqlValue.From(statistics.Rows), SqlValue.From(statistics.Bytes),
             SqlValue.From(statistics.SampledRows), SqlValue.From(statistics.AnalyzedAt)));
-        bool withExpressions = columns.Count > 0 && features.IsAgreed(FeatureLevels.ExpressionStatistics);
-        foreach ((int id, SqlType type) in TableStatistics.PartsOf(table, columns, withExpressions))
+        foreach ((int id, SqlType type) in TableStatistics.PartsOf(table, columns, withExpressions: columns.Count > 0))
         {
             if (statistics.Find(id, type) is not { } found)
                 continue;

@@ -244,28 +244,18 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         Use(column, type.OwnCollation);
     }
 
-    /// <summary>Whether the change stores a row type, which nodes of older builds cannot read.</summary>
-    public bool HasRowTypes { get; private set; }
-
-    /// <summary>Whether the change stores a text with nested arrays or subscripts, which such nodes would misread.</summary>
+    /// <summary>Whether the change stores a text with nested arrays or subscripts, which version 0.2 read in another way.</summary>
     public bool NestsArrays { get; set; }
 
     /// <summary>Builds a type, and notes the relations whose row types it contains, so that they are locked.</summary>
     private void Build(uint oid, UserType type) => _ = catalog.Types.With(oid, type).Find(oid)!.Contains(part =>
     {
         if (StoredRowTypes.IsRowType(part.Oid) && part.Oid != oid)
-        {
             UsedRelations.Add(Oids.IdOf(CatalogTypes.SourceOf(part.Oid)));
-            HasRowTypes = true;
-        }
-
         return false;
     });
 
     private bool IsRowTypeStored(long relation) => catalog.Defined.Types.FindRow(StoredRowTypes.OidOf(relation)) is not null;
-
-    /// <summary>Whether the change stores a collation that nodes of older builds would take for the default.</summary>
-    public bool HasCollations { get; private set; }
 
     private void Use(string column, Collation? collation)
     {
@@ -277,7 +267,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
             };
         }
 
-        HasCollations |= collation is { IsBinary: false } or { IsUserDefined: true };
         if (collation is { IsUserDefined: true })
             UsedObjects.Add(collation.Oid);
     }
@@ -285,7 +274,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     // These are the indexes of a new table. One that is filled gets its version from TableChange.
     private Table WithCollationVersions(Table table)
     {
-        HasCollations |= table.Indexes.Any(static index => index.CollationVersion is not null);
         return !table.Columns.Any(static column => IndexCollations.NeedsIcu(column.Type)) ? table : table with
         {
             Indexes = [.. table.Indexes.Select(index => index.CollationVersion is null && !index.Expressions.Any() && !table.IsPartitioned
@@ -400,7 +388,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         if (defined is Routine written)
             Bodies.AddRange(written.Parameters.Select(static parameter => parameter.Default).Append(written.Body).OfType<string>());
 
-        HasCollations |= defined is CollationDefinition;
         if (defined.Id >= catalog.NextId)
             AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);
         NewNames.Add((defined.Schema, defined.Name));

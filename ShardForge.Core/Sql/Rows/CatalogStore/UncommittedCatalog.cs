@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -40,11 +39,10 @@ internal sealed class UncommittedCatalog(TransactionStore store)
     public async ValueTask PublishAsync(CatalogVersions catalogs, CancellationToken cancellationToken)
     {
         CatalogImage own = await ReadAsync(catalogs, cancellationToken).ConfigureAwait(false), committed = _committed!.Value.Image;
-        bool isLogged = store.Client.Context.Features.AreKnown(FeatureLevels.Locks);
-        StoredEntry version = CatalogRows.OfVersion(store.TakeRowId(), own.NextId, isLogged ? committed.Number + 1 : 0);
+        StoredEntry version = CatalogRows.OfVersion(store.TakeRowId(), own.NextId, committed.Number + 1);
         store.Write(version.Key, version.Value);
         own = Build(catalogs);
-        if (isLogged && CatalogLog.EntryOf(committed, own, store.Client.Context.Limits.ValueBytesMax) is { } entry)
+        if (CatalogLog.EntryOf(committed, own, store.Client.Context.Limits.ValueBytesMax) is { } entry)
             store.WriteDerived(entry.Key, entry.Value);
         catalogs.Expect(own);
     }

@@ -1,5 +1,4 @@
 using System.Text.Json;
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Locks.Advisory;
@@ -13,17 +12,13 @@ namespace ShardForge.Sql.Rows.Locks;
 /// <summary>
 /// Broadcasts strong table locks to all nodes, and collects the wait-for graph from them. There is one per node. Thread-safe.
 /// </summary>
-/// <remarks>
-/// A node that does not answer a claim loses its lock lease (R103). Below feature level 5 it only counts as having no locks, and the
-/// commits of its writers fail the epoch check (R47).
-/// </remarks>
+/// <remarks>A node that does not answer a claim loses its lock lease (R103).</remarks>
 internal sealed class ClusterLocks : IPeerRequestHandler
 {
     private static readonly TimeSpan s_relayAfter = TimeSpan.FromSeconds(1);
 
     private readonly TransactionContext _context;
     private readonly PeerBroadcast _peers;
-    private readonly OlderNodeGates _older;
     private int _isReviewing;
 
     public ClusterLocks(TransactionContext context, PeerBroadcast peers, AdvisoryLocks advisory)
@@ -33,9 +28,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         Writers = new NodeWriters(Local);
         EarlyChecks = new EarlyDeadlockChecks(context.TimeProvider);
         Checks = new SharedDeadlockChecks(TryCollectAsync, context.Stopping);
-        _older = new OlderNodeGates(Local, peers);
         peers.Register(PeerService.TableLocks, this);
-        peers.Register(PeerService.TableGates, _older);
         context.RollCall!.Register(RollCallTopic.TableLocks, AnswerRollCallAsync);
         context.LockLease!.Prepare = () => CollectStrongLocksAsync(isNewLease: true);
     }
@@ -79,7 +72,6 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     {
         ValueTask<StrongLockAnswer> here = AnswerAsync(message);
         Task<byte[]?[]?> others = TellOthersAsync(new LockRequest(message), isClaim);
-        bool isFreeAtOlder = _context.Features.AreKnown(FeatureLevels.Locks) || await _older.TellAsync(message).ConfigureAwait(false);
         StrongLockAnswer own = await here.ConfigureAwait(false);
         if (await others.ConfigureAwait(false) is not { } replies)
             return StrongLockAnswer.Unavailable;
@@ -87,14 +79,12 @@ internal sealed class ClusterLocks : IPeerRequestHandler
             [own, .. replies.Where(static reply => reply is [_]).Select(static reply => (StrongLockAnswer)reply![0])];
         if (answers.Max() == StrongLockAnswer.Incomplete)
             return StrongLockAnswer.Incomplete;
-        return isFreeAtOlder && Array.IndexOf(answers, StrongLockAnswer.Refused) < 0 ? answers.Max() : StrongLockAnswer.Refused;
+        return Array.IndexOf(answers, StrongLockAnswer.Refused) < 0 ? answers.Max() : StrongLockAnswer.Refused;
     }
 
     /// <returns>Null if a claim cannot be decided, because the metadata group does not answer or this node stops.</returns>
     private async Task<byte[]?[]?> TellOthersAsync(LockRequest request, bool isClaim)
     {
-        if (!_context.LockLease!.IsNeeded)
-            return await AskOthersAsync(request).ConfigureAwait(false);
         try
         {
             // A single node asks nobody, and so never has to load the serializer.
@@ -156,8 +146,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     /// <summary>Returns a warning for each node whose sessions a graph lacks.</summary>
     public IEnumerable<string> DescribeMissing(WaitForGraph graph) => _peers.Others
         .Where(node => !graph.Reports.Any(report => report.Node == node.NodeId))
-        .Select(static node => node.SupportedFeatureLevel < FeatureLevels.Locks
-            ? $"Node {node.NodeId} runs an older version, which does not report its locks." : ClusterMonitor.DescribeSilent(node.NodeId));
+        .Select(static node => ClusterMonitor.DescribeSilent(node.NodeId));
 
     /// <summary>Collects the graph for a deadlock check. If some node cannot be reached from here, the others are asked for
     /// theirs.</summary>
@@ -170,7 +159,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         await ((Task)direct).WaitAsync(s_relayAfter, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         int members = _peers.Others.Count() + 1;
         ClusterLockReport? relayed = null;
-        if (_context.Features.AreKnown(FeatureLevels.Locks) && !cancellationToken.IsCancellationRequested
+        if (!cancellationToken.IsCancellationRequested
             && (!direct.IsCompleted || (await direct.ConfigureAwait(false))?.Nodes.Count != members))
         {
             byte[] question = Encode(new LockRequest(Message: null, AsksForAllNodes: true));
@@ -238,8 +227,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
 
     private static LockRequest Decode(ReadOnlySpan<byte> bytes) => JsonSerializer.Deserialize(bytes, LockJson.Default.LockRequest)!;
 
-    private Task<byte[]?[]> AskOthersAsync(LockRequest request) =>
-        _peers.AskAsync(PeerService.TableLocks, Encode(request), static node => node >= FeatureLevels.Locks);
+    private Task<byte[]?[]> AskOthersAsync(LockRequest request) => _peers.AskAsync(PeerService.TableLocks, Encode(request));
 
     private async Task<LockReport> ReportAsync()
     {

@@ -2,7 +2,6 @@ using System.Collections.Immutable;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -20,7 +19,7 @@ internal sealed class SessionTableLocks : IDisposable
     // From this number of locks, they are indexed, and requests no longer repeat them.
     private const int ManyLocks = 32;
 
-    private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250), s_timeAside = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan s_firstHold = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan s_contendedPause = TimeSpan.FromMilliseconds(1);
     private static readonly Backoff s_claimBackoff = new(TimeSpan.FromMilliseconds(4), TimeSpan.FromSeconds(1));
 
@@ -158,7 +157,7 @@ internal sealed class SessionTableLocks : IDisposable
     {
         StrongLockRequest pending = await NewRequestAsync(wanted, StrongLockStep.Claim, cancellationToken).ConfigureAwait(false);
         pending = pending with { HeldModes = ModesToPassWaiters(wanted, waits), IsNoWait = !waits };
-        bool isHeld = false, stepsAside = false;
+        bool isHeld = false;
         using LocalLockQueues.Position? position = waits && pending.HeldModes == 0
             ? _cluster.Queues.Join(wanted, Shared.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
         try
@@ -176,7 +175,6 @@ internal sealed class SessionTableLocks : IDisposable
                     position?.Promote();
                     return Task.CompletedTask;
                 },
-                StepAside = () => Volatile.Write(ref stepsAside, value: true),
             };
             await _session.Waits.RunAsync(wait, async cancellation =>
             {
@@ -186,11 +184,6 @@ internal sealed class SessionTableLocks : IDisposable
                     || !await ClaimAsync(pending, refusals: claims++, cancellation).ConfigureAwait(false))
                 {
                     Shared.Transaction?.CheckInTime();
-                    if (!Interlocked.Exchange(ref stepsAside, value: false))
-                        continue;
-                    Announce();
-                    await Released.WaitAsync(cancellation).ConfigureAwait(false);
-                    await Task.Delay(s_timeAside, cancellation).ConfigureAwait(false);
                 }
             }, cancellationToken).ConfigureAwait(false);
             return isHeld = true;
@@ -251,7 +244,7 @@ internal sealed class SessionTableLocks : IDisposable
         // A contended claim is decided by the next round, unless the other session's node cannot be reached.
         for (long begun = Stopwatch.GetTimestamp(); ;)
         {
-            int omitted = _sentCount >= ManyLocks && _context.Features.AreKnown(FeatureLevels.Locks) ? _sentCount : 0;
+            int omitted = _sentCount >= ManyLocks ? _sentCount : 0;
 
             // A waiter that only asks again keeps its version, so that the nodes need not look at their queues again.
             State state = _told = pending.Step == StrongLockStep.Wait && _told is { } last && last.Pending == pending ? last

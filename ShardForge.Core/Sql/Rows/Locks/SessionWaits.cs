@@ -1,9 +1,7 @@
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Times;
-using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Locks;
 
@@ -32,20 +30,8 @@ internal sealed class SessionWait(WaitKind kind)
     /// <summary>Moves the request to the head of its queue.</summary>
     public Func<Task>? Promote { get; init; }
 
-    /// <summary>Makes a request for a strong lock leave its queues for a moment, so that the sessions behind it can pass.</summary>
-    public Action? StepAside { get; init; }
-
-    /// <summary>The time since the start of this wait after which the request may step aside again.</summary>
-    public TimeSpan StepsAsideAfter { get; set; }
-
-    /// <summary>Whether the last deadlock check found that the wait leads to a node below feature level 4.</summary>
-    public bool LeadsToOlderNode { get; set; }
-
     /// <summary>The start of the wait in microseconds since 2000-01-01 UTC, the same unit as <see cref="CheckAt"/>.</summary>
     public long Since { get; set; }
-
-    /// <summary>The start of the wait on the monotonic clock.</summary>
-    public long BegunAt { get; set; }
 
     public long CheckAt { get; set; }
 
@@ -76,7 +62,6 @@ internal sealed class SessionWaits(IRowsSession session)
         TimeProvider clock = session.Engine.Client.Context.TimeProvider;
         what.Since = _lastSince = Math.Max(_lastSince + 1, Timestamps.ToMicroseconds(clock.GetUtcNow()));
         what.CheckAt = what.Since + (long)settings.DeadlockTimeout.TotalMicroseconds;
-        what.BegunAt = clock.GetTimestamp();
         what.MayEndEarly = what.RowKey is not null && EarlyDeadlockChecks.AreAllowedBy(settings);
         LockingSession shared = session.TableLocks.Shared;
         using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
@@ -164,45 +149,13 @@ internal sealed class SessionWaits(IRowsSession session)
             await promote().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         else if (!graph.IsInCycle(self))
             what.HasPassedCheck = true;
-        return CheckOlderNodes(what, graph);
+        return null;
     }
 
     // The nodes answered at different times. The cycle is real only if a second graph shows its members in the same waits.
     private async Task<string?> ConfirmAsync(WaitForGraph graph, List<int> cycle, Task waiting, CancellationToken cancellationToken) =>
         (await CollectAsync(waiting, isUrgent: true, cancellationToken).ConfigureAwait(false))?.Confirms(cycle, graph) == true
             ? graph.Describe(cycle) : null;
-
-    /// <summary>Breaks the deadlocks that pass through a node below feature level 4, which does not report its waits (R64).</summary>
-    /// <remarks>
-    /// Example: CREATE INDEX waits for a writer of its table. That writer waits for a row of a second transaction, which is queued behind
-    /// CREATE INDEX on an older node. The request steps aside at growing intervals, and the second transaction passes. A cycle through a
-    /// lock that is held does not end in this way, so the wait counts as a deadlock after <c>schema_change_wait</c>.
-    /// </remarks>
-    /// <returns>The description of the presumed deadlock, or null if the wait goes on.</returns>
-    private string? CheckOlderNodes(SessionWait what, WaitForGraph graph)
-    {
-        TransactionContext context = session.Engine.Client.Context;
-        bool isStrong = what.StepAside is not null || graph.Find(session.ProcessId)?.Held.Any(static held => !held.Mode.IsWeak()) == true;
-        bool wasSeenBefore = what.LeadsToOlderNode;
-        what.LeadsToOlderNode = isStrong && !context.Features.AreKnown(FeatureLevels.Locks)
-            && graph.LeadsToUnknownBlocker(session.ProcessId);
-        if (!what.LeadsToOlderNode)
-            return null;
-        TimeSpan waited = context.TimeProvider.GetElapsedTime(what.BegunAt);
-        if (wasSeenBefore && waited > session.Settings.View.SchemaChangeWait)
-        {
-            return $"Process {session.ProcessId} has waited longer than schema_change_wait for a session on a node of an older version, "
-                + "which may be waiting for it.";
-        }
-
-        if (waited >= what.StepsAsideAfter)
-        {
-            what.StepsAsideAfter = waited * 1.5;
-            what.StepAside?.Invoke();
-        }
-
-        return null;
-    }
 
     /// <returns>Null if the wait has ended first, or the cluster did not answer.</returns>
     private async Task<WaitForGraph?> CollectAsync(Task waiting, bool isUrgent, CancellationToken cancellationToken)

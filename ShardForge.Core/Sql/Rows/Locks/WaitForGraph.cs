@@ -111,11 +111,6 @@ internal sealed class WaitForGraph
     public bool IsInSoftDeadlock(int self) => !IsInCycle(self) && _edges[self].Any(edge =>
         edge.IsOfQueueOrder && FindPath(edge.Blocker, self, static _ => true) is { } path && !path.Exists(IsInCycle));
 
-    /// <summary>Whether the session waits, directly or through others, for a session that no node has reported.</summary>
-    public bool LeadsToUnknownBlocker(int self) => _sessions.Values.Any(last => last.Wait is not null
-        && !_waits[last.ProcessId].Any(edge => _sessions.ContainsKey(edge.Blocker))
-        && (last.ProcessId == self || FindPath(self, last.ProcessId, static _ => true) is not null));
-
     /// <summary>Whether a cycle of an earlier graph is still there, with each member in the same wait.</summary>
     public bool Confirms(List<int> cycle, WaitForGraph earlier) => cycle.Index().All(member =>
         Find(member.Item)?.Wait?.Since == earlier.Find(member.Item)?.Wait?.Since

@@ -48,8 +48,7 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
     /// <summary>Tells the other nodes which tables this one has changed or analyzed, if any.</summary>
     public Task ShareChangesAsync() => local.Changes.Collect() is not [_, ..] news ? Task.CompletedTask : peers.AskAsync(
         PeerService.SqlMonitor,
-        JsonSerializer.SerializeToUtf8Bytes(new MonitorRequest(MonitorQuestion.TableNews, News: news), MonitorJson.Default.MonitorRequest),
-        static level => level >= FeatureLevels.AutoAnalyze);
+        JsonSerializer.SerializeToUtf8Bytes(new MonitorRequest(MonitorQuestion.TableNews, News: news), MonitorJson.Default.MonitorRequest));
 
     /// <summary>Has one replica of each shard measured. All nodes choose the same replicas, so that they share their surveys.</summary>
     /// <returns>Null if some shard could not be measured.</returns>
@@ -119,13 +118,12 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
         MonitorAnswer own = (await local.AnswerAsync(request, cancellationToken).ConfigureAwait(false))!;
         MonitorAnswer?[] answers = await Task.WhenAll(asked).ConfigureAwait(false);
         return new(combine([own, .. answers.OfType<MonitorAnswer>()]),
-            [.. others.Where((_, i) => answers[i] is null).Select(static node => node.SupportedFeatureLevel < FeatureLevels.Locks
-                ? $"Node {node.NodeId} runs an older version, which keeps no statistics." : DescribeSilent(node.NodeId))]);
+            [.. others.Where((_, i) => answers[i] is null).Select(static node => DescribeSilent(node.NodeId))]);
     }
 
     public static string DescribeSilent(string node) => $"Node {node} did not answer, so its part is missing.";
 
-    private bool CanAnswer(NodeInfo node) => node.SupportedFeatureLevel >= FeatureLevels.Locks && peers.IsConnected(node.NodeId);
+    private bool CanAnswer(NodeInfo node) => peers.IsConnected(node.NodeId);
 
     private async Task<MonitorAnswer?> AskAsync(string node, MonitorRequest request, CancellationToken cancellationToken)
     {

@@ -1,6 +1,5 @@
 using System.Buffers.Binary;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -83,7 +82,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
 
     /// <summary>Whether a sequence and all of a home are in one shard, which another node leads.</summary>
     public bool IsServedBeside(long stateId, SlotRange home) =>
-        FindOtherLeader(stateId) is not null && _client.Context.Features.AreKnown(FeatureLevels.CombinedRequests)
+        FindOtherLeader(stateId) is not null
         && _client.Context.Router.Maps.Current!.Find(SequenceState.SlotOf(stateId)).Slots is var shard && shard.Union(home) == shard;
 
     /// <summary>Offers unused numbers to the node that gave them out. They leave a gap if it cannot take them back.</summary>
@@ -96,9 +95,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     {
         await Server.SetAsync(rule.StateId, state, cancellationToken).ConfigureAwait(false);
         Forget(rule.StateId);
-
-        // Older versions cache the numbers of every sequence.
-        if (!isCached && _client.Context.Features.AreKnown(FeatureLevels.Locks))
+        if (!isCached)
             return;
         byte[] request = new byte[sizeof(long)];
         BinaryPrimitives.WriteInt64LittleEndian(request, rule.StateId);
@@ -190,7 +187,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
 
     /// <summary>Returns the node that serves a sequence, or null if it is this one or cannot be asked.</summary>
     private string? FindOtherLeader(long stateId) =>
-        _client.Context is var context && context.Features.AreKnown(FeatureLevels.Locks) && context.Router.Maps.Current is { } map
+        _client.Context is var context && context.Router.Maps.Current is { } map
             && context.Router.GetLeader(map.Find(SequenceState.SlotOf(stateId)).Shard) is { } leader && leader != _peers.NodeId
             ? leader : null;
 }

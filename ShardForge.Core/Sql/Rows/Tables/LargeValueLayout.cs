@@ -1,5 +1,4 @@
 using System.Buffers;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
@@ -29,7 +28,7 @@ internal sealed class LargeValueLayout(TableStorage storage)
 
     /// <summary>Returns the length of the longest key whose row can have chunks, or 0 if all values have to stay in their rows.</summary>
     public static int RowKeyBytesMaxOf(TransactionContext context) =>
-        context.Features.IsAgreed(FeatureLevels.LargeValues) && context.Limits.ValueBytesMax >= LargeValue.ChunkBytes
+        !context.StoresAsRelease03 && context.Limits.ValueBytesMax >= LargeValue.ChunkBytes
             ? context.Limits.KeyBytesMax - LargeValue.ExtraKeyBytes : 0;
 
     /// <summary>Returns the chunks to delete and to write when the row under a key changes. A value that stays has none.</summary>

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -18,7 +17,7 @@ internal static class OutdatedEntries
     /// <summary>Corrects the lookup results to what they would be if the indexes had been rebuilt.</summary>
     public static async ValueTask CompleteAsync(Table table, List<KeyToLock> keys, RowLockResult[] results, IWriteRun run)
     {
-        if (run.Context.Server is null || !run.Transaction.Client.Context.Features.AreKnown(FeatureLevels.Locks))
+        if (run.Context.Server is null)
             return;
         Dictionary<byte[], int> places = new(ByteOrder.Instance);
         for (int i = 0; i < keys.Count; i++)

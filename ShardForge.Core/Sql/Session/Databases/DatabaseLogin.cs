@@ -1,5 +1,4 @@
 using System.Globalization;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -31,8 +30,6 @@ internal sealed record DatabaseLogin(SqlEngine Engine, DatabaseEntry Database, R
         DatabaseEntry database = cluster.Databases.Find(name, node.ClusterName) ?? throw DatabaseImage.Missing(name);
         if (!database.AllowsConnections)
             throw new SqlException(SqlState.NotInRequiredState, $"database \"{name}\" is not currently accepting connections");
-        if (!database.Id.IsDefault && !node.Client.Context.Features.AreKnown(FeatureLevels.Locks))
-            throw DatabaseImage.Missing(name);
         CatalogImage catalog = node.Catalogs.Of(cluster, database.Id);
         return catalog.Security.May(role, NamedObject.Database(database.Id, name), Privileges.Connect)
             ? new DatabaseLogin(node.For(database), database, role, catalog)
@@ -43,10 +40,6 @@ internal sealed record DatabaseLogin(SqlEngine Engine, DatabaseEntry Database, R
     public static SqlSession? TryOpenNow(SqlEngine node, string? name)
     {
         node.Client.Context.ThrowIfRejected();
-
-        // Below that level there are no stored settings.
-        if (name is null && !node.Client.Context.Features.IsAgreed(FeatureLevels.Locks))
-            return new SqlSession(node);
         return node.Catalogs.FindCurrentOfCluster(node.Client.Context) is not { } cluster || IsClusterName(node, cluster, name) ? null
             : name is null && cluster.Databases.Settings.IsEmpty ? new SqlSession(node)
             : Find(node, cluster, name, Role.Administrator).Open();

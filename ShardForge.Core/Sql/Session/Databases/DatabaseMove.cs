@@ -27,7 +27,6 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
     {
         AlterDatabase alter = (AlterDatabase)parsed.Statement;
         SqlEngine engine = session.Engine.For(Check(alter));
-        await Colocation.RequireLevelAsync(context).ConfigureAwait(false);
         using (SqlSession owner = new(engine))
         {
             owner.Settings.Current = session.Settings.Current;

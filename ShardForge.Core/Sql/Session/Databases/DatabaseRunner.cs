@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -66,8 +65,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             return SessionStatements.Done(tag);
         }
 
-        if (!isDefault && parsed.Statement is not Drop)
-            await RequireLevelAsync(tag).ConfigureAwait(false);
         await context.Locks.TakeBeforeAsync(parsed.Statement).ConfigureAwait(false);
         await ChangeAsync(parsed.Statement).ConfigureAwait(false);
         await context.CompleteAsync().ConfigureAwait(false);
@@ -83,14 +80,10 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         _ => AlterAsync((AlterSettings)statement),
     };
 
-    private ValueTask RequireLevelAsync(string what) =>
-        _store.Client.Context.Features.RequireAsync(FeatureLevels.Locks, context.Cancellation, what);
-
     /// <summary>Locks a name, and returns the database that has it.</summary>
     private async Task<DatabaseEntry?> FindAsync(string name, TableLockMode mode)
     {
-        if (!context.Schema.HasOlderNodes)
-            await context.ObjectLocks.TakeDatabaseAsync(name, mode).ConfigureAwait(false);
+        await context.ObjectLocks.TakeDatabaseAsync(name, mode).ConfigureAwait(false);
         DatabaseEntry? found = _server.FindDatabase(name);
         return found is { Id.IsDefault: true, Name: not DatabaseImage.Alias } && await _default.LockIsDroppedAsync().ConfigureAwait(false)
             ? null : found;
@@ -129,8 +122,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         options.CheckFixed(session.Notices);
         if (await FindAsync(create.Name, TableLockMode.AccessExclusive).ConfigureAwait(false) is not null)
             throw Duplicate(create.Name);
-        if (options.Colocation is not null)
-            await Colocation.RequireLevelAsync(context).ConfigureAwait(false);
         if (_server.FindDatabase(create.Name) is not null)
         {
             if (options.Colocation is not null)
@@ -178,11 +169,7 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             throw SqlException.NotSupported($"Copying a template into the default database \"{database.Name}\"");
         _default.Create();
         if (database != DatabaseImage.Empty.Find(default(DatabaseId))! with { Name = database.Name })
-        {
-            await RequireLevelAsync("A database option").ConfigureAwait(false);
             Put(DatabaseTables.RowOf(database));
-        }
-
         context.Change.SetOwner(database.Id.Oid, owner.Oid);
         context.Change.Finish();
     }

@@ -122,7 +122,7 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
                     await StoredStatistics.ReadAsync(table, engine.Client.ScanAsync, cancellation).ConfigureAwait(false);
                 TransactionStore store = new(transaction, engine.Client);
                 foreach ((byte[] at, byte[] value) in latest?.AnalyzedAt != before?.AnalyzedAt ? []
-                    : StoredStatistics.Encode(table, found, table.Columns, _context.Features))
+                    : StoredStatistics.Encode(table, found, table.Columns))
                 {
                     store.Put(at, value);
                 }

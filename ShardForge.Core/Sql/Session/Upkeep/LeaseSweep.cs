@@ -1,5 +1,3 @@
-using ShardForge.Metadata;
-using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Transactions;
 
@@ -9,10 +7,10 @@ namespace ShardForge.Sql.Session.Upkeep;
 /// Expires the leases of nodes that have stopped renewing them, and frees the advisory locks and temporary schemas under them (R71).
 /// </summary>
 /// <remarks>
-/// The node that leads the catalog's shard sweeps for the whole cluster. While a node of an older version might be that leader, all newer
-/// nodes sweep. Only rounds in which the leases could be read are counted, so an outage does not age a lease.
+/// The node that leads the catalog's shard sweeps for the whole cluster. Only rounds in which the leases could be read are counted,
+/// so an outage does not age a lease.
 /// </remarks>
-internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
+internal sealed class LeaseSweep(SqlEngine engine)
 {
     public const string TaskName = "lease expiry";
 
@@ -31,10 +29,8 @@ internal sealed class LeaseSweep(SqlEngine engine, PeerBroadcast peers)
             try
             {
                 await Task.Delay(engine.Leases.Round, _stopping).ConfigureAwait(false);
-                if (peers.State.FeatureLevel < FeatureLevels.Namespaces)
-                    continue;
                 await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
-                if (engine.SchemaChanges.LeadsCatalogShard || !_client.Context.Features.AreKnown(FeatureLevels.Locks))
+                if (engine.SchemaChanges.LeadsCatalogShard)
                     await SweepAsync().ConfigureAwait(false);
                 else
                     _seen = null;

@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Logging;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Types.TextSearch;
@@ -21,15 +20,10 @@ internal static partial class MissingLanguages
             try
             {
                 await Task.Delay(engine.SchemaChanges.Round, context.TimeProvider, context.Stopping).ConfigureAwait(false);
-
-                // The first use of text search raises the feature level.
-                if (context.Features.IsAgreed(FeatureLevels.Locks))
-                {
-                    CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
-                    foreach (string name in engine.Catalogs.AllOf(catalog).SelectMany(FindUsed).Distinct(StringComparer.Ordinal)
-                        .Where(static name => Language.Find(name) is null))
-                        LogMissing(logger, name);
-                }
+                CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
+                foreach (string name in engine.Catalogs.AllOf(catalog).SelectMany(FindUsed).Distinct(StringComparer.Ordinal)
+                    .Where(static name => Language.Find(name) is null))
+                    LogMissing(logger, name);
 
                 context.Tasks.NoteSuccess(TaskName);
                 return;

@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Logging;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -95,7 +94,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         (long rounds, long left) = _pauses.GetValueOrDefault(key);
         if (left > 0)
             _pauses[key] = (rounds, left - 1);
-        if (left > 0 || !_context.Features.AreKnown(FeatureLevels.Locks))
+        if (left > 0)
             return;
         try
         {

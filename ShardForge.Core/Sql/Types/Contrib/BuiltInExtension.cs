@@ -29,7 +29,7 @@ internal sealed class BuiltInExtension(string name, string version, string comme
     public BuiltInExtension? Required { get; init; }
 
     /// <summary>The feature level from which all nodes know the extension.</summary>
-    public int Level { get; init; } = FeatureLevels.Release03;
+    public int Level { get; init; } = FeatureLevels.MinSupported;
 
     public IReadOnlyList<SqlType> Types { get; init; } = [];
 

@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Rows.Locks;
@@ -287,13 +286,10 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
 
     private static void KeepNewChildrenOut(ForeignKeyLink link, SqlValue[] parent, StatementRun latest)
     {
-        // Nodes of older builds write no child marks, so until all are upgraded the range of the children themselves is validated.
         TransactionStore store = latest.Transaction;
         if (store.Tables!.IsOwn(link.Target) || store.Tables.IsOwn(link.Table))
             return;
         store.UnchangedRanges.Add((ParentRows.MarksOf(link.GuardKeyOf(parent)), latest.View.ReadAt));
-        if (!store.Client.Context.Features.AreKnown(FeatureLevels.Locks))
-            store.UnchangedRanges.Add((link.RangeOf(link.AllValuesOf(parent)), latest.View.ReadAt));
     }
 
     /// <summary>

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Leases;
@@ -18,8 +17,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
 {
     private const int KeysPerTransactionMax = 64;
 
-    // Nodes of older versions do not announce grants, so waiters poll more often while such nodes may exist.
-    private static readonly TimeSpan s_poll = TimeSpan.FromMilliseconds(500), s_pollBesideOlderBuilds = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan s_poll = TimeSpan.FromMilliseconds(500), s_retryPause = TimeSpan.FromMilliseconds(50);
 
     private static readonly TransactionOptions s_options = new() { MaxAttempts = 1_000, FailsOnFullDisk = true };
 
@@ -33,8 +31,6 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         (_client, _peers, _catalogs) = (client, peers, catalogs);
         peers.Register(PeerService.AdvisoryGrants, this);
     }
-
-    private bool AreGrantsAnnounced => _client.Context.Features.AreKnown(FeatureLevels.Locks);
 
     /// <summary>
     /// Lists each lock's holders, and then its waiters in queue order. The list is a consistent snapshot of the whole cluster, taken during
@@ -79,7 +75,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
                 AdvisoryOutcome outcome = await PollAsync(key, request, lease, cancellationToken).ConfigureAwait(false);
                 if (outcome != AdvisoryOutcome.Queued)
                     return outcome;
-                await granted.WaitAsync(AreGrantsAnnounced ? s_poll : s_pollBesideOlderBuilds, cancellationToken)
+                await granted.WaitAsync(s_poll, cancellationToken)
                     .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 cancellationToken.ThrowIfCancellationRequested();
             }
@@ -106,7 +102,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
             }
             catch (Exception error) when (SystemTransactions.IsOutage(error))
             {
-                await Task.Delay(s_pollBesideOlderBuilds, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await Task.Delay(s_retryPause, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }
     }
@@ -197,7 +193,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
             s_options, cancellationToken).ConfigureAwait(false);
         foreach (AdvisoryRequest request in granted)
         {
-            if (!TryWake(request) && AreGrantsAnnounced)
+            if (!TryWake(request))
                 _peers.Tell(PeerService.AdvisoryGrants, System.Text.Encoding.ASCII.GetBytes(request.ToString()));
         }
     }

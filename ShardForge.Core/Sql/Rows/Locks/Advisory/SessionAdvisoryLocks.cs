@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using ShardForge.Metadata;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
@@ -83,10 +82,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
         NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
         HeldLock held = new(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
-
-        // Older nodes do not see parked waiters, and would miss a deadlock through one.
-        bool mayPark = waits && !isUpgrade && session.Engine.Client.Context.Features.AreKnown(FeatureLevels.LockLeases);
-        using LocalLockQueues.Position? position = mayPark
+        using LocalLockQueues.Position? position = waits && !isUpgrade
             ? session.Engine.Locks.Queues.Join((key, isShared), session.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
         AdvisoryOutcome outcome = position is { IsParked: true } ? AdvisoryOutcome.Queued : await RunOrWithdrawAsync(
             held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, cancellation), cancellationToken)
