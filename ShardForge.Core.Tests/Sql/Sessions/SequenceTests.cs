@@ -268,7 +268,7 @@ public sealed class SequenceTests
         SequenceRule rule = new(Id: 1, StateId: 1, Start: 1, Increment: 1, Min: 1, Max: long.MaxValue, IsCycle: false);
         SequenceState reserved = new(Last: 32, IsCalled: true) { Node = "a", Reservation = Guid.AllBitsSet };
         SequenceBlock block = new(rule.StateId);
-        block.Fill(rule, replaced: Guid.Empty, reserved, new NumberRun(First: 1, Increment: 1, Count: 32), count: 16);
+        block.Fill(rule, reserved, new NumberRun(First: 1, Increment: 1, Count: 32), count: 16);
         BlockExtension extension = block.BeginExtension(callCount: 1, "a")!;
 
         Assert.That(block.FindLastGiven(reserved.Reservation, surrenders: true), Is.EqualTo(16));

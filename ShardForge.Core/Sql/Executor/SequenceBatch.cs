@@ -33,7 +33,7 @@ internal readonly struct SequenceBatch : IDisposable
     }
 
     /// <summary>Returns the sequence if the step is a call of <c>nextval</c> with a constant name, and otherwise null.</summary>
-    public static uint? SequenceOf(Subquery step) => (step.Query.Node as NextValueNode)?.Oid ?? (step.Query.Node as SequenceNode)?.NextOf;
+    private static uint? SequenceOf(Subquery step) => (step.Query.Node as NextValueNode)?.Oid ?? (step.Query.Node as SequenceNode)?.NextOf;
 
     public void Dispose() => _sequences?.EndBatch();
 }

@@ -69,9 +69,6 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     /// <summary>The source row that an insert is building or checking, so that COPY can name the line of an error.</summary>
     public SqlValue[]? InsertedRow { get; set; }
 
-    /// <summary>The inserted row that is going through the check option and RETURNING, if later rows have their numbers already.</summary>
-    public (InsertDraws Draws, SqlValue[] Row)? PassedRow { get; set; }
-
     public StatementMemory Memory
     {
         get => field ??= new StatementMemory(long.MaxValue);

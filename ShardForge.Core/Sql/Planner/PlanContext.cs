@@ -100,9 +100,6 @@ internal sealed class PlanContext : BindContext
     public void HideWritesFrom(Scope scope) => ReadsWhileWriting |= scope.Subqueries.Exists(
         query => query.Arguments is null ? MayReadTarget : query.Query.Node is RoutineCallNode { IsVolatile: false });
 
-    /// <inheritdoc cref="StatementPlan.InsertOutputMayFail"/>
-    public bool InsertOutputMayFail { get; set; }
-
     /// <summary>How many data-modifying CTEs come before the first part of the statement that fires triggers.</summary>
     public int? FirstPartWithTriggers { get; set; }
 

@@ -2,7 +2,6 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Executor;
-using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner;
@@ -31,10 +30,7 @@ internal static class ResultRows
         return shown;
     }
 
-    public static IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementPlan plan, StatementRun run) =>
-        plan.InsertOutputMayFail ? InsertLoop.GiveBackOnErrorAsync(ProjectAllAsync(plan, run), run) : ProjectAllAsync(plan, run);
-
-    private static async IAsyncEnumerable<List<SqlValue[]>> ProjectAllAsync(StatementPlan plan, StatementRun run)
+    public static async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementPlan plan, StatementRun run)
     {
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         await foreach (List<SqlValue[]> rows in plan.Rows.Node.ReadAsync(run, new SqlValue[run.Width]).ConfigureAwait(false))

@@ -50,9 +50,6 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>Whether the statement calls a volatile user-defined routine, and so may write even if it is a query.</summary>
     public bool CallsVolatileRoutine { get; private init; }
 
-    /// <summary>Whether a check option or RETURNING may fail after later rows of an insert have drawn their numbers.</summary>
-    public bool InsertOutputMayFail { get; private init; }
-
     /// <summary>Whether the statement reads a system relation, or calls a function such as <c>nextval</c> or <c>pg_sleep</c>.</summary>
     public bool MayWait { get; private init; }
 
@@ -229,7 +226,6 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
             Writes = statement is not Query reading || !reading.OnlyReads() || plan.LocksRows,
             CallsVolatileRoutine = plan.CallsVolatileRoutine,
             ReadsWhileWriting = plan.ReadsWhileWriting || plan.ModifyingCtes.Count > 0 || plan.CallsVolatileRoutine,
-            InsertOutputMayFail = plan.InsertOutputMayFail && plan.Sequences.Draws,
             ChangesSettings = plan.ChangesSettings,
             MayWait = plan.HasWaitingCall || plan.ReadsSystemRelation,
             FiresTriggers = plan.FiresTriggers,

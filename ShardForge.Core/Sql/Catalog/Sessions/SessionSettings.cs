@@ -51,7 +51,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["transaction_timeout"] = "0",
         ["deadlock_timeout"] = "1s",
 
-        // This applies only to waits for nodes below feature level 4. Otherwise DDL waits as long as lock_timeout allows.
+        // Earlier releases had this, so it is accepted. It has no effect.
         ["schema_change_wait"] = "20s",
         ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",

@@ -85,8 +85,6 @@ internal sealed class InsertBatch
         if (IsEmpty)
             return;
         (StatementRun run, int at) = (_entries[0].Run, 0);
-        Dictionary<uint, long> callsBefore = _entries.SelectMany(static each => each.Insert?.NextValues ?? []).Distinct()
-            .ToDictionary(static oid => oid, oid => run.Sequences!.CountCalls(oid));
         SqlException? failure;
         try
         {
@@ -96,16 +94,9 @@ internal sealed class InsertBatch
                 await LockAheadAsync(run).ConfigureAwait(false);
             for (int end; at < _entries.Count; at = end)
                 await WriteAsync(_entries[at], at, end = EndOfRun(at)).ConfigureAwait(false);
-            if (failure is not null && callsBefore.Count > 0)
-            {
-                await run.Sequences!.GiveBackAsync(callsBefore.ToDictionary(static each => each.Key, static _ => 0L))
-                    .ConfigureAwait(false);
-            }
         }
         catch (SqlException error) when (at < _entries.Count)
         {
-            if (callsBefore.Count > 0)
-                await GiveBackAsync(callsBefore, at, run).ConfigureAwait(false);
             throw _entries[at].Locate(error);
         }
         finally
@@ -116,17 +107,6 @@ internal sealed class InsertBatch
 
         if (failure is not null)
             throw failure;
-    }
-
-    /// <summary>Gives back the numbers of the rows after the one that has failed (R111).</summary>
-    private Task GiveBackAsync(Dictionary<uint, long> callsBefore, int first, StatementRun run)
-    {
-        int end = EndOfRun(first);
-        int begun = _entries.FindIndex(first, end - first, static each => each.Row == each.Run.InsertedRow) is >= 0 and var at
-            ? at + 1 : end;
-        uint[] kept = [.. _entries.Take(begun).SelectMany(static each => each.Insert?.NextValues ?? [])];
-        return run.Sequences!.GiveBackAsync(callsBefore.ToDictionary(
-            static each => each.Key, each => run.Sequences.CountCalls(each.Key) - each.Value - kept.Count(oid => oid == each.Key)));
     }
 
     /// <summary>Numbers and checks the rows. One that fails is removed with all later ones, and its error is returned.</summary>

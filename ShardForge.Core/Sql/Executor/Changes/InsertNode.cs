@@ -54,8 +54,6 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>Whether the operator runs once for each batch of a COPY, with nothing reading the table in between.</summary>
     public bool IsCopy { get; init; }
 
-    public bool IsOfMerge { get; init; }
-
     /// <summary>Whether there are several rows, and a check option or RETURNING may fail for one of them.</summary>
     public bool OutputMayFail { get; set; }
 
@@ -98,9 +96,6 @@ internal sealed class InsertNode : PlanNode, IRowChange
     private Sequence[] Drawn => field ??= [.. Sequences.Where((_, i) => Values[i] is null).OfType<Sequence>()];
 
     public uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
-
-    /// <inheritdoc cref="InsertDraws.FindCalls"/>
-    public ILookup<uint, int> CallsOfSource => field ??= InsertDraws.FindCalls(Source);
 
     // The referencing columns whose values are known before the row has its numbers. A foreign key that has another one finds NULL there.
     private int[] EarlyReferences => field ??= [.. Table.ForeignKeys.SelectMany(static key => key.Columns).Select(Table.IndexOfColumn)
@@ -273,12 +268,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
         StatementRun reading = frozen is null || frozen == run.Store ? run : run.With(frozen);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending =
             (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
-        InsertDraws? draws = InsertDraws.For(this, run);
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
-        source = draws?.CountAsync(source) ?? source;
-        await foreach (List<SqlValue[]> rows in InsertLoop.RunAsync(this, source, draws, run.IsRowByRow ? 1 : BatchRowsMax,
-            (batch, _) => LoadBatchAsync(load, batch, run), run).ConfigureAwait(false))
+        await foreach (List<SqlValue[]> rows in InsertLoop.RunAsync(this, source, run.IsRowByRow ? 1 : BatchRowsMax,
+            (batch, _) => LoadBatchAsync(load, batch, run)).ConfigureAwait(false))
         {
             if (run.References is { HasTriggers: false } references)
                 await references.CompleteAsync(run).ConfigureAwait(false);
@@ -313,15 +306,13 @@ internal sealed class InsertNode : PlanNode, IRowChange
     {
         // The source may read the target table, so all of it is read before the first write. A row-by-row statement uses a frozen view
         // instead.
-        InsertDraws? draws = InsertDraws.For(this, run);
         IAsyncEnumerable<List<SqlValue[]>> source = Source.ReadAsync(run, seed);
-        source = draws?.CountAsync(source) ?? source;
         source = run.IsRowByRow || IsSingleRow ? source : RowBuffer.ReadAllFirstAsync(source, run);
         Upsert? upsert = CreateUpsert(run);
         bool firesEarly = OnConflict is null ? Triggers?.IsRowByRow == true
             : Triggers?.HasBeforeRow == true || OnConflict.Update?.Triggers is { HasBeforeRow: true };
-        return InsertLoop.RunAsync(this, source, draws, run.IsRowByRow || firesEarly ? 1 : BatchRowsMax,
-            (batch, beforeError) => WriteAsync(batch, upsert, run, beforeError), run);
+        return InsertLoop.RunAsync(this, source, run.IsRowByRow || firesEarly ? 1 : BatchRowsMax,
+            (batch, beforeError) => WriteAsync(batch, upsert, run, beforeError));
     }
 
     private Upsert? CreateUpsert(StatementRun run)

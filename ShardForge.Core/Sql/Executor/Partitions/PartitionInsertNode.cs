@@ -19,14 +19,12 @@ internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         IAsyncEnumerable<List<SqlValue[]>> source = whole.Source.ReadAsync(run, seed);
-        InsertDraws? draws = InsertDraws.For(whole, run);
-        source = draws?.CountAsync(source) ?? source;
         source = run.IsRowByRow ? source : RowBuffer.ReadAllFirstAsync(source, run);
-        return InsertLoop.RunAsync(whole, source, draws, run.IsRowByRow ? 1 : BatchRowsMax, async (batch, _) =>
+        return InsertLoop.RunAsync(whole, source, run.IsRowByRow ? 1 : BatchRowsMax, async (batch, _) =>
         {
             await RouteAsync(batch, run).ConfigureAwait(false);
             return await routing.InsertAsync(batch, run, seed).ConfigureAwait(false);
-        }, run);
+        });
     }
 
     private async ValueTask RouteAsync(List<SqlValue[]> rows, StatementRun run)

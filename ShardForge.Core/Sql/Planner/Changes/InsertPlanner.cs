@@ -78,7 +78,6 @@ internal sealed class InsertPlanner(PlanContext plan)
             Table = table,
             SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
             IsCopy = CopiedRows is not null,
-            IsOfMerge = IsOfMerge,
             Values = values,
             Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
@@ -92,12 +91,12 @@ internal sealed class InsertPlanner(PlanContext plan)
         PlanNode change = new PartitionChangePlanner(plan, target.Item).Insert(node);
         change = IsOfMerge ? change : TriggerPlanner.Around(change, node.Triggers, node.OnConflict?.Update?.Triggers);
         QueryPlan result = _changes.AddReturning(target, change, hasNewRows: true, insert.Returning, scope);
-        plan.InsertOutputMayFail |= node.OutputMayFail = !isSingleRow
+        node.OutputMayFail = !isSingleRow
             && (result.Node != change || result.Columns.Any(static each => each.Value is not (SlotValue or ConstantValue)));
         return Complete(result, isSingleRow);
     }
 
-    /// <summary>Makes the statement run row by row if a function or trigger could tell that its rows are begun in batches (R111).</summary>
+    /// <summary>Makes the statement run row by row if a function or trigger could tell that its rows are begun in batches.</summary>
     private QueryPlan Complete(QueryPlan result, bool isSingleRow)
     {
         if (!isSingleRow && (plan.Sequences is { Draws: true, IsWatched: true } || RevealingRoutines.AreCalledBy(plan)))

@@ -177,7 +177,6 @@ internal sealed class RowLocker(TransactionStore store)
             throw TransactionTableLocks.LockWasLost();
     }
 
-    // Beside nodes below feature level 4, a blocked key is not read, and its result repeats the request's snapshot.
     private static bool HasVersionAfter(RowLockResult[] results, Timestamp snapshot) =>
         Array.Exists(results, result => result.Written > snapshot && result.Written != Timestamp.Max);
 

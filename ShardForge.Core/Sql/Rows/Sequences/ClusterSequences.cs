@@ -85,11 +85,6 @@ internal sealed class ClusterSequences : IPeerRequestHandler
         FindOtherLeader(stateId) is not null
         && _client.Context.Router.Maps.Current!.Find(SequenceState.SlotOf(stateId)).Slots is var shard && shard.Union(home) == shard;
 
-    /// <summary>Offers unused numbers to the node that gave them out. They leave a gap if it cannot take them back.</summary>
-    public Task GiveBackAsync(long stateId, NumberRun numbers) =>
-        Server.TryTakeBack(stateId, numbers) || FindOtherLeader(stateId) is not { } leader ? Task.CompletedTask
-            : _peers.AskAsync(leader, PeerService.SequenceNumbers, SequenceMessages.WriteTakeBack(stateId, numbers));
-
     /// <summary>Sets a sequence's state (<c>setval</c>). An unreachable node keeps using the numbers that it has cached.</summary>
     public async Task SetAsync(SequenceRule rule, bool isCached, SequenceState state, CancellationToken cancellationToken)
     {

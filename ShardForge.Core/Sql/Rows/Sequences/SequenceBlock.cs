@@ -17,7 +17,7 @@ internal sealed class SequenceBlock(long stateId)
 
     // The extension that is being written, or whose write has failed and may still have been committed.
     private volatile BlockExtension? _extension;
-    private Guid _reservation, _series;
+    private Guid _reservation;
     private bool _isSurrendered;
     private SequenceRule _rule;
     private NumberRun _left;
@@ -61,15 +61,12 @@ internal sealed class SequenceBlock(long stateId)
     }
 
     /// <summary>Starts the block whose reservation was just committed, and takes its first numbers.</summary>
-    /// <remarks><paramref name="replaced"/> is the reservation that the sequence's row had before, if any.</remarks>
-    public NumberRun Fill(SequenceRule rule, Guid replaced, SequenceState reserved, NumberRun numbers, long count)
+    public NumberRun Fill(SequenceRule rule, SequenceState reserved, NumberRun numbers, long count)
     {
         lock (_gate)
         {
-            if (replaced != _reservation || rule != _rule || numbers.First != (Int128)_given + rule.Increment)
-                _series = reserved.Reservation;
             (_rule, _stored, _reservation, _isSurrendered) = (rule, reserved.Write(), reserved.Reservation, false);
-            (_left, _extension) = (numbers with { Series = _series }, null);
+            (_left, _extension) = (numbers, null);
             return Take(count);
         }
     }
@@ -100,19 +97,6 @@ internal sealed class SequenceBlock(long stateId)
             (_stored, _extension) = (extension.After, null);
             if (!_isSurrendered)
                 _left = _left with { Count = _left.Count + extension.Count };
-        }
-    }
-
-    /// <summary>Takes unused numbers back, if they are the last that were given out and nobody has continued after them (R111).</summary>
-    public bool TryTakeBack(NumberRun numbers)
-    {
-        lock (_gate)
-        {
-            Int128 before = (Int128)numbers.First - numbers.Increment;
-            if (_isSurrendered || numbers.Series != _series || numbers.Last != _given || before < _rule.Min || before > _rule.Max)
-                return false;
-            (_left, _given) = (numbers with { Count = numbers.Count + _left.Count }, (long)before);
-            return true;
         }
     }
 

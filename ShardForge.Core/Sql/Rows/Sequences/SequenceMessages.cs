@@ -3,13 +3,14 @@ namespace ShardForge.Sql.Rows.Sequences;
 /// <summary>The format of the sequence requests between nodes. Sizes are in bytes.</summary>
 /// <remarks><code>
 /// request                                                                   answer; it is empty if the node cannot tell
-/// 1 take        | scope 1 | rule 53 | count 8                               run: first 8 | increment 8 | count 8 | series 16
+/// 1 take        | scope 1 | rule 53 | count 8                               run: first 8 | increment 8 | count 8 | zeros 16
 /// 2 last given  | state id 8 | reservation 16 | surrenders 1                number 8
-/// 3 take back   | state id 8 | run 40
-/// </code></remarks>
+/// </code>
+/// Version 0.4 expects the zeros, and may offer unused numbers in a request 3, which is ignored.
+/// </remarks>
 internal static class SequenceMessages
 {
-    public const byte Take = 1, LastGiven = 2, TakeBack = 3;
+    public const byte Take = 1, LastGiven = 2;
 
     private static byte[] Write(Action<BinaryWriter> write)
     {
@@ -51,13 +52,8 @@ internal static class SequenceMessages
     public static long ReadNumber(byte[] answer) => Read(answer, static reader => reader.ReadInt64());
 
     public static byte[] WriteRun(NumberRun numbers) =>
-        [.. WriteNumber(numbers.First), .. WriteNumber(numbers.Increment), .. WriteNumber(numbers.Count), .. numbers.Series.ToByteArray()];
+        [.. WriteNumber(numbers.First), .. WriteNumber(numbers.Increment), .. WriteNumber(numbers.Count), .. new byte[16]];
 
     public static NumberRun ReadRun(byte[] answer) => Read(answer, static reader =>
-        new NumberRun(reader.ReadInt64(), reader.ReadInt64(), reader.ReadInt64()) { Series = new Guid(reader.ReadBytes(16)) });
-
-    public static byte[] WriteTakeBack(long stateId, NumberRun numbers) => [TakeBack, .. WriteNumber(stateId), .. WriteRun(numbers)];
-
-    public static (long StateId, NumberRun Numbers) ReadTakeBack(byte[] request) =>
-        (ReadNumber(request[1..]), ReadRun(request[(1 + sizeof(long))..]));
+        new NumberRun(reader.ReadInt64(), reader.ReadInt64(), reader.ReadInt64()));
 }

@@ -20,9 +20,6 @@ internal enum SequenceScope : byte
 /// <summary>A run of consecutive sequence numbers. The default value is an empty run.</summary>
 internal readonly record struct NumberRun(long First, long Increment, long Count)
 {
-    /// <summary>Identifies the unbroken series of blocks that the numbers came from, which alone can take them back (R111).</summary>
-    public Guid Series { get; init; }
-
     public long Last => unchecked(First + ((Count - 1) * Increment));
 
     /// <summary>Splits off the first <paramref name="count"/> numbers, or all if there are fewer.</summary>
@@ -31,8 +28,6 @@ internal readonly record struct NumberRun(long First, long Increment, long Count
         count = Math.Min(count, Count);
         return (this with { Count = count }, this with { First = unchecked(First + (count * Increment)), Count = Count - count });
     }
-
-    public bool Follows(NumberRun earlier) => Series == earlier.Series && First == (Int128)earlier.Last + Increment;
 }
 
 /// <summary>The part of a sequence's definition that decides its numbers.</summary>

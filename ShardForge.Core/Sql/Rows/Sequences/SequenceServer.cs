@@ -77,9 +77,6 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
         return taken ?? await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <inheritdoc cref="SequenceBlock.TryTakeBack"/>
-    public bool TryTakeBack(long stateId, NumberRun numbers) => _blocks.GetValueOrDefault(stateId)?.TryTakeBack(numbers) == true;
-
     /// <summary>Returns the definition that applies now (R77).</summary>
     /// <exception cref="SqlException">42P01: the sequence was dropped after the caller's snapshot.</exception>
     public async ValueTask<SequenceRule> ResolveAsync(SequenceRule rule, SequenceScope scope, CancellationToken cancellationToken)
@@ -175,12 +172,6 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
                 ? PeerReply.Copy(SequenceMessages.WriteNumber(given)) : PeerReply.Empty;
         }
 
-        if (message[0] == SequenceMessages.TakeBack)
-        {
-            (long stateId, NumberRun unused) = SequenceMessages.ReadTakeBack(message);
-            TryTakeBack(stateId, unused);
-        }
-
         if (message[0] != SequenceMessages.Take)
             return PeerReply.Empty;
         (SequenceScope scope, SequenceRule rule, long count) = SequenceMessages.ReadTake(message);
@@ -262,9 +253,9 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
         {
             try
             {
-                (Guid replaced, SequenceState reserved, NumberRun? numbers) =
+                (SequenceState reserved, NumberRun? numbers) =
                     await client.RunSystemTransactionAsync(WriteAsync, SystemTransactions.Options, cancellationToken).ConfigureAwait(false);
-                return numbers is { Count: > 0 } some ? block.Fill(rule, replaced, reserved, some, count) : numbers;
+                return numbers is { Count: > 0 } some ? block.Fill(rule, reserved, some, count) : numbers;
             }
             catch (OutcomeUnknownException error)
             {
@@ -274,7 +265,7 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
             }
         }
 
-        async Task<(Guid, SequenceState, NumberRun?)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
+        async Task<(SequenceState, NumberRun?)> WriteAsync(ClientTransaction transaction, CancellationToken cancellation)
         {
             byte[]? value = (await transaction.GetForUpdateAsync([block.Row.Key], cancellation).ConfigureAwait(false))[0];
 
@@ -282,17 +273,16 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
             if (value is null && (await ResolveAsync(rule, scope, cancellation).ConfigureAwait(false)).StateId != rule.StateId)
                 return default;
             SequenceState state = SequenceState.Read(rule.StateId, rule.Start, value);
-            Guid before = state.Reservation;
             if (state.Node is not null && await AskLastGivenAsync(rule.StateId, state, surrenders: true).ConfigureAwait(false) is { } given)
                 state = new SequenceState(given, IsCalled: true);
             NumberRun numbers = rule.After(state);
             if (numbers.Count == 0)
-                return (before, state, numbers);
+                return (state, numbers);
 
             numbers = numbers.Split(Math.Max(count, block.SizeWithin(numbers))).Taken;
             state = new SequenceState(numbers.Last, IsCalled: true) { Node = peers.NodeId, Reservation = client.Context.NextId().ToGuid() };
             transaction.Put(block.Row.Key, state.Write());
-            return (before, state, numbers);
+            return (state, numbers);
         }
     }
 

@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
@@ -26,11 +25,6 @@ internal sealed class SessionSequences(IRowsSession session)
 
     // For each sequence oid: the calls that the current batch of rows will still make, and the numbers already taken for them.
     private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
-
-    private readonly Dictionary<uint, TakenNumbers> _taken = [];
-
-    // The requests that give back the numbers of a failed batch. The session's next draw must not overtake them.
-    private Task _givingBack = Task.CompletedTask;
 
     private ClusterSequences Cluster => session.Engine.Sequences;
 
@@ -69,14 +63,13 @@ internal sealed class SessionSequences(IRowsSession session)
     /// <summary>Keeps numbers that were just drawn for the next calls.</summary>
     public void KeepAhead(Sequence sequence, NumberRun numbers)
     {
-        TakenOf(sequence).NoteTaken(sequence, numbers);
         for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
             _ahead.Add((sequence.StateId, numbers.First));
     }
 
     /// <summary>Whether another node serves both the number and the lock of a new key, so that one request does (R125).</summary>
     public bool IsServedWithLocks(NumberedKey key, TransactionStore store) =>
-        key.Sequence.Cache <= 1 && _givingBack.IsCompleted && Cluster.IsServedBeside(key.Sequence.StateId, key.Table.Home)
+        key.Sequence.Cache <= 1 && Cluster.IsServedBeside(key.Sequence.StateId, key.Table.Home)
         && ScopeOf(key.Sequence) == SequenceScope.Committed && store.Transaction.Writes.Staged is null;
 
     /// <summary>Returns the number that a coming call will get, or null if it has not been drawn.</summary>
@@ -91,50 +84,11 @@ internal sealed class SessionSequences(IRowsSession session)
         return null;
     }
 
-    /// <summary>Gives back the numbers of statements that will not run, because their batch has failed.</summary>
-    public void DropAhead()
-    {
-        if (_ahead.Count == 0)
-            return;
-        KeyValuePair<uint, long>[] drawn = [.. _taken.Where(each => _ahead.Exists(ahead => ahead.StateId == each.Value.Sequence?.StateId))
-            .Select(static each => KeyValuePair.Create(each.Key, 0L))];
-        _ahead.Clear();
-        _givingBack = GiveBackAsync(drawn);
-    }
+    /// <summary>Drops the numbers of statements that will not run, because their batch has failed. They leave a gap.</summary>
+    public void DropAhead() => _ahead.Clear();
 
-    /// <summary>Returns how often the session has called the sequence with that OID.</summary>
-    public long CountCalls(uint sequence) => _taken.GetValueOrDefault(sequence)?.CallCount ?? 0;
-
-    /// <summary>Undoes a number of last calls for each sequence, whose results nothing has seen, and gives unused numbers back.</summary>
-    public Task GiveBackAsync(IEnumerable<KeyValuePair<uint, long>> calls)
-    {
-        // A statement that has called the failed one, or follows it, may still use the numbers.
-        if (IsInBatch || _ahead.Count > 0)
-            return Task.CompletedTask;
-        List<Task> requests = [];
-        foreach ((uint oid, long count) in calls)
-        {
-            if (_taken.GetValueOrDefault(oid) is not { Sequence: { } sequence } taken)
-                continue;
-            if (count > 0 && taken.Undo(count) is { } current)
-                Shown = Shown.With(sequence.Id, current);
-            if (taken.TakeUnused() is not { Count: > 0 } unused)
-                continue;
-            _drawn.Clear();
-            requests.Add(Cluster.GiveBackAsync(sequence.StateId, unused));
-        }
-
-        return Task.WhenAll(requests);
-    }
-
-    private TakenNumbers TakenOf(Sequence sequence) =>
-        CollectionsMarshal.GetValueRefOrAddDefault(_taken, Oids.Of(sequence.Id), out _) ??= new TakenNumbers();
-
-    private async ValueTask<NumberRun> AskAsync(Sequence sequence, long count, CancellationToken cancellationToken)
-    {
-        await _givingBack.ConfigureAwait(false);
-        return await Cluster.TakeAsync(sequence, ScopeOf(sequence), count, cancellationToken).ConfigureAwait(false);
-    }
+    private ValueTask<NumberRun> AskAsync(Sequence sequence, long count, CancellationToken cancellationToken) =>
+        Cluster.TakeAsync(sequence, ScopeOf(sequence), count, cancellationToken);
 
     public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
     {
@@ -143,10 +97,7 @@ internal sealed class SessionSequences(IRowsSession session)
         if (numbers.Count == 0)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            NumberRun? ahead = TakeAhead(sequence);
-            numbers = ahead ?? await AskAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
-            if (ahead is null)
-                TakenOf(sequence).NoteTaken(sequence, numbers);
+            numbers = TakeAhead(sequence) ?? await AskAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
         }
 
         if (numbers.Count == 0)
@@ -159,7 +110,6 @@ internal sealed class SessionSequences(IRowsSession session)
         if (calls > 0)
             _expected[oid] = (calls - 1, numbers.Split(1).Left);
         Shown = Shown.AfterDrawing(sequence.Id, numbers.First);
-        TakenOf(sequence).NoteCall(numbers.First);
         if (_drawn.Count < RememberedDrawsMax)
             _drawn.Add((sequence.StateId, numbers.First));
         return numbers.First;
@@ -195,7 +145,6 @@ internal sealed class SessionSequences(IRowsSession session)
         }
 
         await Cluster.SetAsync(rule, isCached: sequence.Cache > 1, state, cancellationToken).ConfigureAwait(false);
-        TakenOf(sequence).Forget();
         if (state.IsCalled)
             Shown = Shown.With(sequence.Id, state.Last);
     }
@@ -219,11 +168,7 @@ internal sealed class SessionSequences(IRowsSession session)
     /// <summary>
     /// Runs DISCARD SEQUENCES, so that the next user of a pooled connection cannot see the previous user's <c>currval</c>.
     /// </summary>
-    public void Forget()
-    {
-        _taken.Clear();
-        Shown = ShownNumbers.None;
-    }
+    public void Forget() => Shown = ShownNumbers.None;
 
     public static SqlException NoLastValue() => new(SqlState.NotInRequiredState, "lastval is not yet defined in this session");
 
@@ -232,8 +177,6 @@ internal sealed class SessionSequences(IRowsSession session)
     /// </summary>
     public long GetCurrent(Sequence? sequence)
     {
-        if ((sequence?.Id ?? LastSequence) is { } shown)
-            _taken.GetValueOrDefault(Oids.Of(shown))?.Keep();
         if (sequence is null)
             return LastSequence is not null ? Shown.LastNumber : throw NoLastValue();
         return Shown.Find(sequence.Id)

@@ -12,8 +12,9 @@ namespace ShardForge.Sql.Rows.Tables;
 /// every writer of the table:          validates that an epoch key in each of its shards was not written since it planned
 /// </code>
 /// So a row written without knowledge of a new index either commits before the index, whose build has then read the row, or does not commit
-/// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, unless nodes below feature
-/// level 4 compare their values with <see cref="Table.Epoch"/>. Their format is <c>21 | 1 | table | part | first slot of the part</c>.
+/// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, or have
+/// <see cref="Table.Epoch"/> as a value, which only version 0.2 compared. Their format is
+/// <c>21 | 1 | table | part | first slot of the part</c>.
 /// The parts from 256 to 511 are retirement keys. They are written once, when a referenced table gets new storage, and are validated by
 /// the transactions that have found a parent row in the old storage.
 /// </remarks>
