@@ -20,7 +20,7 @@ public sealed class ShardFenceTests
             writer.PutOwned(Key("row"u8, Upper), [1]);
         if (hasOtherReads)
             writer.KeepUnchanged(Key("other"u8, Upper));
-        writer.Fence = static slots => [Key("fence"u8, slots.First)];
+        writer.Conditions = new() { Fence = static slots => [Key("fence"u8, slots.First)] };
         if (isChanged)
         {
             // A one-round commit must detect the newer fence in any of its shards, not only in the first.
@@ -36,7 +36,7 @@ public sealed class ShardFenceTests
     }
 
     [Test]
-    public async Task R97_A_guard_key_or_child_mark_that_commits_after_the_validated_timestamp_is_a_conflict(
+    public async Task R51_A_guard_key_or_child_mark_that_commits_after_the_validated_timestamp_is_a_conflict(
         [Values] bool isGuard, [Values] bool isMark)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });

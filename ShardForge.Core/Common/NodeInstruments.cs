@@ -117,7 +117,7 @@ internal sealed class NodeInstruments : IDisposable
     public void LeaderChanged() => _instruments?.NewLeaders.Add(1, Tag);
 
     /// <summary>The names of the fast paths that a commit takes.</summary>
-    public const string EarlyRelease = "early_release", LateRelease = "late_release";
+    public const string EarlyRelease = "early_release";
 
     public void TookFastPath(string name)
     {

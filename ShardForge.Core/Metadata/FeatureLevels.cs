@@ -26,6 +26,9 @@ internal static class FeatureLevels
     /// </summary>
     public const int Release05 = 6;
 
+    /// <summary>Foreign keys that are guarded by locks alone (R51). It stores nothing, so it is enough that all nodes support it.</summary>
+    public const int UnmarkedChildren = Release05;
+
     /// <summary>The extension vector, with its types and indexes.</summary>
     public const int Vectors = Release05;
 

@@ -77,9 +77,6 @@ internal sealed class ClientTransaction
     /// <summary>The lease under which the transaction holds its row, key and table locks.</summary>
     public TransactionLease Lease { get; }
 
-    /// <summary>Whether the transaction's session holds advisory locks, which have a lease of their own (R73).</summary>
-    public bool HasAdvisoryLocks { get; set; }
-
     /// <summary>Completes when the locks may be released. It is pending only after a commit with an unknown outcome (R104).</summary>
     public Task Settled => _settling ?? Task.CompletedTask;
 
@@ -119,9 +116,6 @@ internal sealed class ClientTransaction
     public bool IsOld =>
         _options.Timeout > TransactionOptions.TimeoutMax && _context.TimeProvider.GetElapsedTime(_begun) > TransactionOptions.TimeoutMax;
 
-    /// <summary>Like <see cref="TransactionOptions.MayUseReserve"/>, for a transaction that knows this only at its commit.</summary>
-    public bool MayUseReserve { get; set; }
-
     public TimeSpan TimeLeft => _context.TimeLeft(_options, _begun);
 
     public bool IsOverdue => TimeLeft == TimeSpan.Zero;
@@ -141,20 +135,11 @@ internal sealed class ClientTransaction
     /// <summary>Whether rows are written without their locks (R52), so that the lock level of a staged write is not known.</summary>
     public bool SkipsRowLocks { get; set; }
 
-    /// <summary>Whether row locks may be released before the commit is decided (R95), and after it has returned (R98).</summary>
-    public (bool Early, bool Late) Releases { get; set; }
-
     /// <summary>Moves the buffered rows to the shards. Valid only after <see cref="AllowStaging"/>.</summary>
     public WriteStaging Staging => _staging ??= new WriteStaging(_context, this, _age);
 
-    /// <summary>An optional fence that must not change between the snapshot and the commit. Set it right before committing.</summary>
-    public ShardFence? Fence { get; set; }
-
-    /// <summary>Guard keys that must not change after the snapshot, each with its child mark among the writes (R97).</summary>
-    public IReadOnlyList<byte[]> Guards { get; set; } = [];
-
-    /// <summary>Keys that the commit validates from timestamps before the snapshot (R62). Set it right before committing.</summary>
-    public (byte[] Key, Timestamp Moment)[] EarlierReads { get; set; } = [];
+    /// <summary>The conditions of the commit. A SQL session sets them once, as its last step before the commit.</summary>
+    public CommitConditions Conditions { get; set; }
 
     public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
 
@@ -504,7 +489,8 @@ internal sealed class ClientTransaction
             calls = await EnterAsync(bytes, deadline).ConfigureAwait(false);
             commit = new ShardCommit(_context, spec)
             {
-                OnValidated = _rows is null || !Releases.Early || !spec.HasReads || _staging is { HasSent: true } ? null : _rows.End,
+                OnValidated = _rows is null || !Conditions.ReleasesEarly || !spec.HasReads || _staging is { HasSent: true }
+                    ? null : _rows.End,
             };
             Committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
             committed = spec.Writes;
@@ -516,7 +502,7 @@ internal sealed class ClientTransaction
             throw TransactionContext.TimedOut(_options, error);
         }
         catch (Exception error) when (error is OutcomeUnknownException or OperationCanceledException
-            && (Lease.Number != 0 || HasAdvisoryLocks))
+            && (Lease.Number != 0 || Conditions.HasAdvisoryLocks))
         {
             resolve = error is OutcomeUnknownException unknown ? unknown.Resolver : commit?.Resolver;
             if (error is OutcomeUnknownException && resolve is not null && await Lease.HasKeptOutAsync(resolve).ConfigureAwait(false))
@@ -531,7 +517,7 @@ internal sealed class ClientTransaction
             if (resolve is null)
             {
                 _locks.Release(committed);
-                EndRowLocks(_staging is { HasSent: true } ? null : commit, committed);
+                EndRowLocks(_staging is { HasSent: true } ? null : commit);
             }
             else
             {
@@ -555,15 +541,11 @@ internal sealed class ClientTransaction
         _rows?.End();
     }
 
-    private void EndRowLocks(ShardCommit? commit, KeyWrite[] committed)
+    private void EndRowLocks(ShardCommit? commit)
     {
-        // A commit without locks on its rows may well fail. The next holder of a parent must not meet its child marks (R51).
-        if (Committed is null && SkipsRowLocks && Guards.Count > 0)
-            Rows.ReleaseAfter(Task.WhenAny(Cleanup));
-        if (Committed is not null && commit is { HasPrewritten: true })
-            _rows?.EndAfterPrewrites(commit.ReleasedIn, committed);
-        else
-            _rows?.End(commit?.ReleasedIn);
+        if (Committed is not null && commit is { HasPrewritten: true } && _rows?.HasReleasedEarly(commit.ReleasedIn) == true)
+            _context.Instruments.TookFastPath(NodeInstruments.EarlyRelease);
+        _rows?.End(commit?.ReleasedIn);
     }
 
     /// <returns>The commit's description, or null if the transaction writes nothing.</returns>
@@ -588,23 +570,14 @@ internal sealed class ClientTransaction
         // If there are other reads to validate, or a shard may be too narrow to hold a copy of the fence, validate one copy as a normal
         // read at the commit timestamp instead.
         List<ReadOnlyMemory<byte>> readKeys = _reads.ToCheck(_writes);
-        if (EarlierReads.Length > 0)
-            readKeys.InsertRange(0, Array.ConvertAll(EarlierReads, static read => (ReadOnlyMemory<byte>)read.Key));
-        if (_context.Router.Maps.Current is not { } map)
+        ((byte[] Key, Timestamp Moment)[] earlier, ShardFence? fence) = (Conditions.EarlierReads, Conditions.Fence);
+        if (earlier.Length > 0)
+            readKeys.InsertRange(0, Array.ConvertAll(earlier, static read => (ReadOnlyMemory<byte>)read.Key));
+        if (fence is not null && _context.Router.Maps.Current is { } map
+            && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots))
         {
-            readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
-        }
-        else if (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots
-            || (Guards.Count > 0 && _staging is { HasSent: true }))
-        {
-            readKeys.AddRange(Guards.Select(static guard => (ReadOnlyMemory<byte>)guard));
-            if (Fence is { } fence)
-                readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
-            Fence = null;
-        }
-        else if (Guards.Count > 0)
-        {
-            Fence = WithGuards(Fence, Guards);
+            readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
+            fence = null;
         }
 
         return new CommitSpec
@@ -615,22 +588,17 @@ internal sealed class ClientTransaction
             Known = _known,
             IsPatient = _options.IsPatient,
             RollbackWaitsMax = RollbackWaitsMax,
-            MayUseReserve = MayUseReserve || _options.MayUseReserve,
+            MayUseReserve = Conditions.MayUseReserve || _options.MayUseReserve,
             Writes = writes,
             LockedAt = lockedAt,
-            KeepsRowLocks = !Releases.Early && _rows is { IsEmpty: false },
+            KeepsRowLocks = !Conditions.ReleasesEarly && _rows is { IsEmpty: false },
             LockLease = Lease.Number,
-            Fence = Fence,
+            Fence = fence,
             ReadKeys = readKeys,
-            ReadSince = EarlierReads.Length == 0 ? [] : Array.ConvertAll(EarlierReads, read => Timestamp.Later(read.Moment, RefreshedTo)),
+            ReadSince = earlier.Length == 0 ? [] : Array.ConvertAll(earlier, read => Timestamp.Later(read.Moment, RefreshedTo)),
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
         };
     }
-
-    // Each guard key is validated by the prewrite of its child mark, which is in the same slot.
-    private static ShardFence WithGuards(ShardFence? fence, IReadOnlyList<byte[]> guards) => slots =>
-        (fence is null ? [] : fence(slots)) is { } keys
-            ? [.. keys, .. guards.Where(guard => slots.Contains(NamespaceKey.SlotOf(guard)))] : null;
 
     // Gives each table key the timestamp from which it is validated (R62). A key without its own, such as an entry of a non-unique index,
     // is derived from a row and uses the transaction's latest timestamp.

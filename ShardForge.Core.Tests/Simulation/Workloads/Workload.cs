@@ -17,6 +17,7 @@ internal abstract class Workload
         ("ledger", 4, static dice => new LedgerWorkload(dice)),
         ("transfers", 2, static _ => new TransferWorkload()),
         ("orders", 2, static _ => new OrderWorkload()),
+        ("families", 2, static dice => new FamilyWorkload(dice)),
         ("sequence", 1, static _ => new SequenceWorkload()),
         ("leader", 1, static _ => new LeaderWorkload()),
         ("backup", 1, static _ => new BackupWorkload()),

@@ -63,6 +63,7 @@ public sealed class ParentRewriteTests
     public async Task A_child_that_has_lost_its_locks_leaves_no_orphan(
         [Values] bool commitsFirst, [Values("1, null", "null, 10")] string keys)
     {
+        _node.ActAsBeside04();
         await using ShardForgeConnection writer = await _node.OpenAsync($"begin; insert into child values ({keys})");
         await writer.LoseLocksAsync();
         await using ShardForgeConnection migration = await _node.OpenAsync($"begin; {Rewrite}; delete from parent where id = 1");
@@ -81,17 +82,6 @@ public sealed class ParentRewriteTests
         await UnnoticedAsync(session, () => _node.RunAsync(Rewrite));
 
         Assert.That(await session.RunAsync(statement).StateAsync(), Is.EqualTo("40001"));
-    }
-
-    [Test]
-    public async Task A_statement_does_not_skip_rows_that_were_swept_away_after_its_lock_was_lost()
-    {
-        await using ShardForgeConnection session =
-            await _node.OpenAsync("begin; declare rows cursor for select id from parent for update");
-        await UnnoticedAsync(session, () => _node.RunAsync(Rewrite));
-        await _node.Changes().Dropped.SweepAsync(nowMilliseconds: 1, CancellationToken.None);
-
-        Assert.That(await session.RunAsync("fetch all from rows").StateAsync(), Is.EqualTo("40001"));
     }
 
     /// <summary>Runs DDL that does not see the session's table locks, as if the session's node were cut off.</summary>

@@ -73,7 +73,6 @@ public sealed class FastPathTests
     [TestCase("guessed_row", "update t set a = 9 where id = $1 returning a", 9)]
     [TestCase("locks_ahead", "insert into child (parent) values ($1) returning 1", 1)]
     [TestCase("early_release", "insert into child (parent) select $1 from t where id <= 8 returning 1", 1)]
-    [TestCase("late_release", "insert into child (parent) values ($1) returning 1", 1)]
     [TestCase("local_lookups", "select count(b) from generate_series(1, 10) i left join t on id = i + $1", 10)]
     public async Task A_path_that_depends_on_the_traffic_is_counted_and_can_be_switched_off(string name, string statement, int answer)
     {

@@ -5,7 +5,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.RoundTrips;
 
-/// <summary>An autocommit insert locks only its parents (R52), and does not wait for the release of those locks (R98).</summary>
+/// <summary>An autocommit insert locks only its parents (R52), and releases them before it returns.</summary>
 [Spread]
 public sealed class ChildInsertTests
 {
@@ -66,7 +66,7 @@ public sealed class ChildInsertTests
 
     [Category("Slow")]
     [Test]
-    public async Task R98_The_parents_are_free_for_every_node_when_the_insert_returns([Values("nowait", "skip locked")] string wait)
+    public async Task The_parents_are_free_for_every_node_when_the_insert_returns([Values("nowait", "skip locked")] string wait)
     {
         string take = $"select count(*) from (select from parent where id <= 6 for update {wait}) p";
         _cluster.DelayLinks(TimeSpan.FromMilliseconds(10));

@@ -95,23 +95,6 @@ public sealed class HomeMessageTests
     }
 
     [Test]
-    public async Task R62_A_commit_validates_each_locked_row_from_its_own_timestamp([Values] bool isChanged, [Values] bool onLeader)
-    {
-        await using ShardForgeConnection holder =
-            await (onLeader ? Leader : Follower).OpenAsync("begin; select * from item where id = 1 for update");
-        if (isChanged)
-        {
-            await holder.LoseLocksAsync();
-            await Leader.RunAsync("update item set price = price + 1 where id = 1");
-        }
-
-        // The lock on this version moves the start of the commit past the change of the first row.
-        await Leader.RunAsync("update item set price = price + 1 where id = 2");
-        await holder.RunAsync("select * from item where id = 2 for update; update district set ytd = 1 where id = 2");
-        Assert.That(await holder.RunAsync("commit").StateAsync(), Is.EqualTo(isChanged ? "40001" : "done"));
-    }
-
-    [Test]
     public async Task R62_Earlier_reads_are_validated_when_the_commit_turns_out_to_span_shards([Values] bool isChanged)
     {
         StoreClient client = Follower.Node.Client;
@@ -122,7 +105,7 @@ public sealed class HomeMessageTests
         ClientTransaction transaction = await client.BeginTransactionAsync(options: null, default);
         for (byte i = 0; i < 20; i++)
             transaction.PutOwned([(byte)(isChanged ? 'a' : 'b'), i], read);
-        transaction.EarlierReads = [(read, earlier)];
+        transaction.Conditions = new() { EarlierReads = [(read, earlier)] };
         await Assert.ThatAsync(() => transaction.CommitAsync(default).AsTask(),
             isChanged ? Throws.TypeOf<TransactionConflictException>() : Throws.Nothing);
         transaction.Rollback();

@@ -193,7 +193,7 @@ public sealed class LocksWithoutSnapshotTests
         await _cluster[0].UntilBlockedAsync(waiterId, holderId);
         await holder.RunAsync("commit");
         Assert.That(await waiting, Is.EqualTo("2"));
-        Assert.That(waiter.Session.Transaction.Store!.Transaction.Rows.Unwritten.Count(), Is.EqualTo(1));
+        Assert.That(waiter.Session.Transaction.Store!.Transaction.Rows.Unwritten, Is.Empty);
         Assert.That(await _cluster[2].RunAsync($"select from {table} where id = 1 for update nowait").StateAsync(), Is.EqualTo("55P03"));
         Assert.That(await waiter.RunAsync($"update {table} set n = n + 5 where id = 1 returning n"), Is.EqualTo("5"));
         await waiter.RunAsync("commit");

@@ -88,15 +88,13 @@ public sealed class RoundTripBudgetTests
     public Task An_autocommit_insert() => RequireAsync(1, OneShardCommit, budget: 3,
         connection => connection.RunAsync("insert into item values (100, 0)"), "delete from item where id >= 100");
 
-    [TestCase("on", 2)]
-    [TestCase("off", 3)]
-    public async Task R97_An_insert_with_an_identity_column_and_two_parents_in_different_shards(string late, int bound)
+    [Test]
+    public async Task R50_An_insert_with_an_identity_column_and_two_parents_in_different_shards()
     {
         Table products = (await _cluster[0].UntilLeasedAsync()).Tables.Single(static table => table.Name == "product");
         int other = Enumerable.Range(1, 19).First(id => ShardOf(id) != ShardOf(20));
-        await RequireAsync(bound, CommitAcrossShards, budget: bound + 2,
-            connection => connection.RunAsync($"insert into sale (customer, product) values (20, {other})"),
-            $"set enable_late_release = {late}");
+        await RequireAsync(3, CommitAcrossShards, budget: 5,
+            connection => connection.RunAsync($"insert into sale (customer, product) values (20, {other})"));
 
         // The slot depends only on the value of the key, so customer 20 is where product 20 is.
         ShardRoute ShardOf(long id) => _cluster[0].Node.Router.Maps.Current!.Find(products.Storage.KeyOf([SqlValue.From(id), default]));

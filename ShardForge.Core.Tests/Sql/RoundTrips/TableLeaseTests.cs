@@ -85,8 +85,9 @@ public sealed class TableLeaseTests
 
     [Test]
     [Category("Slow")]
-    public async Task R97_A_staged_delete_of_a_parent_waits_for_a_child_mark_that_is_prewritten()
+    public async Task R51_A_staged_delete_of_a_parent_waits_for_a_child_mark_that_is_prewritten()
     {
+        _cluster[1].ActAsBeside04();
         string name = await CreateAsync();
         await _cluster[0].RunAsync($"create table {name}_child (id int primary key, parent int references {name})");
         Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);

@@ -1,8 +1,10 @@
+using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
 
@@ -169,10 +171,9 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R62_A_row_whose_lock_was_lost_is_validated(
-        [Values("update t set a = a + 1 where id = 1", "select from t where id = 1 for share; insert into p values (10, 0)")] string first)
+    public async Task R62_A_written_row_whose_lock_was_lost_is_validated()
     {
-        await using ShardForgeConnection loser = await _node.OpenAsync($"begin; {first}");
+        await using ShardForgeConnection loser = await _node.OpenAsync("begin; update t set a = a + 1 where id = 1");
         await loser.LoseLocksAsync();
         await _node.RunAsync("update t set a = a + 10 where id = 1");
         Assert.That(await loser.RunAsync("select from t; commit").StateAsync(), Is.EqualTo("40001"));
@@ -357,10 +358,55 @@ public sealed class RuleTests
         Assert.That(await _node.Node.Client.ScanAsync(RowSnapshot.RangeOf([0x81, 21]), new ScanOptions(), default).CountAsync(), Is.Zero);
     }
 
+    [TestCase("insert into t values (6, 9)", "delete from p where id = 9")]
+    [TestCase("delete from p where id = 9", "insert into t values (6, 9)")]
+    [TestCase("insert into t values (6, 9)", "alter table p alter n type text; delete from p where id = 9")]
+    [TestCase("select from p where id = 9 for share; insert into t values (6, null)", "update p set n = 1 where id = 9")]
+    public async Task R50_Whoever_has_lost_the_lock_of_a_row_with_its_lease_cannot_commit(string first, string meanwhile)
+    {
+        await _node.RunAsync("alter table t add foreign key (a) references p");
+        await using ShardForgeConnection loser = await _node.OpenAsync($"begin; {first}");
+        await loser.LoseLeaseAsync();
+        await _node.RunAsync(meanwhile);
+        Assert.That(await loser.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R50_A_child_writes_no_mark_unless_a_node_may_run_0_4([Values] bool isBeside04)
+    {
+        await _node.RunAsync("create table child (id int primary key references p)");
+        if (isBeside04)
+            _node.ActAsBeside04();
+        await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into child values (1)");
+        Assert.That(child.Session.Transaction.Store!.Transaction.Writes.Keys.Count(static key => GuardKey.Is(key)),
+            Is.EqualTo(isBeside04 ? 1 : 0));
+    }
+
+    [Test]
+    public async Task R50_Only_a_rollback_releases_the_lock_of_a_parent()
+    {
+        const string Take = "select from p where id = 9 for update nowait";
+        await _node.RunAsync("alter table t add foreign key (a) references p");
+        await using ShardForgeConnection child = await _node.OpenAsync("begin; savepoint s; insert into t values (6, 9)");
+
+        // An upsert does this with the rows that it has locked in advance, after its triggers have run.
+        byte[] parent = child.Session.Transaction.Store!.Catalog!.Tables.Single(static each => each.Name == "p").Storage
+            .KeyOf([SqlValue.From(9L), default]);
+        child.Session.Transaction.Store!.Transaction.Rows.Restore([(parent, default)]);
+        await child.Session.Transaction.Store.Transaction.Rows.Released;
+        Assert.That(await _node.RunAsync(Take).StateAsync(), Is.EqualTo("55P03"));
+
+        await child.RunAsync("rollback to s");
+        Assert.That(await _node.RunAsync(Take).StateAsync(), Is.EqualTo("done"));
+        await child.RunAsync("insert into t values (6, 9)");
+        Assert.That(await _node.RunAsync(Take).StateAsync(), Is.EqualTo("55P03"));
+    }
+
     [TestCase("delete from p where id = 9", "40001")]
     [TestCase("update p set n = 1 where id = 9", "done")]
-    public async Task R50_A_child_row_requires_its_parent_key_to_exist_until_commit(string meanwhile, string state)
+    public async Task R51_A_child_without_a_lease_requires_its_parent_key_to_exist_until_commit(string meanwhile, string state)
     {
+        _node.ActAsBeside04();
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await _node.RunAsync("insert into p select generate_series(10, 40)");
         await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into t select i, i from generate_series(6, 40) i");
@@ -373,6 +419,7 @@ public sealed class RuleTests
     public async Task R51_Deleting_a_parent_fails_if_a_child_was_inserted_after_the_check(
         [Values("select", "reindex table t")] string change)
     {
+        _node.ActAsBeside04();
         await _node.RunAsync("alter table t add foreign key (a) references p");
         await using ShardForgeConnection parent = await _node.OpenAsync("begin; delete from p where id = 9");
         await parent.LoseLocksAsync();

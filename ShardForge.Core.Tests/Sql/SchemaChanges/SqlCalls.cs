@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Transactions.Locks;
 
@@ -39,7 +40,7 @@ internal static class SqlCalls
     }
 
     /// <summary>
-    /// Drops a transaction's table and row locks as the crash of another node would, so that only validation protects it.
+    /// Drops a transaction's table and row locks as if it had no lease, so that only validation protects it.
     /// </summary>
     public static async Task LoseLocksAsync(this ShardForgeConnection connection)
     {
@@ -47,6 +48,19 @@ internal static class SqlCalls
         rows.End();
         connection.Session.TableLocks.ReleaseSince(mark: 0);
         await Task.WhenAll(rows.Released, connection.Session.TableLocks.Released);
+    }
+
+    /// <summary>Makes a node act as beside one of version 0.4, whose transactions may have no lease (R51).</summary>
+    public static void ActAsBeside04(this ShardForgeCluster node) => node.Node.Transactions.Features =
+        new(static () => FeatureLevels.Release04, static () => FeatureLevels.Release04, static (_, _) => new(false));
+
+    /// <summary>Drops a transaction's locks and ends its lease, as a roll call does after its node has paused (R102).</summary>
+    public static async Task LoseLeaseAsync(this ShardForgeConnection connection)
+    {
+        NodeLockLease lease = connection.Session.Engine.Client.Context.LockLease!;
+        await lease.EndAsync(lease.All.Live.Where(each => each.NodeId == lease.NodeId));
+        await lease.RefreshAsync();
+        await connection.LoseLocksAsync();
     }
 
     /// <returns>The SQLSTATE, or "done".</returns>

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 
 namespace ShardForge.Replication.Reads;
 
-/// <summary>Recognizes the keys with which the two sides of a foreign key keep each other from committing (R50, R51).</summary>
+/// <summary>Recognizes the keys with which the two sides of a foreign key keep each other from committing (R51).</summary>
 /// <remarks><code>
 /// guard key    | table | -index | referenced columns | slot |
 /// child mark   | table | -index | referenced columns | id of the child's transaction 16 | the same slot |

@@ -151,7 +151,7 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         return null;
     }
 
-    // A child validates its guard key before its commit timestamp is known, so for both sides any later commit is a conflict (R97).
+    // A child of 0.4 validates its guard key before its commit timestamp is known, so for both sides any later commit conflicts (R51).
     private static ReadSet Bound(ReadSet reads, ReadOnlySpan<byte> key) =>
         GuardKey.Is(key) ? reads with { Commit = Timestamp.Max } : reads;
 

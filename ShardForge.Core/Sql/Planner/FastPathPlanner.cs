@@ -21,8 +21,8 @@ internal static class FastPathPlanner
     public static FastPaths Choose(StatementPlan plan, PlanContext context)
     {
         // Whether the first two apply shows only in the rows. Classes with their names explain them, and RowGuesses the guessed row.
-        // The two releases show only at the commit, which follows the last plan of its transaction (R95, R98).
-        FastPaths paths = FastPaths.LocalLookups | FastPaths.LocksAhead | FastPaths.EarlyRelease | FastPaths.LateRelease;
+        // The early release shows only at the commit, which follows the last plan of its transaction (R95).
+        FastPaths paths = FastPaths.LocalLookups | FastPaths.LocksAhead | FastPaths.EarlyRelease;
         if (CanBeLeased(plan, context))
             paths |= FastPaths.TableLease;
         if (FindPureScan(plan) is { } scan)

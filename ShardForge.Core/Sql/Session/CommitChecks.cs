@@ -1,4 +1,3 @@
-using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -6,14 +5,15 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Sql.Session;
 
 /// <summary>Registers the keys and ranges that a commit must validate besides the keys that it writes. Used once.</summary>
 /// <remarks>
-/// Locks can be lost, so correctness rests on validation: each key and range must be unchanged since the timestamp at which it was read
-/// (R62). The shards validate from a single start timestamp, the latest of those. For example, with keys read at 50 and at 60, the first
-/// key is validated from 50 to 60 here, and the commit validates both from 60. A commit in one shard does both.
+/// A locked row needs no check, because a transaction that has lost a lock cannot commit (R101). What was read without a lock must be
+/// unchanged since then (R62). The shards validate from a single start timestamp, the latest of those. For example, with keys read at 50
+/// and at 60, the first key is validated from 50 to 60 here, and the commit validates both from 60. A commit in one shard does both.
 /// </remarks>
 internal readonly struct CommitChecks(TransactionStore store)
 {
@@ -21,16 +21,17 @@ internal readonly struct CommitChecks(TransactionStore store)
 
     private ClientTransaction Transaction => store.Transaction;
 
-    public async ValueTask PrepareAsync(CancellationToken cancellationToken)
+    public async ValueTask<CommitConditions> PrepareAsync(CancellationToken cancellationToken)
     {
         if (store.Level == SqlIsolationLevel.Serializable && store.Session is not null)
             await store.SnapshotCatalog.RequireReadTablesAsync(cancellationToken).ConfigureAwait(false);
-        if (store.Schema is not null || store.Tables is { KeepsWritersOut: true })
+        bool isDdl = store.Schema is not null || store.Tables is { KeepsWritersOut: true };
+        bool onlyDrops = isDdl && store.DropWriteCount > 0 && Transaction.Writes.Count <= store.DropWriteCount;
+        if (isDdl)
             await PrepareDdlAsync(cancellationToken).ConfigureAwait(false);
         List<(byte[] Key, Timestamp Moment)> keys = [.. Transaction.Rows.Unwritten];
         List<(PlacedRange Range, Timestamp Moment)> ranges = store.UnchangedRanges;
         List<(TableStorage Storage, Timestamp Moment)> fences = store.Tables?.Fences ?? [];
-        List<(TableStorage Storage, Timestamp Moment)> parents = store.Tables?.ParentFences ?? [];
         Transaction.Rows.NoteRead(store.PrivateAt);
 
         Timestamp start = Transaction.IsOld
@@ -42,49 +43,33 @@ internal readonly struct CommitChecks(TransactionStore store)
             await Transaction.AdvanceAsync(start, HasOwnMoment, cancellationToken).ConfigureAwait(false);
         Transaction.MoveTo(start);
 
-        if (keys.Count + ranges.Count + parents.Count > 0 || fences.Exists(each => each.Moment < start))
-        {
-            await ValidateUpToAsync(start, [.. keys, .. fences.Select(EpochKeyOf), .. parents.Select(RetirementKeyOf)], ranges,
-                cancellationToken).ConfigureAwait(false);
-        }
-
-        List<byte[]>? guards = null;
+        (byte[] Key, Timestamp Moment)[] earlier = keys.Count + ranges.Count == 0 && !fences.Exists(each => each.Moment < start) ? []
+            : await ValidateUpToAsync(start, [.. keys, .. fences.Select(EpochKeyOf)], ranges, cancellationToken).ConfigureAwait(false);
         foreach ((byte[] key, _) in keys)
-        {
-            if (GuardKey.Is(key) && Transaction.Writes.Contains(GuardKey.MarkOf(key, Transaction.Id)))
-                (guards ??= []).Add(key);
-            else
-                Transaction.KeepUnchanged(key);
-        }
-
-        Transaction.Guards = guards ?? Transaction.Guards;
+            Transaction.KeepUnchanged(key);
         foreach ((PlacedRange range, _) in ranges)
             Transaction.KeepUnchanged(range);
-        if (fences.Count + parents.Count > 0)
+        return new CommitConditions
         {
-            Transaction.Fence =
-                TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage), parents.ConvertAll(static each => each.Storage));
-        }
+            Fence = fences.Count == 0 ? null : TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage)),
+            EarlierReads = earlier,
+            MayUseReserve = onlyDrops,
+        };
 
         static (byte[], Timestamp) EpochKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
             (fence.Storage.EpochKeyOf(TableEpoch.PartAtHome(fence.Storage.Table)), fence.Moment);
-
-        static (byte[], Timestamp) RetirementKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
-            (fence.Storage.EpochKeyOf(TableEpoch.PartCount + TableEpoch.PartAtHome(fence.Storage.Table)), fence.Moment);
     }
 
     private bool HasOwnMoment(ReadOnlyMemory<byte> key) => store.IsPrivate(key.Span)
         || (NamespaceKey.NamespaceOf(key.Span) == KeyNamespace.Tables && Transaction.Writes.Contains(key.Span));
 
-    private async ValueTask ValidateUpToAsync(Timestamp start, List<(byte[] Key, Timestamp Moment)> keys,
+    /// <returns>The keys that are left to the commit, which validates them from their own timestamps.</returns>
+    private async ValueTask<(byte[], Timestamp)[]> ValidateUpToAsync(Timestamp start, List<(byte[] Key, Timestamp Moment)> keys,
         List<(PlacedRange Range, Timestamp Moment)> ranges, CancellationToken cancellationToken)
     {
         keys.RemoveAll(each => each.Moment >= start);
         if (ranges.Count == 0 && (keys.Count == 0 || CommitsInShardOf(keys)))
-        {
-            Transaction.EarlierReads = [.. keys];
-            return;
-        }
+            return [.. keys];
 
         ILookup<Timestamp, ReadOnlyMemory<byte>> keysAt =
             keys.ToLookup(static each => each.Moment, static each => (ReadOnlyMemory<byte>)each.Key);
@@ -97,6 +82,8 @@ internal readonly struct CommitChecks(TransactionStore store)
                 .ValidateUpToStartAsync([.. keysAt[moment]], [.. rangesAt[moment]], moment, cancellationToken).AsTask()))
                 .ConfigureAwait(false);
         }
+
+        return [];
     }
 
     // Such a commit is a single request, which can carry the timestamps of the keys (R62).
@@ -115,7 +102,6 @@ internal readonly struct CommitChecks(TransactionStore store)
     /// <summary>Publishes the catalog changes, and starts a new epoch for each table whose writers were locked out (R47).</summary>
     private async ValueTask PrepareDdlAsync(CancellationToken cancellationToken)
     {
-        Transaction.MayUseReserve = store.DropWriteCount > 0 && Transaction.Writes.Count <= store.DropWriteCount;
         if (store.Schema is TransactionDdl schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
@@ -138,7 +124,8 @@ internal readonly struct CommitChecks(TransactionStore store)
             }
 
             store.UnchangedRanges.Add((RowSnapshot.RowsOf(table), since));
-            if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.IsReferenced(table.Id))
+            if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.IsReferenced(table.Id)
+                && store.UsesChildMarks)
                 Retire(table);
 
             // CREATE INDEX has left the table's own row, with its next id, until now, because others may have added indexes too (R43).
@@ -154,10 +141,9 @@ internal readonly struct CommitChecks(TransactionStore store)
             await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs.Versions, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Fails the later commits of transactions that have lost their lock on a parent table, and used its old storage.</summary>
+    /// <summary>Fails the later commits of transactions without a lease that have found a parent in the old storage (R51).</summary>
     private void Retire(Table parent)
     {
-        store.Tables!.ParentFences.RemoveAll(fence => fence.Storage.Table.StorageId == parent.StorageId);
         for (int part = 0; part < TableEpoch.PartCount; part++)
             store.Write(parent.Storage.EpochKeyOf(TableEpoch.PartCount + part), value: null);
     }

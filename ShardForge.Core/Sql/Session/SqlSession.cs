@@ -25,6 +25,7 @@ using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 
 namespace ShardForge.Sql.Session;
 
@@ -521,13 +522,14 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
         if (store == Transaction.Store)
             await Cursors.EndTransactionAsync(isCommitted: true).ConfigureAwait(false);
-        if (store.Transaction.Writes.Count > 0)
-            await new CommitChecks(store).PrepareAsync(cancellationToken).ConfigureAwait(false);
-        await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
+        CommitConditions conditions = store.Transaction.Writes.Count == 0 ? default
+            : await new CommitChecks(store).PrepareAsync(cancellationToken).ConfigureAwait(false);
+        bool hasAdvisoryLocks = await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
         if ((_term ?? Transaction.Shared?.Term) is { } term)
             await term.FenceAsync(store.Transaction, cancellationToken).ConfigureAwait(false);
         if (store.FullId is { } id)
             await id.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
+        store.Transaction.Conditions = conditions with { HasAdvisoryLocks = hasAdvisoryLocks, ReleasesEarly = store.ReleasesEarly };
     }
 
     public EvaluationContext CreateContext(CatalogImage catalog) => Contexts.Create(catalog);

@@ -91,9 +91,8 @@ internal sealed class TransactionRefresh(SqlSession session) : ISnapshotOwner
         List<(byte[] Key, Timestamp Moment)> keys =
         [
             .. transaction.Rows.Read,
-            .. tables.Fences.Select(static fence => (EpochKeyOf(fence.Storage, 0), fence.Moment)),
-            .. tables.ParentFences.Select(static fence => (EpochKeyOf(fence.Storage, TableEpoch.PartCount), fence.Moment)),
-            .. tables.FindExclusive().Select(static each => (EpochKeyOf(each.Table.Storage, 0), each.Since)),
+            .. tables.Fences.Select(static fence => (EpochKeyOf(fence.Storage), fence.Moment)),
+            .. tables.FindExclusive().Select(static each => (EpochKeyOf(each.Table.Storage), each.Since)),
         ];
         if (store.FullId?.Row is { } id)
             keys.Add((id.Key, id.AssignedAt));
@@ -104,7 +103,7 @@ internal sealed class TransactionRefresh(SqlSession session) : ISnapshotOwner
         _isRefreshing = true;
         Context.Background.Track(Task.Run(() => ValidateAsync(store, keys, ranges, now), CancellationToken.None));
 
-        static byte[] EpochKeyOf(TableStorage storage, int first) => storage.EpochKeyOf(first + TableEpoch.PartAtHome(storage.Table));
+        static byte[] EpochKeyOf(TableStorage storage) => storage.EpochKeyOf(TableEpoch.PartAtHome(storage.Table));
     }
 
     private async Task ValidateAsync(

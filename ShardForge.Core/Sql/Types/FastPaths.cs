@@ -18,7 +18,6 @@ internal enum FastPaths
     LocksAhead = 512,
     LocalLookups = 1_024,
     EarlyRelease = 2_048,
-    LateRelease = 4_096,
     EventLoop = 8_192,
 }
 
@@ -27,7 +26,7 @@ internal static class FastPathNames
 {
     /// <summary>The paths that depend on the traffic and on the node rather than on the plan, so that EXPLAIN omits them.</summary>
     public const FastPaths Unexplained = FastPaths.TableLease | FastPaths.GuessedRow | FastPaths.LocksAhead | FastPaths.LocalLookups
-        | FastPaths.EarlyRelease | FastPaths.LateRelease | FastPaths.EventLoop;
+        | FastPaths.EarlyRelease | FastPaths.EventLoop;
 
     public static IReadOnlyList<FastPaths> All { get; } = Enum.GetValues<FastPaths>()[1..];
 
@@ -45,7 +44,6 @@ internal static class FastPathNames
         FastPaths.LocksAhead => "locks_ahead",
         FastPaths.LocalLookups => "local_lookups",
         FastPaths.EarlyRelease => Common.NodeInstruments.EarlyRelease,
-        FastPaths.LateRelease => Common.NodeInstruments.LateRelease,
         FastPaths.EventLoop => "event_loop",
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };

@@ -156,7 +156,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => SendAllAsync(request, results, deadline)));
     }
 
-    public void End(IReadOnlyList<ShardId>? releasedIn, bool leadersWait)
+    public void End(IReadOnlyList<ShardId>? releasedIn)
     {
         if (HasEnded)
             return;
@@ -170,17 +170,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         bool isCertain = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken;
         IReadOnlyList<ShardId>? done = isCertain ? releasedIn : null;
         RowLockRequest request = NewRelease(RowLockStep.End, _mayBeOvertaken);
-        if (leadersWait && isCertain)
-            context.Background.Track(TellUnawaitedAsync(request, done));
-        else
-            context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
-    }
-
-    private async Task TellUnawaitedAsync(RowLockRequest request, IReadOnlyList<ShardId>? except)
-    {
-        RoundTripCounter.Leave();
-        context.Instruments.TookFastPath(NodeInstruments.LateRelease);
-        await RunQuietlyAsync(Released, deadline => TellAllAsync(request, except, deadline)).ConfigureAwait(false);
+        context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
     }
 
     public void SendHeartbeats(TimeSpan young)

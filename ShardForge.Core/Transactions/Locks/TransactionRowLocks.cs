@@ -1,7 +1,5 @@
 using System.Runtime.InteropServices;
-using ShardForge.Common;
 using ShardForge.Replication;
-using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Routing;
 
@@ -9,14 +7,17 @@ namespace ShardForge.Transactions.Locks;
 
 /// <summary>A transaction's claim on one key: its lock, and the timestamp from which the commit validates the key (R62).</summary>
 /// <remarks>
-/// A key that is written is always validated from <paramref name="Moment"/>. One that is only locked or read is validated if
-/// <paramref name="IsValidatedUnwritten"/> is set.
+/// A key that is written is always validated from <paramref name="Moment"/>. One that is only locked is not, because the commit fails if
+/// the lock is lost (R101). One that is read without a lock is validated if <paramref name="IsValidatedUnwritten"/> is set.
 /// </remarks>
 [StructLayout(LayoutKind.Auto)]
 internal readonly record struct KeyClaim(RowLockLevel Level, Timestamp Moment, bool IsValidatedUnwritten)
 {
     /// <summary>The number of the last savepoint before the key was first claimed.</summary>
     public int Savepoint { get; init; }
+
+    /// <summary>Whether the row is the parent of a new child, so that only a rollback may release its lock (R50).</summary>
+    public bool IsReferenced { get; init; }
 }
 
 /// <summary>The client-side record of one SQL transaction's row locks, with the timestamps at which their keys were read.</summary>
@@ -78,7 +79,19 @@ internal sealed class TransactionRowLocks
         if (!before.Moment.IsZero && (before.IsValidatedUnwritten || !evenUnwritten))
             return;
         lock (_gate)
-            SetLocked(key, before, new KeyClaim(before.Level, before.Moment.IsZero ? moment : before.Moment, evenUnwritten));
+            SetLocked(key, before,
+                before with { Moment = before.Moment.IsZero ? moment : before.Moment, IsValidatedUnwritten = evenUnwritten });
+    }
+
+    /// <summary>Keeps a locked row at least FOR KEY SHARE, even if an outer statement puts back a claim from before this call.</summary>
+    public void NoteReference(byte[] key)
+    {
+        KeyClaim before = Find(key);
+        Invariant.Check(before.Level.Mode >= RowLockMode.KeyShare);
+        if (before.IsReferenced)
+            return;
+        lock (_gate)
+            SetLocked(key, before, before with { IsReferenced = true });
     }
 
     /// <summary>The keys that the commit validates although it does not write them.</summary>
@@ -212,7 +225,7 @@ internal sealed class TransactionRowLocks
                 bool fixesValue = level.Mode > RowLockMode.KeyShare;
                 Timestamp moment = before.Moment.IsZero && (fixesValue || level.Writes)
                     ? Timestamp.Later(results[i].Written, _transaction.Start) : before.Moment;
-                SetLocked(key, before, new KeyClaim(before.Level.With(level), moment, before.IsValidatedUnwritten || fixesValue));
+                SetLocked(key, before, before with { Level = before.Level.With(level), Moment = moment });
             }
 
             return true;
@@ -248,9 +261,11 @@ internal sealed class TransactionRowLocks
         Dictionary<byte[], RowLockItem>? lowered = null;
         lock (_gate)
         {
-            foreach ((byte[] key, KeyClaim claim) in claims)
+            foreach ((byte[] key, KeyClaim wanted) in claims)
             {
                 KeyClaim before = Find(key);
+                KeyClaim claim = isUndone && before.IsReferenced
+                    ? wanted with { Level = wanted.Level.With(new RowLockLevel(RowLockMode.KeyShare)), IsReferenced = true } : wanted;
                 SetLocked(key, before, claim, isUndone);
                 if (before.Level != claim.Level)
                     (lowered ??= new(KeyComparer.Instance))[key] = new RowLockItem(key, default, RowLockKeep.Never) { Held = claim.Level };
@@ -291,33 +306,11 @@ internal sealed class TransactionRowLocks
     }
 
     /// <summary>Releases all locks. <paramref name="releasedIn"/> has the shards in which the commit has already done that.</summary>
-    public void End(IReadOnlyList<ShardId>? releasedIn = null) => _calls.End(releasedIn, leadersWait: false);
+    public void End(IReadOnlyList<ShardId>? releasedIn = null) => _calls.End(releasedIn);
 
-    /// <summary>
-    /// Releases all locks after a commit by prewrites. <see cref="Released"/> does not wait for that if only weak locks are left, in shards
-    /// that have had a prewrite (R98).
-    /// </summary>
-    public void EndAfterPrewrites(IReadOnlyList<ShardId>? releasedIn, KeyWrite[] writes)
-    {
-        ShardMap map = _context.Router.Maps.Current!;
-        HashSet<ShardId>? unwritten = null;
-        (bool wasEarly, bool isLate) = (_calls.HasEnded && !IsEmpty, _transaction.Releases.Late);
-        foreach ((byte[] key, KeyClaim claim) in _claims)
-        {
-            if (claim.Level.IsNone)
-                continue;
-            if (map.Find(key).Shard is var shard && releasedIn?.Contains(shard) == true)
-                wasEarly = true;
-            else if (isLate &= claim.Level.IsWeak)
-                (unwritten ??= []).Add(shard);
-        }
-
-        if (wasEarly)
-            _context.Instruments.TookFastPath(NodeInstruments.EarlyRelease);
-        for (int i = 0; i < writes.Length && isLate && unwritten is { Count: > 0 }; i++)
-            unwritten.Remove(map.Find(writes[i].Key.Span).Shard);
-        _calls.End(releasedIn, leadersWait: isLate && unwritten is { Count: 0 });
-    }
+    /// <summary>Whether a commit by prewrites has released any lock before its decision (R95).</summary>
+    public bool HasReleasedEarly(IReadOnlyList<ShardId>? releasedIn) => (_calls.HasEnded && !IsEmpty) || (releasedIn is [_, ..]
+        && _claims.Any(each => !each.Value.Level.IsNone && releasedIn.Contains(_context.Router.Maps.Current!.Find(each.Key).Shard)));
 
     // ---- staged writes, which stand for their keys' locks (R85)
 

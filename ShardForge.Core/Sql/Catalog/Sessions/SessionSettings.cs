@@ -51,7 +51,8 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["transaction_timeout"] = "0",
         ["deadlock_timeout"] = "1s",
 
-        // Earlier releases had this, so it is accepted. It has no effect.
+        // Earlier releases had these two, so they are accepted. They have no effect.
+        ["enable_late_release"] = "on",
         ["schema_change_wait"] = "20s",
         ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",

@@ -53,7 +53,7 @@ internal static class DdlCompletion
         {
             if (old.StorageId != table.StorageId)
                 await context.Locks.RefusePendingEventsAsync(old, context.Command).ConfigureAwait(false);
-            if (old.StorageId != table.StorageId && !work.IsPrivate(old)
+            if (old.StorageId != table.StorageId && !work.IsPrivate(old) && context.Store.UsesChildMarks
                 && (change.GetReferences(table.Id).Any() || (old.Parent != 0 && context.Catalog.IsReferenced(old.Parent))))
                 await RequireNoNewChildrenAsync(context, old).ConfigureAwait(false);
 
@@ -93,7 +93,7 @@ internal static class DdlCompletion
         || (at > 1 && tokens[at - 1].Is(".") && tokens[at - 2].Text is not (SystemRelation.PgCatalog or SystemRelation.InformationSchema))
             ? 0 : FunctionCatalog.BuiltIn.GetFunctions(tokens[at].Text).Min(static each => (int?)each.Level) ?? 0;
 
-    /// <summary>Fails the commit if a transaction that has lost its lock references a row of the old storage from now on.</summary>
+    /// <summary>Fails the commit if a transaction without a lease references a row of the old storage from now on.</summary>
     /// <remarks>A later delete of that row in this transaction would validate the child marks of the new storage only (R51).</remarks>
     private static async ValueTask RequireNoNewChildrenAsync(DdlContext context, Table old)
     {
@@ -112,7 +112,7 @@ internal static class DdlCompletion
             .Select(static reference => reference.Table.Id);
         return referring.Where(id => !context.Schema.IsPrivate(context.Change.GetCurrent(id)));
 
-        // A rewrite excludes the foreign key checks of other tables by its own lock, and by retiring the storage if a lock is lost (R47).
+        // A rewrite excludes the foreign key checks of other tables by its own lock (R47).
         bool MovesWithSameKeys(ForeignKey key) => old.StorageId != table.StorageId && key.ReferencedColumns.All(id =>
             old.Columns.FirstOrDefault(column => column.Id == id)?.Type == table.Columns[table.IndexOfColumn(id)].Type);
 

@@ -169,9 +169,6 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
         HashSet<SqlValue[]> changed = [];
-        TransactionRowLocks locks = run.Transaction.Transaction.Rows;
-        byte[]? unclaimed = rows is [SqlValue[] only] && clauses is [{ Target.KeySlot: int slot }]
-            && locks.Find(only[slot].Bytes) == default ? only[slot].Bytes : null;
         int deleted = 0;
         foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
         {
@@ -208,10 +205,7 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 kept.Add(row);
         }
 
-        // A row that no longer matches stays locked, as in PostgreSQL. Nothing rests on its value, so the commit need not validate it.
-        if (kept.Count == 0 && unclaimed is not null && locks.Find(unclaimed) is { IsValidatedUnwritten: true } claim)
-            locks.Restore([(unclaimed, new KeyClaim(claim.Level, Moment: default, IsValidatedUnwritten: false))]);
-
+        // A row that no longer matches stays locked, as in PostgreSQL.
         return (kept, deleted + rows.Count - kept.Count);
     }
 }

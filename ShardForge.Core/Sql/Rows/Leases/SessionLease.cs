@@ -59,19 +59,19 @@ internal sealed class SessionLease(IRowsSession session)
     /// the commit timestamp, regardless of clocks (R73).
     /// </summary>
     /// <remarks>The lease is read after the snapshot was taken, and its guard key is validated from the snapshot to the commit.</remarks>
+    /// <returns>Whether the commit depends on advisory locks.</returns>
     /// <exception cref="SqlException">57P01: the lease has ended.</exception>
-    public ValueTask PrepareCommitAsync(ClientTransaction transaction, CancellationToken cancellationToken) =>
+    public ValueTask<bool> PrepareCommitAsync(ClientTransaction transaction, CancellationToken cancellationToken) =>
         _lease is null && !IsTerminated ? default : ValidateAsync(transaction, cancellationToken);
 
-    private async ValueTask ValidateAsync(ClientTransaction transaction, CancellationToken cancellationToken)
+    private async ValueTask<bool> ValidateAsync(ClientTransaction transaction, CancellationToken cancellationToken)
     {
         await ConfirmAsync(cancellationToken).ConfigureAwait(false);
         if (!session.Locks.HoldsAny || transaction.Writes.Count == 0)
-            return;
-        transaction.HasAdvisoryLocks = true;
+            return false;
         transaction.KeepUnchanged(LeaseRows.GuardOf(_lease!.Id));
         if (await LeaseRows.ExistsAsync(session.Engine.Client, _lease.Id, cancellationToken).ConfigureAwait(false))
-            return;
+            return true;
         _lease.End();
         throw Terminate();
     }

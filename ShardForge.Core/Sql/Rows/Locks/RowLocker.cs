@@ -142,8 +142,6 @@ internal sealed class RowLocker(TransactionStore store)
             open.RemoveRange(0, blocked + 1);
         }
 
-        if (store.Snapshot.IsZero && store.Session is not null)
-            await RequireStorageKeptAsync(keys, results, cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < results.Length; i++)
         {
             if (keys[i].Item.Level is { IsExclusive: true, Writes: false })
@@ -151,30 +149,6 @@ internal sealed class RowLocker(TransactionStore store)
         }
 
         return results;
-    }
-
-    /// <summary>Makes sure that a row which has vanished since the statement began was deleted, and not swept away with its
-    /// table.</summary>
-    /// <remarks>That can only happen if the table lock was lost. The statement would skip the row, or miss a parent.</remarks>
-    private async ValueTask RequireStorageKeptAsync(
-        IReadOnlyList<KeyToLock> keys, RowLockResult[] results, CancellationToken cancellationToken)
-    {
-        int last = -1;
-        for (int i = 0; i < results.Length; i++)
-        {
-            if (results[i] is { Outcome: RowLockOutcome.Absent, Written: var deleted } && deleted > store.CatalogAt
-                && deleted != Timestamp.Max && (last < 0 || deleted > results[last].Written) && !store.Tables!.IsOwn(keys[i].Table))
-            {
-                last = i;
-            }
-        }
-
-        if (last < 0)
-            return;
-        CatalogImage catalog = await store.Session!.Engine.Catalogs
-            .ReadAsync(store.At(results[last].Written, seesOwnWrites: false), cancellationToken).ConfigureAwait(false);
-        if (catalog.FindTable(keys[last].Table.Id)?.StorageId != keys[last].Table.StorageId)
-            throw TransactionTableLocks.LockWasLost();
     }
 
     private static bool HasVersionAfter(RowLockResult[] results, Timestamp snapshot) =>

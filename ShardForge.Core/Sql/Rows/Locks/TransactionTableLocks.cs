@@ -31,9 +31,6 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     /// </summary>
     public List<(TableStorage Storage, Timestamp Moment)> Fences { get; } = new(2);
 
-    /// <summary>The table storages in which the transaction has found parent rows. None of them may be retired before the commit.</summary>
-    public List<(TableStorage Storage, Timestamp Moment)> ParentFences { get; } = [];
-
     public bool KeepsWritersOut => _exclusive is not null;
 
     /// <summary>The number of locks that were held before the current statement.</summary>
@@ -99,7 +96,6 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
             return;
         Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held with { Database = default }) >= 0);
         Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
-        ParentFences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
     }
 
     /// <summary>Releases all locks of the transaction's first statement, which is a deadlock victim and will restart.</summary>
@@ -111,7 +107,6 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         Locks.ReleaseSince(mark: 0);
         ForgetReleased();
         Fences.Clear();
-        ParentFences.Clear();
         return true;
     }
 
@@ -162,18 +157,6 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         }
     }
 
-    public void AddParentFence(Table parent)
-    {
-        foreach ((TableStorage storage, _) in ParentFences)
-        {
-            if (storage.Table.StorageId == parent.StorageId)
-                return;
-        }
-
-        if (!IsOwn(parent))
-            ParentFences.Add((parent.Storage, Timestamp.Earlier(store.Transaction.Start, store.CatalogAt)));
-    }
-
     /// <summary>Fails if a table was rewritten or dropped under one of the transaction's locks, which must then have been lost.</summary>
     /// <remarks>A transaction-wide snapshot would see the new storage as empty, and no validation would notice that.</remarks>
     /// <param name="present">The catalog that was just read.</param>
@@ -184,14 +167,12 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
             && Locks.Shared.Held.Take(lockCount).Any(held => held.Lock.Kind == LockTargetKind.Relation
                 && before.FindTable(held.Lock.Id) is { } table && present.FindTable(table.Id)?.StorageId != table.StorageId))
         {
-            throw LockWasLost();
+            throw new TransactionConflictException(
+                "A table was rewritten or dropped after the transaction's lock on it was lost in a failure. Nothing was written.");
         }
 
         _lastCatalog = present;
     }
-
-    public static TransactionConflictException LockWasLost() =>
-        new("A table was rewritten or dropped after the transaction's lock on it was lost in a failure. Nothing was written.");
 
     /// <summary>Whether no other session can use the table: it is temporary, or its storage is not committed yet.</summary>
     public bool IsOwn(Table table) => SchemaNames.IsTemporary(table.Schema) || store.Schema?.IsPrivate(table) == true;
@@ -210,7 +191,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     /// <returns>The rollback action, which releases the locks that were taken after this call.</returns>
     public Action SetSavepoint()
     {
-        (int mark, int fenceCount, int parentCount) = (Locks.Mark, Fences.Count, ParentFences.Count);
+        (int mark, int fenceCount) = (Locks.Mark, Fences.Count);
 
         // SERIALIZABLE validates even the reads that were rolled back.
         Action? forgetReads = store.Level == SqlIsolationLevel.RepeatableRead ? store.SnapshotCatalog.SetSavepoint() : null;
@@ -220,7 +201,6 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
             Locks.ReleaseSince(mark);
             ForgetReleased();
             Fences.RemoveRange(fenceCount, Fences.Count - fenceCount);
-            ParentFences.RemoveRange(parentCount, ParentFences.Count - parentCount);
         };
     }
 

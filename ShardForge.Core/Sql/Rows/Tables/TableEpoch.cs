@@ -15,8 +15,8 @@ namespace ShardForge.Sql.Rows.Tables;
 /// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, or have
 /// <see cref="Table.Epoch"/> as a value, which only version 0.2 compared. Their format is
 /// <c>21 | 1 | table | part | first slot of the part</c>.
-/// The parts from 256 to 511 are retirement keys. They are written once, when a referenced table gets new storage, and are validated by
-/// the transactions that have found a parent row in the old storage.
+/// The parts from 256 to 511 are retirement keys, for clusters with nodes of 0.4 (R51). They are written once, when a referenced table
+/// gets new storage, and are validated by the transactions that have found a parent row in the old storage.
 /// </remarks>
 internal static class TableEpoch
 {
@@ -42,15 +42,15 @@ internal static class TableEpoch
 
     private static int FirstPartIn(SlotRange slots) => (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
 
-    /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys and the parents' retirement keys.</summary>
-    public static ShardFence FenceOf(List<TableStorage> tables, List<TableStorage> parents) => slots =>
+    /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys.</summary>
+    public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
     {
         int part = FirstPartIn(slots);
         if (part * ClientTransaction.FenceSlots > slots.Last)
             return null;
-        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count + parents.Count];
+        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
         for (int i = 0; i < keys.Length; i++)
-            keys[i] = i < tables.Count ? tables[i].EpochKeyOf(part) : parents[i - tables.Count].EpochKeyOf(PartCount + part);
+            keys[i] = tables[i].EpochKeyOf(part);
         return keys;
     };
 

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using ShardForge.Metadata;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -10,6 +11,7 @@ using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Storage;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using ShardForge.Transactions.History;
 using ShardForge.Transactions.Reads;
 
@@ -269,10 +271,17 @@ internal sealed class TransactionStore : StoreView
         ChooseReading(plan);
     }
 
+    /// <inheritdoc cref="CommitConditions.ReleasesEarly"/>
+    public bool ReleasesEarly { get; private set; }
+
+    /// <summary>Whether foreign keys are also guarded by validation, because a node may run version 0.4 (R51).</summary>
+    /// <remarks>A transaction that began there below feature level 5 has no lease, and can commit after it has lost a lock.</remarks>
+    public bool UsesChildMarks => !Client.Context.Features.AreKnown(FeatureLevels.UnmarkedChildren);
+
     public void ChooseReading(IStatementAccess plan)
     {
         (_slots, Mode) = (plan.Slots ?? _slots, Mode with { Paths = plan.FastPaths });
-        Transaction.Releases = (plan.FastPaths.HasAny(FastPaths.EarlyRelease), plan.FastPaths.HasAny(FastPaths.LateRelease));
+        ReleasesEarly = plan.FastPaths.HasAny(FastPaths.EarlyRelease);
     }
 
     /// <summary>Returns a view of the latest committed data at any isolation level, for constraint checks.</summary>

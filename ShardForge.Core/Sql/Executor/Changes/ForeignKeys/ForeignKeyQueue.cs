@@ -23,7 +23,7 @@ internal readonly record struct ForeignKeyEvent(ForeignKeyLink Link, bool IsPare
 /// a parent is deleted or its key changes  its children are deleted or updated, or cause an error; no new child may appear before commit
 /// </code>
 /// A cascade runs as its own statement with this queue, so its changes form the next round. A child locks its parent FOR KEY SHARE, which
-/// blocks a delete of the parent. In case a lock is lost, each side also validates a key that the other side writes (R50, R51).
+/// blocks a delete of the parent. Nothing else is needed, because a transaction that has lost a lock cannot commit (R50).
 /// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "The statement's run calls Discard when it ends.")]
 internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints deferred) : IRowObserver
@@ -179,7 +179,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
 
     public async ValueTask ProcessAsync(List<ForeignKeyEvent> events, StatementRun run)
     {
-        // The checks write child marks.
+        // The checks may write child marks.
         if (run.Transaction.Transaction.IsStagingDue)
             await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
         foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each => (each.Link, each.IsParentEvent)))
@@ -219,9 +219,9 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             .ToLookup(each => ActionOf(each) == ReferentialAction.NoAction && deferred.IsDeferred(planned.Key, planned.Table.Id));
         deferred.Add(byTime[true]);
         bool changesRows = byTime[false].Any(each => ActionOf(each) >= ReferentialAction.Cascade);
-        // Once the guard keys are staged, no new child can commit, so a snapshot from after that has all children (R91).
-        bool areGuardsStaged = run.Transaction.Transaction.Writes.Staged is not null && byTime[false].Any()
-            && await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
+        // Once the guard keys are staged, no child without a lease can commit, so a snapshot from after that has all children (R51).
+        bool areGuardsStaged = run.Transaction.UsesChildMarks && run.Transaction.Transaction.Writes.Staged is not null
+            && byTime[false].Any() && await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
         if (areGuardsStaged)
             await WaitForMarksAsync(planned, byTime[false], run).ConfigureAwait(false);
         if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
@@ -247,7 +247,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         }
     }
 
-    // A child whose mark was prewritten before the guard was staged may still commit (R97). A read of the marks waits for its outcome.
+    // A child whose mark was prewritten before the guard was staged may still commit. A read of the marks waits for its outcome.
     private static async ValueTask WaitForMarksAsync(ForeignKeyLink link, IEnumerable<ForeignKeyEvent> events, StatementRun run)
     {
         StoreView now = run.Transaction.At(
@@ -287,9 +287,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     private static void KeepNewChildrenOut(ForeignKeyLink link, SqlValue[] parent, StatementRun latest)
     {
         TransactionStore store = latest.Transaction;
-        if (store.Tables!.IsOwn(link.Target) || store.Tables.IsOwn(link.Table))
-            return;
-        store.UnchangedRanges.Add((ParentRows.MarksOf(link.GuardKeyOf(parent)), latest.View.ReadAt));
+        if (store.UsesChildMarks && !store.Tables!.IsOwn(link.Target) && !store.Tables.IsOwn(link.Table))
+            store.UnchangedRanges.Add((ParentRows.MarksOf(link.GuardKeyOf(parent)), latest.View.ReadAt));
     }
 
     /// <summary>

@@ -1,7 +1,6 @@
 using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
@@ -14,9 +13,9 @@ namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 
 /// <summary>Checks that the parent rows referenced by new child rows exist, and keeps them in place until the commit.</summary>
 /// <remarks>
-/// The parent is locked FOR KEY SHARE. In case that lock is lost, the child also validates the parent's guard key, which a delete of the
-/// parent writes (R50), and leaves a child mark, which that delete validates (R51). A child mark is a tombstone beside the guard key
-/// (<see cref="GuardKey"/>).</remarks>
+/// The parent is locked FOR KEY SHARE (R50). Beside nodes of 0.4, the child also validates the parent's guard key, which a delete of the
+/// parent writes, and leaves a child mark, which that delete validates (R51). A child mark is a tombstone beside the guard key.
+/// </remarks>
 internal static class ParentRows
 {
     private static readonly RowLockLevel s_keyShare = new(RowLockMode.KeyShare);
@@ -104,7 +103,12 @@ internal static class ParentRows
             return;
         }
 
-        store.Tables!.AddParentFence(link.Target);
+        if (!store.Tables!.IsOwn(link.Target) && store.UsesChildMarks)
+        {
+            store.Transaction.Rows.ValidateFrom(link.Target.Storage.EpochKeyOf(TableEpoch.PartCount + TableEpoch.PartAtHome(link.Target)),
+                Timestamp.Earlier(store.Transaction.Start, store.CatalogAt), evenUnwritten: true);
+        }
+
         foreach (Parent[] some in ListUnchecked(link, rows, run))
         {
             List<Parent> missing = store.Tables.IsOwn(link.Target)
@@ -136,7 +140,7 @@ internal static class ParentRows
         for (int i = 0; i < rows.Count; i++)
         {
             if (link.ToTarget(rows[i], run.Context) is { } target && link.GuardKeyOf(target) is var guard
-                && (!transaction.Rows.Find(guard).IsValidatedUnwritten || transaction.Writes.MayContain(guard))
+                && (transaction.Rows.Find(guard).Moment.IsZero || transaction.Writes.MayContain(guard))
                 && link.EntryKeyOf(target) is var key && listed?.Add(key) != false)
             {
                 batch.Add(new Parent(key, guard, rows[i]));
@@ -208,7 +212,7 @@ internal static class ParentRows
                 Keep(parent, row.Key, row.Written, run.Transaction);
                 kept.Add(parent);
 
-                // Unlike the validation of the child, this read outlasts a rollback to a savepoint.
+                // Unlike the lock, this read outlasts a rollback to a savepoint.
                 if (source.ValidatesReads)
                     run.Transaction.Transaction.KeepUnchanged(parent.Guard);
             }
@@ -228,7 +232,12 @@ internal static class ParentRows
         // A parent that this transaction has written is validated anyway, so a concurrent delete already conflicts.
         if (store.Transaction.Writes.Contains(rowKey))
             return;
-        store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: true);
-        store.WriteDerived(GuardKey.MarkOf(parent.Guard, store.Transaction.Id), value: null);
+        store.Transaction.Rows.NoteReference(rowKey);
+
+        // The claim on the guard key tells later statements that this parent is locked already.
+        bool isMarked = store.UsesChildMarks;
+        store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: isMarked);
+        if (isMarked)
+            store.WriteDerived(GuardKey.MarkOf(parent.Guard, store.Transaction.Id), value: null);
     }
 }
