@@ -32,6 +32,9 @@ internal static class FeatureLevels
     /// <summary>The extension vector, with its types and indexes.</summary>
     public const int Vectors = Release05;
 
+    /// <summary>Publications and replication slots (R170).</summary>
+    public const int Publications = Release05;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release05;
 

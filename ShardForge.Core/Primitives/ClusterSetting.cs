@@ -27,9 +27,10 @@ public abstract class ClusterSetting
     /// <summary>
     /// <c>history.hold-age</c>: how long old versions are retained beyond the history window for a change archive that cannot reach its
     /// store. After that the space is reclaimed and the archive has a gap.
+    /// A replication slot that falls this far behind is invalidated.
     /// </summary>
     public static ClusterSetting<TimeSpan> HoldAge { get; } = new("history.hold-age", "1 minute to 365 days",
-        "For how long old values are kept for an archive that cannot send.",
+        "For how long old values are kept for an archive that cannot send, or for a replication slot.",
         SettingText.ParseTime, SettingText.Show, static time => time >= TimeSpan.FromMinutes(1) && time <= s_year);
 
     /// <summary><c>operation.timeout</c>: overrides <see cref="P:ShardForge.ShardForgeConfig.OperationTimeout"/>, on all nodes.</summary>

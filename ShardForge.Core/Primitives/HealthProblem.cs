@@ -119,6 +119,9 @@ public static class HealthProblemKinds
     /// <summary>A hold or an idle scan has kept old versions for a long time.</summary>
     public const string HistoryHeld = "history-held";
 
+    /// <summary>A replication slot is far behind, or was invalidated.</summary>
+    public const string SlotLagging = "slot-lagging";
+
     /// <summary>A placement rule is not met, or a replica cannot be moved.</summary>
     public const string Placement = "placement";
 

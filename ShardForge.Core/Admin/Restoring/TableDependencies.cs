@@ -80,7 +80,7 @@ internal sealed class TableDependencies
         HashSet<uint> oids = [.. types.Select(CatalogTypes.SourceOf), .. definitions.SelectMany(static each => each.Needs)];
         string text = string.Join(' ', texts.Concat(definitions.SelectMany(static each => each.Fault is not null ? [each.Text]
             : Lexer.Read(each.Text, null, out _).Where(static one => one.Kind == TokenKind.String).Select(static one => one.Text))));
-        foreach (SchemaObject item in _catalog.Defined.All.Where(static each => each is not EventTrigger))
+        foreach (SchemaObject item in _catalog.Defined.All.Where(static each => each is not (EventTrigger or Publication)))
         {
             if ((oids.Contains(item.Oid) || Names(text, item.Name)) && !HasRowType(item) && _objects.TryAdd(item.Id, item))
                 _unread.Enqueue(item);

@@ -5,6 +5,7 @@ using ShardForge.Metadata.History;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
+using ShardForge.Sql.Rows.Feed;
 
 namespace ShardForge.Node.Monitoring;
 
@@ -16,6 +17,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
 {
     // A hold is reported only after this long: a large backup takes hours, and an archive's store may be unreachable for a while.
     private static readonly TimeSpan s_longHold = TimeSpan.FromHours(12);
+    private static readonly TimeSpan s_longSlotLag = TimeSpan.FromMinutes(15);
 
     public LinkHealth Links => links;
 
@@ -206,7 +208,12 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
         foreach (HistoryHold hold in state.Holds)
         {
-            if (hold.Kind == HoldKind.Notice)
+            if (ReplicationSlot.NameIn(hold.Name) is { } slot)
+            {
+                if (FindOfSlot(slot, hold, now) is { } problem)
+                    yield return problem;
+            }
+            else if (hold.Kind == HoldKind.Notice)
             {
                 // The stored notice ends with its own remedy.
                 int remedy = hold.Reason.LastIndexOf(" If ", StringComparison.Ordinal);
@@ -221,6 +228,20 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
                     $"Let that work finish, or give it up with `shardforge holds drop {hold.Name}`.");
             }
         }
+    }
+
+    // The hold of a slot follows its consumer within a minute, and becomes a notice when the slot is invalidated.
+    private static HealthProblem? FindOfSlot(string slot, HistoryHold hold, DateTimeOffset now)
+    {
+        (TimeSpan lag, string drop) = (now - hold.At.Time, $"`select pg_drop_replication_slot('{slot}')`");
+        return hold.Kind == HoldKind.Notice
+            ? HealthProblem.Degraded(HealthProblemKinds.SlotLagging, node: null,
+                $"Replication slot {slot} was invalidated at {hold.At.Time:O}.",
+                $"Drop it with {drop}. Its consumer needs a new slot and a new copy of the tables.")
+            : lag < s_longSlotLag && lag < hold.Expires.Time - now ? null
+            : HealthProblem.Degraded(HealthProblemKinds.SlotLagging, node: null,
+                $"Replication slot {slot} is about {Math.Ceiling(lag.TotalMinutes):0} min behind, and keeps every value since then. "
+                + $"It is invalidated at {hold.Expires.Time:O}.", $"Start its consumer, raise history.hold-age, or drop it with {drop}.");
     }
 
     private static HashSet<(string?, int)> StoppedReplicas(List<HealthProblem> problems) =>

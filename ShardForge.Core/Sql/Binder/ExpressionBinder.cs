@@ -113,6 +113,7 @@ internal sealed class ExpressionBinder
         NullLiteral => new ConstantValue(SqlTypes.Unknown, SqlValue.Null),
         BooleanLiteral literal => new ConstantValue(SqlTypes.Boolean, SqlValue.From(literal.Value)),
         CastExpression cast => BindCast(cast, scope),
+        BinaryOperation or BetweenExpression when PageRanges.TryBind(expression, scope, this) is { } range => range,
         BinaryOperation operation => BindOperator(operation, scope),
         UnaryOperation operation => Operate(operation.Operator, null, Bind(operation.Operand, scope)),
         AndExpression and => Types.Fold(new LogicValue(isAnd: true, BindAnd(and, scope))),

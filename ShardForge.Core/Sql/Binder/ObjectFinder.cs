@@ -36,6 +36,8 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Extension => plan.Catalog.Extensions.Find(name.Name) is { } extension ? NamedObject.Of(extension) : null,
             ObjectKind.EventTrigger => plan.Catalog.Defined.EventTriggers.Where(each => name.Schema is null && each.Name == name.Name)
                 .Select(NamedObject.Of).FirstOrDefault(),
+            ObjectKind.Publication => plan.Catalog.Defined.Publications.Where(each => name.Schema is null && each.Name == name.Name)
+                .Select(NamedObject.Of).FirstOrDefault(),
             ObjectKind.TextSearchConfiguration => FindTextSearch<TextSearchConfiguration>(name),
             ObjectKind.TextSearchDictionary => FindTextSearch<TextSearchDictionary>(name),
             ObjectKind.Collation => plan.Catalog.Collations.Find(name, plan.SchemasOf(name)) is { } rules ? NamedObject.Of(rules) : null,
@@ -112,7 +114,8 @@ internal sealed class ObjectFinder(BindContext plan)
             ObjectKind.Database => (SqlState.UndefinedDatabase, "database"),
             ObjectKind.Type or ObjectKind.Domain => (SqlState.UndefinedObject, "type"),
             ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
-            ObjectKind.Role or ObjectKind.Extension or ObjectKind.EventTrigger => (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
+            ObjectKind.Role or ObjectKind.Extension or ObjectKind.EventTrigger or ObjectKind.Publication =>
+                (SqlState.UndefinedObject, NamedObject.WordOf(kind)),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine or ObjectKind.Aggregate or ObjectKind.Operator =>
                 (SqlState.UndefinedFunction, NamedObject.WordOf(kind)),
             _ => (SqlState.UndefinedTable, "relation"),

@@ -347,7 +347,7 @@ internal sealed class CatalogImage(Guid version, long nextId, CatalogContents co
     /// <summary>Whether both are plain versions with the same roles, extensions and collations, on which all plans depend.</summary>
     public bool HasBasisOf(CatalogImage other) =>
         IsPlain && other.IsPlain && Database == other.Database && Security.HasRolesOf(other.Security)
-        && Defined.TextSearch == other.Defined.TextSearch
+        && Defined.TextSearch == other.Defined.TextSearch && ReferenceEquals(Defined.Publications, other.Defined.Publications)
         && ReferenceEquals(Defined.Extensions, other.Defined.Extensions) && ReferenceEquals(Defined.Collations, other.Defined.Collations);
 
     /// <summary>Whether a lookup has the same result in another version. Versions share the instances of unchanged definitions.</summary>

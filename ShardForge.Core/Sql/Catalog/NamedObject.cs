@@ -28,6 +28,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
         ObjectKind.Extension => "pg_extension",
         ObjectKind.Collation => "pg_collation",
         ObjectKind.EventTrigger => "pg_event_trigger",
+        ObjectKind.Publication => "pg_publication",
         ObjectKind.Database => "pg_database",
         ObjectKind.Role => "pg_authid",
         _ => "pg_class",
@@ -69,6 +70,7 @@ internal sealed record NamedObject(ObjectKind Kind, uint Oid, string? Schema, st
             TextSearchConfiguration => ObjectKind.TextSearchConfiguration,
             TextSearchDictionary => ObjectKind.TextSearchDictionary,
             EventTrigger => ObjectKind.EventTrigger,
+            Publication => ObjectKind.Publication,
             CollationDefinition => ObjectKind.Collation,
             _ => ObjectKind.Extension,
         };

@@ -31,6 +31,8 @@ internal sealed record ObjectImage
 
     public IReadOnlyList<EventTrigger> EventTriggers { get; init; } = [];
 
+    public IReadOnlyList<Publication> Publications { get; init; } = [];
+
     /// <summary>Maps each temporary schema to the lease of the node whose session owns it.</summary>
     public ImmutableDictionary<string, Guid> TemporarySchemas { get; init; } = ImmutableDictionary<string, Guid>.Empty;
 
@@ -38,7 +40,7 @@ internal sealed record ObjectImage
     public object Generation { get; private init; } = new();
 
     public IEnumerable<SchemaObject> All => Types.Definitions.Concat<SchemaObject>(Routines.Values).Concat(Extensions)
-        .Concat(TextSearch.Defined).Concat(Collations).Concat(EventTriggers);
+        .Concat(TextSearch.Defined).Concat(Collations).Concat(EventTriggers).Concat(Publications);
 
     public IEnumerable<KeyValuePair<CommentKey, string>> Comments => CommentsByOid.Values.SelectMany(static comments => comments);
 
@@ -51,7 +53,7 @@ internal sealed record ObjectImage
 
     public SchemaObject? Find(uint oid) => Routines.GetValueOrDefault(oid) ?? (SchemaObject?)Types.Find(oid)?.Definition
         ?? (oid >= Oids.FirstUserOid ? (SchemaObject?)TextSearch.Find(oid) : null)
-        ?? Extensions.Concat<SchemaObject>(Collations).Concat(EventTriggers).FirstOrDefault(each => each.Oid == oid);
+        ?? Extensions.Concat<SchemaObject>(Collations).Concat(EventTriggers).Concat(Publications).FirstOrDefault(each => each.Oid == oid);
 
     /// <summary>Returns all overloads of a routine, in the order of the given schemas.</summary>
     public IReadOnlyList<Routine> FindRoutines(string name, IEnumerable<string> schemas) => OverloadsOf(name) is { } overloads

@@ -68,7 +68,8 @@ internal sealed class ObjectLocks(DdlContext context)
 
     /// <summary>Locks an object that is about to be dropped or altered. Relations are left to <see cref="DdlLocks"/>.</summary>
     public ValueTask TakeExclusiveAsync(NamedObject item) =>
-        item.Definition is { } defined ? TakeAsync(defined, TableLockMode.AccessExclusive)
+        item.Definition is Publication ? TakeAsync(new TableLock(item.Oid, TableLockMode.AccessExclusive, LockTargetKind.Routine))
+        : item.Definition is { } defined ? TakeAsync(defined, TableLockMode.AccessExclusive)
         : item.Kind == ObjectKind.Schema ? TakeSchemaAsync(item.Name, TableLockMode.AccessExclusive) : default;
 
     /// <summary>Locks the objects on which a finished catalog change depends.</summary>

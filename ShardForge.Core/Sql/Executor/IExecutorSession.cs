@@ -34,6 +34,9 @@ internal interface IExecutorSession : IRowsSession
 
     /// <summary>Calls a size function or <c>pg_stat_statements_reset</c>. The first argument is either a name or a number.</summary>
     ValueTask<SqlValue> CallMonitoringAsync(string function, SqlValue[] arguments, bool isByName, StatementRun run);
+
+    /// <summary>Calls <c>pg_current_wal_lsn</c>, one of its synonyms, or a function that changes a replication slot.</summary>
+    ValueTask<SqlValue> CallSlotFunctionAsync(string function, SqlValue[] arguments, StatementRun run);
 }
 
 /// <summary>A cursor of a session, as <c>WHERE CURRENT OF</c>, DDL and <c>pg_cursors</c> see it.</summary>

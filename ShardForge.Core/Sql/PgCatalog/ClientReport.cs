@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.PgCatalog;
@@ -36,4 +37,9 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
     public string? State { get; init; }
 
     public string? Query { get; init; }
+
+    public SlotActivity? Slot { get; init; }
+
+    /// <summary>Whether the session keeps others from a replication slot. A temporary one is its creator's for good.</summary>
+    public bool Uses(ReplicationSlot slot) => ProcessId == slot.User && (slot.IsTemporary || Slot?.Name == slot.Name);
 }

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Planner.Statistics;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
 
@@ -15,6 +16,11 @@ internal sealed class LoadedState
 
     /// <summary>The background tasks of all nodes, for <c>shardforge_tasks</c>.</summary>
     public IReadOnlyList<BackgroundTaskStatus>? Tasks { get; set; }
+
+    public List<ReplicationSlot>? Slots { get; set; }
+
+    /// <summary>The clients of all nodes, of which nothing is hidden yet.</summary>
+    public List<ClientReport>? SlotUsers { get; set; }
 
     public ClusterStatements? Statements { get; set; }
 

@@ -19,7 +19,7 @@ internal abstract class SystemRows
             InformationConstraints.All, InformationOthers.All, UsageRelations.All, CommentRelations.All, UserTypeRelations.All,
             RoutineRelations.All, PrivilegeRelations.All, SessionRelations.All, DependencyRelations.All, DependencyRelations.OfDefaults,
                 PartDependencies.All,
-            RuleRelations.All, RewriteRelations.All, EventTriggerRelations.All,
+            RuleRelations.All, RewriteRelations.All, EventTriggerRelations.All, PublicationRelations.All, SlotRelations.All,
             RowRuleRelations.All, StatisticsRelations.All, ActivityRelations.All,
             ExtensionRelations.All, CollationRelations.All,
             OperatorClassRelations.All,

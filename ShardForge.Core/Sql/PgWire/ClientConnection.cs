@@ -6,10 +6,12 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.PgWire.Streaming;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Session.Databases;
+using ShardForge.Sql.Session.Slots;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.PgWire;
@@ -119,6 +121,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
     private async Task ServeAsync(ClientChannel channel, StartupRequest request, DatabaseLogin login)
     {
         Role role = login.Role;
+        if (request.IsForReplication)
+            SessionSlots.RequireAttribute(role, "start WAL sender");
         ClusterClients clients = context.Engine.Clients;
         using SqlSession session = new(login.Engine) { ProcessId = clients.TakeProcessId() };
         session.Client = new ConnectedClient(session, socket?.RemoteEndPoint as IPEndPoint, Signal)
@@ -148,7 +152,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
                 throw new SqlException(SqlState.TooManyConnections, $"too many connections for database \"{session.DatabaseName}\"");
             }
 
-            await new ClientSession(this, channel, session, context).RunAsync().ConfigureAwait(false);
+            ReplicationCommands? replication = request.IsForReplication ? new(this, channel, session) : null;
+            await new ClientSession(this, channel, session, context) { Replication = replication }.RunAsync().ConfigureAwait(false);
         }
         finally
         {

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.PgWire.Queries;
+using ShardForge.Sql.PgWire.Streaming;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
@@ -33,6 +34,9 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
+
+    /// <summary>Null unless the connection is one for replication.</summary>
+    public ReplicationCommands? Replication { get; init; }
 
     private bool IsInTransaction => session.Transaction.Status != TransactionStatus.Idle;
 
@@ -127,6 +131,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
     {
+        'Q' when Replication is not null => ReplicateAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText()),
         'Q' => _simple.RunAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), aborted),
         'P' or 'B' or 'D' => PrepareAsync(type, body),
         'E' => _extended.ExecuteAsync(body, aborted),
@@ -135,6 +140,12 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         'S' => _extended.SyncAsync(aborted),
         _ => throw SqlException.NotSupported("The function call protocol"),
     };
+
+    private async ValueTask ReplicateAsync(string text)
+    {
+        if (!await Replication!.TryRunAsync(text).ConfigureAwait(false))
+            await _simple.RunAsync(text, connection.Aborted).ConfigureAwait(false);
+    }
 
     /// <summary>
     /// Handles Parse, Bind and Describe. They may parse and plan, so a cancel request and <c>statement_timeout</c> apply to them too.

@@ -18,7 +18,7 @@ internal static class SessionCall
         name.StartsWith("pg_advisory_", StringComparison.Ordinal) || name.StartsWith("pg_try_advisory_", StringComparison.Ordinal)
             || name is "pg_sleep" or "pg_cancel_backend" or "pg_terminate_backend" or "pg_blocking_pids"
                 or "pg_sleep_for" or "pg_sleep_until" or "pg_isolation_test_session_is_blocked"
-            || SessionCallNode.IsMonitoring(name) || TransactionCallNode.Runs(name);
+            || SessionCallNode.IsMonitoring(name) || SessionCallNode.IsOfSlots(name) || TransactionCallNode.Runs(name);
 
     public static SlotValue Bind(PlanContext plan, FunctionCall call, BoundExpression[] arguments, Scope scope)
     {
@@ -27,7 +27,8 @@ internal static class SessionCall
         BoundExpression[] cast = [.. arguments.Select(
             (argument, i) => plan.Types.CastImplicitly(argument, function.Arguments[i], call.Position))];
         int slot = plan.Layout.Allocate();
-        SlotValue value = new(function.Result, TypeModifier.None, slot);
+        SqlType type = function.Result.IsRow ? RowOfSlot(call.Name.Name) : function.Result;
+        SlotValue value = new(type, TypeModifier.None, slot);
         bool isOfTransactions = TransactionCallNode.Runs(call.Name.Name);
         plan.HasWaitingCall = true;
         plan.ReadsSystemRelation |= isOfTransactions;
@@ -41,6 +42,9 @@ internal static class SessionCall
         if (isOfTransactions)
             (plan.TransactionIdSlots ??= []).Add(result);
         scope.Subqueries.Add(new Subquery(SubqueryKind.Scalar, query, result) { Arguments = cast });
-        return new SlotValue(function.Result, TypeModifier.None, result);
+        return new SlotValue(type, TypeModifier.None, result);
     }
+
+    private static SqlType RowOfSlot(string function) => SqlTypes.RecordOf([new("slot_name", SqlTypes.Name, TypeModifier.None),
+        new(function == "pg_replication_slot_advance" ? "end_lsn" : "lsn", SqlTypes.Lsn, TypeModifier.None)]);
 }

@@ -17,6 +17,8 @@ namespace ShardForge.Sql.Rows;
 /// <summary>The services that all sessions of a node share for rows: the store, the catalog, locks, leases and sequences.</summary>
 internal class RowServices(StoreClient client, string databaseName, PeerBroadcast broadcast, CatalogVersions versions)
 {
+    private readonly PeerBroadcast _peers = broadcast;
+
     public StoreClient Client { get; } = client;
 
     /// <summary>When the engine started, in microseconds since 2000-01-01 UTC.</summary>
@@ -24,6 +26,9 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     /// <summary>The name of the cluster, and so of the default database.</summary>
     public string ClusterName { get; } = databaseName;
+
+    /// <summary>The number by which replication clients tell this cluster from others.</summary>
+    public long SystemId => BitConverter.ToInt64(_peers.State.ClusterId.ToByteArray()) & long.MaxValue;
 
     public DatabaseId Database { get; private set; }
 

@@ -19,6 +19,9 @@ internal static class ExportedSnapshots
     private const int SnapshotsMax = 1_000;
     private const char Plain = '1', Serializable = '2', SerializableReadOnly = '3';
 
+    public static string IdOf(SqlSession session, Timestamp at, char kind = Plain) =>
+        FormattableString.Invariant($"{session.ProcessId:X8}-{at.Value:X16}-{kind}");
+
     public static string Export(SqlSession session)
     {
         SessionTransaction transaction = session.Transaction;
@@ -29,7 +32,7 @@ internal static class ExportedSnapshots
             : store.Snapshot.IsZero ? store.ReadAt : store.Snapshot;
         char kind = transaction.Level != SqlIsolationLevel.Serializable ? Plain : transaction.IsReadOnly ? SerializableReadOnly
             : Serializable;
-        string id = FormattableString.Invariant($"{session.ProcessId:X8}-{at.Value:X16}-{kind}");
+        string id = IdOf(session, at, kind);
 
         // The snapshot of an autocommit statement ends with it.
         InProcessActivity activity = session.Activity;
@@ -70,12 +73,17 @@ internal static class ExportedSnapshots
                 ? "a non-read-only serializable transaction cannot import a snapshot from a read-only transaction" : null;
         if (refusal is not null)
             throw new SqlException(SqlState.FeatureNotSupported, refusal);
+        await UseAsync(session, new Timestamp(at), cancellationToken).ConfigureAwait(false);
+    }
 
+    /// <summary>Makes the open transaction, which must be unused, read at a timestamp whose versions are being kept.</summary>
+    public static async ValueTask UseAsync(SqlSession session, Timestamp at, CancellationToken cancellationToken)
+    {
         // The transaction counts as having begun with the snapshot, so that its commit knows how old its reads are (R18).
         StoreClient client = session.Engine.Client;
         TimeProvider time = client.Context.TimeProvider;
-        TimeSpan age = (await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Time - new Timestamp(at).Time;
+        TimeSpan age = (await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Time - at.Time;
         long begun = time.GetTimestamp() - (long)(age.TotalSeconds * time.TimestampFrequency);
-        transaction.UseSnapshot(client.BeginAt(new Timestamp(at), session.Settings.View.Transactions, begun));
+        session.Transaction.UseSnapshot(client.BeginAt(at, session.Settings.View.Transactions, begun));
     }
 }

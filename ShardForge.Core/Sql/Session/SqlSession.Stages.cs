@@ -86,6 +86,9 @@ internal sealed partial class SqlSession
         IsObserver && function == "pg_stat_statements_reset" ? throw RefuseAction(function)
         : MonitoringFunctions.CallAsync(function, arguments, isByName, run);
 
+    ValueTask<SqlValue> IExecutorSession.CallSlotFunctionAsync(string function, SqlValue[] arguments, StatementRun run) =>
+        IsObserver && arguments.Length > 0 ? throw RefuseAction(function) : Slots.CallAsync(function, arguments, run);
+
     void IPgCatalogSession.Notify(string channel, string payload) => Channels.Notify(channel, payload);
 
     string IPgCatalogSession.ExportSnapshot() => ExportedSnapshots.Export(this);

@@ -19,6 +19,7 @@ using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Session.Notifications;
+using ShardForge.Sql.Session.Slots;
 using ShardForge.Sql.Session.Temporary;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -55,6 +56,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     private TemporaryObjects? _temporary;
     private StatementMemory? _memory;
     private InProcessActivity? _activity;
+    private SessionSlots? _slots;
     private LeaderTerm? _term;
     private SlotRange? _lastSlots;
 
@@ -115,6 +117,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     /// <summary>The session's advisory locks.</summary>
     public SessionAdvisoryLocks Locks => _locks ??= new SessionAdvisoryLocks(this);
+
+    public SessionSlots Slots => _slots ??= new SessionSlots(this);
 
     public SessionLease Lease => field ??= new SessionLease(this);
 
@@ -617,6 +621,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         _locks?.EndSession();
         _tableLocks?.Dispose();
         _temporary?.Close();
+        _slots?.EndSession();
         _memory?.Dispose();
         if (_activity is not null)
             Engine.Clients.Remove(_activity);

@@ -1,10 +1,9 @@
 using System.Runtime.CompilerServices;
-using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
-using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.AdoNet.Feed;
 
@@ -13,23 +12,17 @@ namespace ShardForge.Sql.AdoNet.Feed;
 /// One feed watches the rows and the catalog's version row, so DDL arrives in commit order with the writes. A commit at 70 is decoded with
 /// the catalog at 70, and its old rows are read at 69. If it gives the table other storage, a new feed continues from 70 on that storage.
 /// What an online rewrite has copied there has earlier timestamps, and the sweep of the old storage has later ones, so neither is seen.
-/// <para>If commits at 70, 71 and 75 arrive together, their old rows are read at once, at 69. A row that 75 changes again has the value
-/// that 70 gave it.</para>
 /// </remarks>
 internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPosition from, WatchOptions options) : IAsyncDisposable
 {
     private const int RowsAtOnce = 256, BeginningTriesMax = 3, BatchBytesMax = 8 * 1024 * 1024;
 
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(200);
-    private static readonly PlacedRange s_version = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.Version.Id);
 
-    // The commits that have arrived but are not decoded yet, and the values that some of their rows have at the position.
-    private readonly Queue<ChangeSet> _ahead = new();
-    private readonly Dictionary<byte[], byte[]?> _rows = new(ByteOrder.Instance);
     private FeedPosition _position = from;
     private WatchedTable? _table;
     private WatchedVersion? _version;
-    private IAsyncEnumerator<ChangeSet>? _keys;
+    private RowFeed? _rows;
     private Task<TableChangeSet>? _next;
 
     /// <summary>Whether the feed delivers a reset when it starts at the present, and starts there if it cannot go on.</summary>
@@ -45,7 +38,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
     private bool HasPosition => !_position.IsNow && !_position.IsBeginning;
 
-    private bool HasMore => _ahead.Count > 0 || _keys?.Current.HasMore == true;
+    private bool HasMore => _rows?.HasMore == true;
 
     public static async IAsyncEnumerable<TableChangeSet> RunAsync(ShardForgeDataSource source, string name, FeedPosition? from,
         WatchOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -92,11 +85,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
     public ValueTask DisposeAsync() => CloseAsync();
 
-    private ValueTask CloseAsync()
-    {
-        _ahead.Clear();
-        return Interlocked.Exchange(ref _keys, null)?.DisposeAsync() ?? default;
-    }
+    private ValueTask CloseAsync() => Interlocked.Exchange(ref _rows, null)?.DisposeAsync() ?? default;
 
     private async Task<TableChangeSet> NextAsync(CancellationToken cancellationToken)
     {
@@ -105,10 +94,9 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
         {
             try
             {
-                _keys ??= await OpenAsync(hasVersion, cancellationToken).ConfigureAwait(false);
-                if (_ahead.Count == 0)
-                    await ReadAheadAsync(_keys, cancellationToken).ConfigureAwait(false);
-                TableChangeSet set = await TranslateAsync(_ahead.Dequeue(), cancellationToken).ConfigureAwait(false);
+                _rows ??= await OpenAsync(hasVersion, cancellationToken).ConfigureAwait(false);
+                RowCommit commit = await _rows.NextAsync(cancellationToken).ConfigureAwait(false);
+                TableChangeSet set = await TranslateAsync(commit, cancellationToken).ConfigureAwait(false);
                 if (HasPosition)
                     return set;
 
@@ -135,7 +123,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
         }
     }
 
-    private async Task<IAsyncEnumerator<ChangeSet>> OpenAsync(bool hasVersion, CancellationToken cancellationToken)
+    private async Task<RowFeed> OpenAsync(bool hasVersion, CancellationToken cancellationToken)
     {
         uint followed = _version?.Oid ?? Followed;
         _table ??= await WatchedTable.OpenAsync(source, name, followed, PrefersCapitals, cancellationToken).ConfigureAwait(false);
@@ -146,40 +134,16 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
             _version = await _table.GetAsync(HasPosition ? _position.Timestamp : _table.OpenedAt, cancellationToken).ConfigureAwait(false);
         if (isResumed && _version!.Oid != followed)
             throw new HistoryGoneException("The position belongs to another table.");
-        return Client.WatchAsync([s_version, .. _version!.Parts.Select(static part => part.Rows)], _position, options, mayOmit: true,
-            cancellationToken).GetAsyncEnumerator(cancellationToken);
+        return new RowFeed(Client, _version!.Parts.Select(static part => part.Rows), _position, options, RowsAtOnce, cancellationToken);
     }
 
-    private async ValueTask ReadAheadAsync(IAsyncEnumerator<ChangeSet> keys, CancellationToken cancellationToken)
+    private async Task<TableChangeSet> TranslateAsync(RowCommit commit, CancellationToken cancellationToken)
     {
-        _rows.Clear();
-        for (int count = 0; _ahead.Count == 0 || (keys.Current.HasMore && count < RowsAtOnce); count += keys.Current.Changes.Count)
-        {
-            Invariant.Require(await keys.MoveNextAsync().ConfigureAwait(false));
-            _ahead.Enqueue(keys.Current);
-        }
-
-        if (_ahead.Count == 1)
-            return;
-        byte[][] changed = [.. _ahead.Where(static set => !StoreClient.IsOmitted(set)).SelectMany(static set => set.Changes)
-            .Select(static change => change.Key).Where(static key => !s_version.Contains(key))
-            .Distinct(ByteOrder.Instance).Take(RowsAtOnce)];
-        byte[]?[] values = await ReadAsync(changed, _ahead.Peek().Position.Timestamp.Previous, cancellationToken).ConfigureAwait(false);
-        foreach ((byte[] key, byte[]? value) in changed.Zip(values))
-            _rows[key] = value;
-    }
-
-    private ValueTask<byte[]?[]> ReadAsync(byte[][] keys, Timestamp at, CancellationToken cancellationToken) => keys.Length == 0 ? new([])
-        : SnapshotAt(at).GetManyAsync(Array.ConvertAll(keys, static key => (ReadOnlyMemory<byte>)key), cancellationToken);
-
-    private RowSnapshot SnapshotAt(Timestamp at) => new(Client.Context.Reads, at, OwnWrites.None);
-
-    private async Task<TableChangeSet> TranslateAsync(ChangeSet set, CancellationToken cancellationToken)
-    {
+        ChangeSet set = commit.Set;
         Timestamp at = set.Position.Timestamp;
         WatchedVersion earlier = _version!, version = earlier;
         WatchedPart[] gone = [], added = [];
-        if (!HasPosition || set.Changes.Any(static change => s_version.Contains(change.Key)))
+        if (!HasPosition || commit.ChangesCatalog)
         {
             version = await _table!.GetAsync(at, cancellationToken).ConfigureAwait(false);
             (gone, added) = (Except(earlier.Parts, version.Parts), Except(version.Parts, earlier.Parts));
@@ -190,11 +154,9 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
                 || await HaveRowsAsync(gone, at.Previous, cancellationToken).ConfigureAwait(false)
                 || await HaveRowsAsync(added, at, cancellationToken).ConfigureAwait(false));
         TableChangeSet? decoded = isReset ? null
-            : await DecodeAsync(set, version, added.Length == 0 ? version.Parts : Except(version.Parts, added), cancellationToken)
+            : await DecodeAsync(commit, version, added.Length == 0 ? version.Parts : Except(version.Parts, added), cancellationToken)
                 .ConfigureAwait(false);
         (_position, _version) = (set.Position, version);
-        if (decoded is null)
-            _rows.Clear();
         if (gone.Length + added.Length > 0)
             await CloseAsync().ConfigureAwait(false);
         return decoded ?? new TableChangeSet(set.Position, changes: null, version);
@@ -209,23 +171,20 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
     /// <returns>Null if the rows are too large to be held in memory.</returns>
     private async Task<TableChangeSet?> DecodeAsync(
-        ChangeSet set, WatchedVersion version, WatchedPart[] parts, CancellationToken cancellationToken)
+        RowCommit commit, WatchedVersion version, WatchedPart[] parts, CancellationToken cancellationToken)
     {
-        RowSnapshot before = SnapshotAt(set.Position.Timestamp.Previous), after = before with { At = set.Position.Timestamp };
+        ChangeSet set = commit.Set;
+        RowSnapshot before = RowFeed.SnapshotAt(Client, commit.At.Previous), after = before with { At = commit.At };
         List<TableRowChange> deletes = [], others = [];
         Dictionary<(LargeValue, SqlType), SqlValue> known = [];
         long bytes = 0;
         foreach (WatchedPart part in set.IsProgress ? [] : parts)
         {
-            await foreach (KeyChange[] some in ChangesOf(set, part, cancellationToken).Chunk(RowsAtOnce).ConfigureAwait(false))
+            await foreach (RowDelta[] some in _rows!.ChangesOf(commit, part.Rows, cancellationToken).ConfigureAwait(false))
             {
                 WatchedPart earlier = _version!.Parts.First(part.HasStorageOf);
-                byte[]?[] olds = await TakeOldAsync(some, before.At, cancellationToken).ConfigureAwait(false);
-                foreach (((byte[] key, byte[]? value), byte[]? old) in some.Zip(olds))
+                foreach ((byte[] key, byte[]? old, byte[]? value) in some)
                 {
-                    // A row that one transaction has inserted and deleted leaves only a tombstone.
-                    if (old is null && value is null)
-                        continue;
                     bytes += RowEncoding.LargeValuesOf(old).Union(RowEncoding.LargeValuesOf(value)).Sum(static each => (long)each.Length);
                     if ((bytes += key.Length + (old?.Length ?? 0) + (value?.Length ?? 0)) > Client.Context.Limits.TransactionBytesMax)
                         return null;
@@ -239,26 +198,4 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
         return new TableChangeSet(set.Position, [.. deletes, .. others], version) { Bytes = bytes };
     }
-
-    /// <summary>Returns the values that a commit has replaced, and moves those that were read ahead on to its new ones.</summary>
-    private async ValueTask<byte[]?[]> TakeOldAsync(KeyChange[] changes, Timestamp before, CancellationToken cancellationToken)
-    {
-        byte[][] unknown = [.. changes.Select(static change => change.Key).Where(key => !_rows.ContainsKey(key))];
-        byte[]?[] read = await ReadAsync(unknown, before, cancellationToken).ConfigureAwait(false), olds = new byte[]?[changes.Length];
-        for (int i = 0, next = 0; i < olds.Length; i++)
-        {
-            if (_rows.TryGetValue(changes[i].Key, out olds[i]))
-                _rows[changes[i].Key] = changes[i].Value;
-            else
-                olds[i] = read[next++];
-        }
-
-        return olds;
-    }
-
-    private IAsyncEnumerable<KeyChange> ChangesOf(ChangeSet set, WatchedPart part, CancellationToken cancellationToken) =>
-        StoreClient.IsOmitted(set)
-            ? Client.ExportAsync(part.Rows, set.Position.Timestamp.Previous, set.Position.Timestamp, cancellationToken)
-                .Select(static row => new KeyChange(row.Key, row.Version.IsDeleted ? null : row.Value.ToArray()))
-            : set.Changes.Where(change => part.Rows.Contains(change.Key)).ToAsyncEnumerable();
 }

@@ -1,6 +1,5 @@
 using ShardForge.Common;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -133,20 +132,6 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
     }
 
     /// <returns>Null if the database does not exist at that time.</returns>
-    private async Task<CatalogImage?> ReadCatalogAsync(Timestamp at, CancellationToken cancellationToken)
-    {
-        SqlEngine engine = session.Engine;
-        ClientTransaction past =
-            await Client.BeginTransactionAsync(SqlSession.Reading with { AtTimestamp = at }, cancellationToken).ConfigureAwait(false);
-        try
-        {
-            CatalogImage cluster = await engine.Catalogs.Versions.ReadAsync(new TransactionStore(past, Client), cancellationToken)
-                .ConfigureAwait(false);
-            return cluster.Databases.Find(engine.Database) is null ? null : engine.Catalogs.Of(cluster, engine.Database);
-        }
-        finally
-        {
-            past.Rollback();
-        }
-    }
+    private Task<CatalogImage?> ReadCatalogAsync(Timestamp at, CancellationToken cancellationToken) =>
+        session.Engine.Catalogs.ReadAtAsync(Client, at, cancellationToken);
 }

@@ -58,12 +58,17 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["max_identifier_length"] = "63",
         ["max_index_keys"] = "32",
         ["max_prepared_transactions"] = "0",
-        ["wal_level"] = "replica",
+        ["wal_level"] = "logical",
+        ["wal_sender_timeout"] = "1min",
+
+        // pg_recvlogical reads these two before it starts.
+        ["data_directory_mode"] = "0700",
+        ["wal_segment_size"] = "16MB",
         ["shared_preload_libraries"] = "",
         ["data_checksums"] = "on",
         ["max_function_args"] = "100",
-        ["max_wal_senders"] = "0",
-        ["max_replication_slots"] = "0",
+        ["max_wal_senders"] = "100",
+        ["max_replication_slots"] = "100",
         ["archive_mode"] = "off",
         ["autovacuum"] = "on",
         ["reserved_connections"] = "0",
@@ -113,7 +118,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions", "wal_level",
         "shared_preload_libraries", "data_checksums", "max_function_args", "max_wal_senders", "track_commit_timestamp",
         "max_replication_slots", "archive_mode", "block_size", "autovacuum", "reserved_connections", "superuser_reserved_connections",
-        "track_activities", "track_counts",
+        "track_activities", "track_counts", "data_directory_mode", "wal_segment_size",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);

@@ -18,6 +18,8 @@ internal static partial class SettingParser
     private static readonly (string Name, double Size)[] s_times =
         [("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1_000), ("ms", 1), ("us", 0.001)];
 
+    private static readonly (string Name, double Size)[] s_seconds = [.. s_times.Select(static unit => (unit.Name, unit.Size / 1_000))];
+
     private static readonly (string Name, double Size)[] s_sizes =
         [("TB", 1 << 30), ("GB", 1 << 20), ("MB", 1 << 10), ("kB", 1), ("B", 1.0 / 1024)];
 
@@ -42,8 +44,10 @@ internal static partial class SettingParser
     public static string? UnitOf(string key) => key switch
     {
         "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout" or "transaction_timeout"
-            or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" or "client_connection_check_interval" => "ms",
-        "log_parameter_max_length" => "B",
+            or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" or "client_connection_check_interval"
+            or "wal_sender_timeout" or "tcp_user_timeout" => "ms",
+        "tcp_keepalives_idle" or "tcp_keepalives_interval" => "s",
+        "log_parameter_max_length" or "wal_segment_size" => "B",
         "work_mem" or "temp_file_limit" or "maintenance_work_mem" or "max_stack_depth" or "gin_pending_list_limit" or "log_temp_files"
             or "vacuum_buffer_usage_limit" => "kB",
         "effective_cache_size" or "min_parallel_table_scan_size" or "min_parallel_index_scan_size" or "temp_buffers" => "8kB",
@@ -55,7 +59,7 @@ internal static partial class SettingParser
         ? Parse(key, value, UnitsOf(unit), min: -1).ToString(CultureInfo.InvariantCulture) : value;
 
     private static (string Name, double Size)[] UnitsOf(string unit) =>
-        unit switch { "ms" => s_times, "B" => s_bytes, "kB" => s_sizes, _ => s_blocks };
+        unit switch { "ms" => s_times, "s" => s_seconds, "B" => s_bytes, "kB" => s_sizes, _ => s_blocks };
 
     /// <exception cref="SqlException">22023: the value is invalid in PostgreSQL too. 0A000: it is valid there, but not supported
     /// here.</exception>

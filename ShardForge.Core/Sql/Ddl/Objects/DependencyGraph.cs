@@ -127,7 +127,7 @@ internal sealed class DependencyGraph(DdlContext context)
             + (context.Evaluation.SearchPath.Contains(routine.Schema) ? "" : $"{Identifiers.Quote(routine.Schema)}.")
             + $"{routine.Name}({string.Join(',', NameInputs(routine))})",
         { Definition: Routine routine } => $"function {routine.Describe(_catalog, context.Evaluation)}",
-        { Schema: null } or { Definition: Extension or EventTrigger } => item.ToString(),
+        { Schema: null } or { Definition: Extension or EventTrigger or Publication } => item.ToString(),
         _ => $"{(item.Definition is UserType ? "type" : NamedObject.WordOf(item.Kind))} "
             + SearchPaths.Qualify(item.Schema, item.Name, context.Evaluation),
     };

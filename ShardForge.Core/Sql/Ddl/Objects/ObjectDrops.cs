@@ -51,7 +51,8 @@ internal sealed class ObjectDrops(DdlContext context)
                 throw SqlException.NotSupported($"Dropping {target}", name.Position);
             if (drop.Kind == ObjectKind.Function && target.Definition is Routine { IsAggregate: true })
                 throw RoutineDefinitions.IsAggregate(target.Name);
-            if (target.Kind is not (ObjectKind.Cast or ObjectKind.EventTrigger) && !context.Catalog.HasSchema(target.Schema ?? target.Name))
+            if (target.Kind is not (ObjectKind.Cast or ObjectKind.EventTrigger or ObjectKind.Publication)
+                && !context.Catalog.HasSchema(target.Schema ?? target.Name))
                 throw AccessErrors.Denied($"permission denied: \"{name}\" is a system catalog");
             Authorization.CheckOwner(context.Evaluation, target, isDrop: true);
             if (target.Extension is { } extension)

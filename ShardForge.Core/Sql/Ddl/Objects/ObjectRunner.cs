@@ -31,7 +31,7 @@ internal sealed class ObjectRunner(DdlContext context)
     private static bool IsSchemaObject(ObjectKind kind) =>
         kind is ObjectKind.Type or ObjectKind.Domain or ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine
             or ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary
-            or ObjectKind.Collation or ObjectKind.EventTrigger
+            or ObjectKind.Collation or ObjectKind.EventTrigger or ObjectKind.Publication
             or ObjectKind.Aggregate or ObjectKind.Operator or ObjectKind.Cast
             or ObjectKind.Extension;
 
@@ -82,6 +82,9 @@ internal sealed class ObjectRunner(DdlContext context)
             case CreateEventTrigger create:
                 await new EventTriggerDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return "CREATE EVENT TRIGGER";
+            case CreatePublication create:
+                await new PublicationDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                return "CREATE PUBLICATION";
             case CreateRange create:
                 RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create);
                 context.Change.Finish();
@@ -173,6 +176,9 @@ internal sealed class ObjectRunner(DdlContext context)
                 return;
             case (EventTrigger trigger, var action):
                 new EventTriggerDefinitions(context).Alter(trigger, action);
+                break;
+            case (Publication publication, var action):
+                new PublicationDefinitions(context).Alter(publication, action);
                 break;
             case (TextSearchObject { IsBuiltIn: true } or TextSearchDictionary { Extension: not null }, _):
                 throw SqlException.NotSupported($"Altering the built-in {target}", alter.Position);

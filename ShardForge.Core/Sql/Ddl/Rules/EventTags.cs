@@ -72,6 +72,7 @@ internal static class EventTags
         CreateDomain => "CREATE DOMAIN",
         CreateCollation => "CREATE COLLATION",
         CreateExtension => "CREATE EXTENSION",
+        CreatePublication => "CREATE PUBLICATION",
         CreateStatistics => "CREATE STATISTICS",
         AlterStatistics statistics => statistics.Change.Name == "comment" ? "COMMENT" : "ALTER STATISTICS",
         DropStatistics => "DROP STATISTICS",

@@ -42,6 +42,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         // A pending rollback must run first, or it would delete these rows too.
         if (_undoAfter is not null)
             await SettleAsync(run.Cancellation).ConfigureAwait(false);
+        work.NoteWrite(table);
         TableStorage storage = table.Storage;
         int largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_client.Context);
 

@@ -67,6 +67,8 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         bool hasOwnRows = _work.IsPrivate(old) || _store.Transaction.Writes.View.HasAny(RowSnapshot.RowsOf(old).Keys);
         FilledIndexes? filled = !hasOwnRows && rewrite is null && _work.Job.Filled?.AreFor(wanted) == true ? _work.Job.Filled : null;
         _work.Job.Filled = null;
+        if (rewrite is not null)
+            _work.NoteRewrite(old);
         Table table = filled?.Table ?? await DrawRangesAsync().ConfigureAwait(false);
         RowConversion conversion = new(context, old, table, rewrite);
         ForeignKeyValidation[] references = FindNewReferences(table);

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -18,6 +19,7 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     private readonly List<byte[]> _private = [];
     private readonly Dictionary<long, List<byte[]>> _privateByStorage = [];
     private readonly List<ChangedRows> _feeds = [];
+    private readonly HashSet<long> _rewritten = [];
     private int _keptCount, _drawnCount;
     private TableLoad? _load;
 
@@ -62,6 +64,20 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     {
         _private.Insert(_keptCount++, prefix);
         (CollectionsMarshal.GetValueRefOrAddDefault(_privateByStorage, StorageOf(prefix), out _) ??= []).Add(prefix);
+    }
+
+    /// <summary>Notes that a table gets new storage with the same rows, so that replication learns of other writes (R172).</summary>
+    public void NoteRewrite(Table old)
+    {
+        _rewritten.Add(old.Id);
+        if (!IsPrivate(old) && store.Transaction.Writes.View.HasAny(RowSnapshot.RowsOf(old).Keys))
+            NoteWrite(old);
+    }
+
+    public void NoteWrite(Table table)
+    {
+        if (_rewritten.Contains(table.Id))
+            TableMarks.Write(store, table, TableMark.Written);
     }
 
     private static long StorageOf(ReadOnlySpan<byte> prefix) => KeyEncoding.ReadInteger(ref prefix);

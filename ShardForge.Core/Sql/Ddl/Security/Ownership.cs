@@ -26,7 +26,7 @@ internal sealed class Ownership(DdlContext context)
         if (target.Relation?.Sequence?.OwnerTable > 0)
             throw new SqlException(SqlState.FeatureNotSupported, $"cannot change owner of sequence \"{target.Name}\"");
         Authorization.CheckCanSetRole(_server, owner);
-        if (!_server.User.IsSuperuser && target.Schema is { } schema)
+        if (!_server.User.IsSuperuser && target is { Schema: { } schema, Definition: not Publication })
             Authorization.CheckSchema(context.Evaluation.As(owner), schema, Privileges.Create);
         Give(target.Oid, owner.Oid);
         foreach (Sequence sequence in target.Relation?.Table is { } table ? context.Catalog.SequencesOf(table.Id) : [])

@@ -101,6 +101,15 @@ internal sealed class SettingAlterations(DdlContext context)
                 SqlState.InvalidTableDefinition, $"cannot change logged status of table \"{table.Name}\" because it is temporary");
         }
 
+        if (isUnlogged && context.Catalog.Defined.Publications.Any(each => each.Tables.ContainsKey(table.Id)))
+        {
+            throw new SqlException(
+                SqlState.NotInRequiredState, $"cannot change table \"{table.Name}\" to unlogged because it is part of a publication")
+            {
+                Detail = "Unlogged relations cannot be replicated.",
+            };
+        }
+
         IEnumerable<Reference> others = isUnlogged ? context.Change.GetReferences(table.Id)
             : table.ForeignKeys.Select(key => new Reference(context.Change.GetCurrent(key.ReferencedTable), key));
         if (others.FirstOrDefault(each => each.Table.Id != table.Id && each.Table.IsUnlogged != isUnlogged) is not { } other

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Rules;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -74,8 +75,10 @@ internal sealed class TruncateRunner(DdlContext context)
         // A statement that only implies this one decides about its indexes itself.
         Table table = context.Evaluation.SkipsPrivilegeChecks ? old : IndexReadiness.AfterCopy(old);
         context.Change.Replace(old, table with { StorageId = context.Change.TakeId(), Epoch = null });
+        TableMarks.Write(context.Store, old, TableMark.Truncated);
         if (restartsIdentity)
         {
+            TableMarks.Write(context.Store, old, TableMark.RestartedIdentity);
             foreach (Sequence sequence in context.Catalog.SequencesOf(old.Id))
                 context.Change.Restart(sequence);
         }

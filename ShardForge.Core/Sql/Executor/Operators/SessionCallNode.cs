@@ -19,6 +19,9 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
         or "pg_total_relation_size" or "pg_database_size" or "pg_tablespace_size" or "pg_stat_statements_reset"
         or "pg_stat_get_live_tuples" or "pg_stat_get_dead_tuples";
 
+    public static bool IsOfSlots(string name) => name is "pg_current_wal_lsn" or "pg_current_wal_insert_lsn" or "pg_current_wal_flush_lsn"
+        or "pg_create_logical_replication_slot" or "pg_replication_slot_advance" or "pg_drop_replication_slot";
+
     public override string Describe() => function;
 
     public override bool RunsRowByRow => true;
@@ -64,6 +67,8 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
                 : SqlValue.From(values[1].Array.Elements.Any(each => !each.IsNull && blockers.Contains((int)each.Integer)));
         }
 
+        if (IsOfSlots(function))
+            return await run.Session.CallSlotFunctionAsync(function, values, run).ConfigureAwait(false);
         if (IsMonitoring(function))
         {
             bool isByName = arguments is [{ Type.IsString: true }];

@@ -31,7 +31,7 @@ internal sealed record ObjectAddress(string Class, uint Oid, string Type, string
         { Definition: UserType type } => Of(catalog.Types.Get(type.Oid)),
         { Definition: Routine routine } => Of(routine, item, [.. routine.InputTypes.Select(oid => NameOf(catalog.Types.Get(oid)))]),
         { Relation: { } relation } => Of(relation),
-        { Schema: null } or { Definition: Extension } =>
+        { Schema: null } or { Definition: Extension or Publication } =>
             new(item.Class, item.Oid, NamedObject.WordOf(item.Kind), Schema: null, Identifiers.Quote(item.Name), [item.Name])
             {
                 Name = item.Name,

@@ -29,6 +29,7 @@ internal static class ServerFunctions
         RowRuleRelations.AddTo(catalog);
         RewriteRelations.AddTo(catalog);
         EventTriggerRelations.AddTo(catalog.Since(FeatureLevels.Release03));
+        PublicationRelations.AddTo(catalog.Since(FeatureLevels.Publications));
         PartitionRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
         InformationFunctions.AddTo(catalog.Since(FeatureLevels.Release03));

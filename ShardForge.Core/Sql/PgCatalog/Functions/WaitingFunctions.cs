@@ -43,6 +43,12 @@ internal static class WaitingFunctions
             Add(catalog, $"pg_tablespace_size({key}) int8");
         }
 
+        FunctionCatalog slots = catalog.Since(FeatureLevels.Publications);
+        foreach (string position in (string[])["lsn", "insert_lsn", "flush_lsn"])
+            Add(slots, $"pg_current_wal_{position}() pg_lsn");
+        Add(slots, "pg_create_logical_replication_slot(slot_name name, plugin name, temporary bool = false, twophase bool = false) record");
+        Add(slots, "pg_replication_slot_advance(slot_name name, upto_lsn pg_lsn) record");
+        Add(slots, "pg_drop_replication_slot(name) void");
         foreach (string filter in (string[])["", "oid", "oid, oid", "oid, oid, int8"])
             Add(catalog.Since(FeatureLevels.Release03), $"pg_stat_statements_reset({filter}) void");
     }

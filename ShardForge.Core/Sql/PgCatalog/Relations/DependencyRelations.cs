@@ -21,6 +21,7 @@ internal static class DependencyRelations
 {
     private const uint TypeClass = 1_247, ProcClass = 1_255, DefaultClass = 2_604, SchemaClass = 2_615, ExtensionClass = 3_079;
     private const uint CollationClass = 3_456, EventTriggerClass = 3_466, ConstraintClass = 2_606, RuleClass = 2_618;
+    private const uint PublicationClass = 6_104;
 
     private sealed record Edge((uint Class, uint Oid) From, NamedObject To, int OwnColumn, int Column = 0);
 
@@ -145,6 +146,7 @@ internal static class DependencyRelations
         { Definition: Routine } => ProcClass,
         { Definition: TextSearchObject defined } => TextSearchRelations.ClassOf(defined),
         { Definition: EventTrigger } => EventTriggerClass,
+        { Definition: Publication } => PublicationClass,
         { Definition: Extension } => ExtensionClass,
         { Definition: CollationDefinition } => CollationClass,
         _ => ObjectRelations.ClassOid,

@@ -51,6 +51,9 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>The server certificate in use, or null if the connection is not encrypted.</summary>
     public X509Certificate2? Certificate { get; private set; }
 
+    /// <summary>Creates a second writer. The caller must dispose it, and must never flush both at once.</summary>
+    public MessageWriter CreateWriter() => new(_stream);
+
     /// <summary>Returns the first byte without consuming it, or 0 if the client has disconnected.</summary>
     public async ValueTask<byte> PeekAsync(CancellationToken cancellationToken)
     {

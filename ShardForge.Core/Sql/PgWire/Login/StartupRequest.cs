@@ -1,5 +1,6 @@
 using System.Text;
 using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.PgWire.Streaming;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.PgWire.Login;
@@ -12,6 +13,9 @@ internal sealed class StartupRequest
     public string User { get; private set; } = "";
 
     public string Database { get; private set; } = "";
+
+    /// <summary>Whether the connection takes the commands of logical replication beside SQL.</summary>
+    public bool IsForReplication { get; private set; }
 
     /// <summary>The settings in the order in which they apply. A later value overrides an earlier one.</summary>
     public List<(string Name, string Value)> Settings { get; } = [];
@@ -41,7 +45,8 @@ internal sealed class StartupRequest
                 case "replication" when value is "false" or "off" or "no" or "0":
                     break;
                 case "replication":
-                    throw SqlException.NotSupported("Replication by PostgreSQL's protocol");
+                    request.IsForReplication = value == "database" ? true : throw ReplicationCommand.Physical();
+                    break;
                 case var _ when name.StartsWith(ExtensionPrefix, StringComparison.Ordinal):
                     request.UnknownExtensions.Add(name);
                     break;

@@ -70,6 +70,12 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
         _count += sizeof(int);
     }
 
+    public void WriteInt64(long value)
+    {
+        BinaryPrimitives.WriteInt64BigEndian(GetSpan(sizeof(long)), value);
+        _count += sizeof(long);
+    }
+
     /// <summary>Writes a null-terminated string. A character that the client lacks is an error, or becomes a question mark.</summary>
     public void WriteText(string text, bool mustBeExact = false)
     {

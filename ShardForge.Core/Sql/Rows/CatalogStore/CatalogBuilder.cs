@@ -197,6 +197,8 @@ internal sealed class CatalogBuilder
             defined = defined.With(new TextSearchCatalog(RowsOf(TextSearchTables.Objects).Select(TextSearchTables.ToObject)));
         if (_changed.Contains(EventTriggerTable.Table.Id))
             defined = defined with { EventTriggers = [.. RowsOf(EventTriggerTable.Table).Select(EventTriggerTable.FromRow)] };
+        if (_changed.Contains(PublicationTable.Table.Id))
+            defined = defined with { Publications = [.. RowsOf(PublicationTable.Table).Select(PublicationTable.FromRow)] };
         if (_changed.Contains(CollationTable.Table.Id))
             defined = defined with { Collations = [.. RowsOf(CollationTable.Table).Select(CollationTable.ToCollation)] };
         return !_changed.Contains(ObjectTables.Extensions.Id) ? defined : defined with

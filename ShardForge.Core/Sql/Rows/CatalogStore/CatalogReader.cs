@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Reads;
@@ -51,6 +52,22 @@ internal sealed class CatalogReader(CatalogVersions versions, DatabaseId databas
     /// <summary>Reads the latest committed catalog in a separate transaction.</summary>
     public ValueTask<CatalogImage> ReadLatestAsync(StoreClient client, CancellationToken cancellationToken) =>
         NarrowAsync(versions.ReadLatestAsync(client, cancellationToken));
+
+    /// <summary>Reads the catalog of a past timestamp. The result is null if the database does not exist at that time.</summary>
+    public async Task<CatalogImage?> ReadAtAsync(StoreClient client, Timestamp at, CancellationToken cancellationToken)
+    {
+        TransactionOptions options = new() { Timeout = TransactionOptions.PatientTimeoutMax, IsPatient = true, AtTimestamp = at };
+        ClientTransaction past = await client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            CatalogImage cluster = await versions.ReadAsync(new TransactionStore(past, client), cancellationToken).ConfigureAwait(false);
+            return cluster.Databases.Find(database) is null ? null : Of(cluster, database);
+        }
+        finally
+        {
+            past.Rollback();
+        }
+    }
 
     /// <summary>Returns the catalog that a database has in the same version as the given catalog.</summary>
     public CatalogImage Of(CatalogImage catalog, DatabaseId other) => versions.Databases.Get(catalog.Cluster, other);

@@ -14,7 +14,7 @@ internal static class CatalogRows
     public static IReadOnlyList<PlacedRange> Ranges { get; } =
         [
             SystemTables.Everything, SecurityTables.Everything, SystemTables.RangeOf(ObjectTables.All[0].Id, ObjectTables.All[^1].Id),
-            SystemTables.RangeOf(RowRuleTable.Table.Id, SystemTables.Definitions.Id),
+            SystemTables.RangeOf(RowRuleTable.Table.Id, PublicationTable.Table.Id),
             SystemTables.RangeOf(TextSearchTables.Objects.Id, TextSearchTables.Objects.Id),
             SystemTables.RangeOf(CollationTable.Table.Id, CollationTable.Table.Id),
             DatabaseTables.Everything,
@@ -40,6 +40,7 @@ internal static class CatalogRows
         KeyEncoding.ReadInteger(ref bytes);
         return (table >= SystemTables.Tables.Id && table <= SystemTables.Views.Id) || table == RowRuleTable.Table.Id
             || table == CollationTable.Table.Id || table == EventTriggerTable.Table.Id || table == TextSearchTables.Objects.Id
+            || table == PublicationTable.Table.Id
             || (table >= ObjectTables.Types.Id && table <= ObjectTables.Extensions.Id) ? KeyEncoding.ReadInteger(ref bytes) : null;
     }
 

@@ -68,6 +68,7 @@ internal static class ObjectTables
             type.Parts is [{ Id: not null }, ..] ? Cell.Array(SqlTypes.Int8, type.PartIds.Select(static id => Number(id))) : SqlValue.Null,
             type.DroppedNumbers is [] ? SqlValue.Null : Cell.Array(SqlTypes.Int4, type.DroppedNumbers.Select(static n => Number(n)))),
         EventTrigger trigger => EventTriggerTable.RowOf(trigger),
+        Publication publication => PublicationTable.RowOf(publication),
         CollationDefinition collation => CollationTable.RowOf(collation),
         Routine routine => Row(Routines, routine, Flag(routine.IsProcedure),
             Pack(routine.Parameters, static each => [Text(each.Name), Number((long)each.Mode), Number(each.Type), Text(each.Default)]),

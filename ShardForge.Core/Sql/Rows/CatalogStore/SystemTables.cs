@@ -27,6 +27,8 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 65 row rules    (relation)        see RowRuleTable
 /// 66 event triggers (id)            see EventTriggerTable
 /// 67 definitions  (object, …)       see DefinitionTable
+/// 68 publications (id)              see PublicationTable
+/// 69 table marks                    see TableMarks
 /// 70 text search                    see TextSearchTables
 /// 80 collations   (id)              see CollationTable
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows

@@ -1,5 +1,6 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Inverted;
@@ -39,6 +40,7 @@ internal sealed class TableWriter
     {
         (_table, _run, _store) = (table, run, run.Transaction);
         Invariant.Require(_store.Tables!.MayWrite(table));
+        _store.Schema?.NoteWrite(table);
         Exclusions = table.Storage.Exclusions is [_, ..] rules ? new ExclusionRound(table, rules, run) : null;
         _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_store.Client.Context);
         _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
@@ -150,6 +152,8 @@ internal sealed class TableWriter
     private void Delete(List<(byte[] Key, byte[] Stored, SqlValue[] Row)> rows)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        if (rows.Count > 0)
+            Publication.RequireIdentity(_run.Context.Server?.Catalog, _table, PublishedActions.Delete);
         Usage?.Deleted += rows.Count;
         foreach ((byte[] key, byte[] stored, SqlValue[] row) in rows)
         {
@@ -172,6 +176,8 @@ internal sealed class TableWriter
     /// <exception cref="SqlException">23505: a row violates a unique constraint. 23P01: an exclusion constraint.</exception>
     public async ValueTask UpdateAsync(List<ChangedRow> rows, bool keepsUniqueKeys)
     {
+        if (rows.Count > 0)
+            Publication.RequireIdentity(_run.Context.Server?.Catalog, _table, PublishedActions.Update);
         if (!keepsUniqueKeys)
         {
             await Keys.LockAsync(rows.SelectMany(row => Keys.KeysOfChange(row.Key, row.Old, row.New)), stopsAtDuplicate: false)

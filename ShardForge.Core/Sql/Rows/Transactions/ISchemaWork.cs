@@ -15,6 +15,9 @@ internal interface ISchemaWork
 
     bool IsPrivate(ReadOnlySpan<byte> key);
 
+    /// <summary>Notes that a statement is about to insert, update or delete rows of a table.</summary>
+    void NoteWrite(Table table);
+
     /// <summary>Returns the bulk load that takes the rows inserted into a table, or null if they must be written one by one.</summary>
     ITableLoad? FindLoad(Table table);
 

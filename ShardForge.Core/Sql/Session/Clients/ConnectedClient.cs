@@ -66,6 +66,7 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
             UserOid = Login.Oid,
             DatabaseId = session.Engine.Database,
             Snapshots = _activity.Snapshots,
+            Slot = _activity.Slot,
             Address = address?.Address.ToString(),
             Port = address?.Port ?? -1,
             ConnectedAt = _connectedAt,

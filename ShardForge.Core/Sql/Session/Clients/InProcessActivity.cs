@@ -42,6 +42,9 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
     /// <summary>The ids of the snapshots that the open transaction has exported, or null. A wire client has them here too.</summary>
     public string[]? Snapshots { get; set; }
 
+    /// <summary>The replication slot that the session uses, or null. A wire client has it here too.</summary>
+    public SlotActivity? Slot { get; set; }
+
     public long LastBegun => _begun;
 
     public string LastQuery => _query;
@@ -87,6 +90,7 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
             UserOid = _login.Oid,
             DatabaseId = databaseId,
             Snapshots = Snapshots,
+            Slot = Slot,
             TransactionAt = Status == TransactionStatus.Open ? Timestamps.ToMicroseconds(TransactionAt) : _isActive ? begun : null,
             QueryAt = begun,
             Query = StatementText.WithoutPasswords(_query, ConnectedClient.QueryLengthMax),

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Rows.Leases;
+using ShardForge.Sql.Session.Slots;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Upkeep;
@@ -16,10 +17,11 @@ internal sealed class LeaseSweep(SqlEngine engine)
 
     private readonly StoreClient _client = engine.Client;
     private readonly CancellationToken _stopping = engine.Client.Context.Stopping;
+    private readonly SlotUpkeep _slots = new(engine);
 
     // The number of rounds for which each lease's counter has been unchanged, or null if this node did not sweep in the last round.
     private Dictionary<LeaseRow, int>? _seen;
-    private Task _dropping = Task.CompletedTask;
+    private Task _dropping = Task.CompletedTask, _keepingSlots = Task.CompletedTask;
 
     /// <summary>Sweeps once per round until the node stops.</summary>
     public async Task RunAsync()
@@ -43,7 +45,7 @@ internal sealed class LeaseSweep(SqlEngine engine)
             }
         }
 
-        await Task.WhenAll(_dropping, engine.Leases.DrainAsync()).ConfigureAwait(false);
+        await Task.WhenAll(_dropping, _keepingSlots, engine.Leases.DrainAsync()).ConfigureAwait(false);
     }
 
     private async Task SweepAsync()
@@ -63,5 +65,7 @@ internal sealed class LeaseSweep(SqlEngine engine)
         // Dropping a schema may wait for locks, so it runs in the background while leases keep expiring.
         if (_dropping.IsCompleted)
             _dropping = engine.TemporarySchemas.DropAbandonedAsync();
+        if (_keepingSlots.IsCompleted)
+            _keepingSlots = _slots.RunAsync();
     }
 }

@@ -5,8 +5,7 @@ namespace ShardForge.Sql.Syntax.Parsing;
 /// <summary>Parses DROP for the kinds of objects that cannot be created here, which scripts drop to start from a clean state.</summary>
 internal static class AbsentObjectParser
 {
-    private static readonly string[] s_kinds =
-        ["publication", "subscription", "server", "foreign table", "foreign data wrapper"];
+    private static readonly string[] s_kinds = ["subscription", "server", "foreign table", "foreign data wrapper"];
 
     /// <summary>Returns the kind in a DROP … IF EXISTS that comes next, or null.</summary>
     public static string? FindKind(TokenReader tokens) => Array.Find(s_kinds,

@@ -14,7 +14,7 @@ internal sealed class DdlParser(Grammar grammar)
     private static readonly string[] s_unsupported =
     [
         "access", "aggregate", "cast", "collation", "constraint", "conversion", "default", "domain", "event", "foreign", "function",
-        "language", "operator", "policy", "procedure", "publication", "rule", "server", "statistics", "subscription", "tablespace", "text",
+        "language", "operator", "policy", "procedure", "rule", "server", "statistics", "subscription", "tablespace", "text",
         "transform", "trigger", "trusted", "view",
     ];
 
@@ -79,6 +79,8 @@ internal sealed class DdlParser(Grammar grammar)
                 return new TextSearchParser(_grammar).ParseCreate(position);
             case "event":
                 return _grammar.RowRules.ParseEventTrigger(position);
+            case "publication":
+                return new PublicationParser(_grammar).ParseCreate(position);
             case "domain":
                 _tokens.Take();
                 return _grammar.Objects.ParseDomain(position);
@@ -500,6 +502,7 @@ internal sealed class DdlParser(Grammar grammar)
             "aggregate" => ObjectKind.Aggregate,
             "operator" => ObjectKind.Operator,
             "cast" => ObjectKind.Cast,
+            "publication" => ObjectKind.Publication,
             _ => null,
         };
         if (kind is not null)

@@ -62,6 +62,7 @@ internal sealed class ObjectParser(Grammar grammar)
         {
             ObjectKind.TextSearchConfiguration or ObjectKind.TextSearchDictionary => [new TextSearchParser(grammar).ParseAction(kind)],
             ObjectKind.Collation when _tokens.Accept("refresh", "version") => [new RefreshVersion(_tokens.Position)],
+            ObjectKind.Publication => [new PublicationParser(grammar).ParseAction()],
             ObjectKind.Domain => [ParseDomainAction(_tokens.Position)],
             ObjectKind.Type when _tokens.Peek().Is("attribute") => _tokens.List(ParseFieldAction),
             ObjectKind.Function or ObjectKind.Procedure or ObjectKind.Routine =>

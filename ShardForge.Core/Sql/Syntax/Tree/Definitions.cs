@@ -35,6 +35,7 @@ internal enum ObjectKind
     Cast,
     Rule,
     EventTrigger,
+    Publication,
 }
 
 internal sealed record CreateTable(int Position, ObjectName Name, TablePersistence Persistence, bool IfNotExists) : Statement(Position)

@@ -80,4 +80,12 @@ internal sealed record OptionItem(int Position, string Name, string? Value) : Sy
 {
     /// <summary>The values of an option that takes a list, such as <c>force_quote (a, b)</c>.</summary>
     public IReadOnlyList<string> Values { get; init; } = [];
+
+    /// <summary>Returns the value of a Boolean option, which is true if it has none.</summary>
+    public bool ToBoolean() => Value?.ToUpperInvariant() switch
+    {
+        null or "TRUE" or "ON" or "1" => true,
+        "FALSE" or "OFF" or "0" => false,
+        _ => throw new SqlException(SqlState.SyntaxError, $"{Name} requires a Boolean value"),
+    };
 }

@@ -1,0 +1,124 @@
+using ShardForge.Common;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.PgCatalog.Relations;
+using ShardForge.Sql.Rows.Feed;
+using ShardForge.Sql.Session;
+using ShardForge.Transactions;
+
+namespace ShardForge.Sql.PgWire.Streaming;
+
+/// <summary>Follows the tables of some publications through all DDL, and sends each commit after a timestamp (R172).</summary>
+/// <remarks>As in the feed of one table, a commit is decoded with the catalog at its own timestamp (R140).</remarks>
+internal sealed class SlotDecoder(
+    SqlSession session, string[] publications, SlotStream stream, Timestamp after, CancellationToken cancellationToken)
+{
+    private const int RowsAtOnce = 2_048;
+
+    private static readonly WatchOptions s_options = new() { ProgressInterval = TimeSpan.FromMilliseconds(250) };
+    private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(200), s_recent = TimeSpan.FromSeconds(1);
+
+    // A round of the feed costs the same for one commit as for many, so the commits of this time share one.
+    private static readonly TimeSpan s_roundPause = TimeSpan.FromMilliseconds(25);
+
+    private readonly StoreClient _client = session.Engine.Client;
+    private readonly CommitSender _sender = new(session.Engine.Client, stream, cancellationToken);
+    private Timestamp _position = after;
+    private PublishedTables _tables = null!;
+
+    /// <exception cref="Syntax.SqlException">42704: a publication does not exist.</exception>
+    public async Task OpenAsync() => Use(await ReadTablesAsync(_position).ConfigureAwait(false));
+
+    /// <summary>Sends commits until it is cancelled or fails.</summary>
+    public async Task RunAsync()
+    {
+        RowFeed? feed = null, earlier = null;
+        TimeProvider time = _client.Context.TimeProvider;
+        try
+        {
+            while (true)
+            {
+                try
+                {
+                    feed ??= OpenFeed(_tables);
+                    RowCommit commit = await feed.NextAsync(cancellationToken).ConfigureAwait(false);
+                    await new ThreadPoolYield(waits: EventLoop.Current is not null);
+
+                    // The earlier feed has kept the shards buffering, which saves the new one a scan of all tables.
+                    await CloseAsync(Interlocked.Exchange(ref earlier, null)).ConfigureAwait(false);
+                    if (!await SendAsync(feed, commit).ConfigureAwait(false))
+                        (earlier, feed) = (feed, null);
+                    if (feed?.HasMore == true)
+                        continue;
+                    bool isRecent = _client.Context.Timestamps.LastKnown.Time - commit.At.Time < s_recent;
+                    await stream.FlushAsync(isCaughtUp: isRecent).ConfigureAwait(false);
+                    if (isRecent && feed is not null && commit is { Set.IsProgress: false, Rows: not null })
+                        await Task.Delay(s_roundPause, time, cancellationToken).ConfigureAwait(false);
+                }
+                catch (ShardForgeException error) when (error.IsTransient && !stream.Output.IsInTransaction)
+                {
+                    // A transaction cannot begin twice, so after its Begin the consumer has to reconnect instead.
+                    await CloseAsync(Interlocked.Exchange(ref feed, null)).ConfigureAwait(false);
+                    await stream.FlushAsync().ConfigureAwait(false);
+                    await Task.Delay(s_retryPause, time, cancellationToken).ConfigureAwait(false);
+                }
+            }
+        }
+        catch (Exception error) when (error is not (OperationCanceledException or IOException) && !stream.Output.IsInTransaction)
+        {
+            // The commits before the one that cannot be sent are still the consumer's.
+            await stream.FlushAsync().ConfigureAwait(false);
+            throw;
+        }
+        finally
+        {
+            await CloseAsync(feed).ConfigureAwait(false);
+            await CloseAsync(earlier).ConfigureAwait(false);
+        }
+    }
+
+    private static ValueTask CloseAsync(RowFeed? feed) => feed is null ? default : feed.DisposeAsync();
+
+    private RowFeed OpenFeed(PublishedTables tables) =>
+        new(_client, tables.ListRanges(), new FeedPosition(_position), s_options, RowsAtOnce, cancellationToken)
+        {
+            IsWanted = key => tables.Find(key) is not null,
+        };
+
+    /// <returns>False if the feed has to continue on other ranges.</returns>
+    private async ValueTask<bool> SendAsync(RowFeed feed, RowCommit commit)
+    {
+        cancellationToken.ThrowIfCancellationRequested();
+        PublishedTables before = _tables, now = commit.ChangesCatalog ? await ReadTablesAsync(commit.At).ConfigureAwait(false) : before;
+        bool keepsRanges = now == before || now.HasStoragesOf(before);
+        CommitContents contents = new(_client, feed, commit, cancellationToken);
+        if (keepsRanges)
+            contents.AddWatched(before, now);
+        else
+            await contents.AddAcrossDdlAsync(before, now).ConfigureAwait(false);
+        if (now != before)
+            stream.Output.Context = session.CreateContext(now.Catalog);
+        stream.Output.Open(_position, commit.At);
+        await _sender.SendAsync(contents, commit.At).ConfigureAwait(false);
+        stream.Reach(commit.At, isCommit: stream.Output.Close());
+        (_position, _tables) = (commit.At, now);
+        return keepsRanges;
+    }
+
+    private void Use(PublishedTables tables) => (_tables, stream.Output.Context) = (tables, session.CreateContext(tables.Catalog));
+
+    // A publication that is created after the slot, or dropped and created again, has no tables meanwhile.
+    private async Task<PublishedTables> ReadTablesAsync(Timestamp at)
+    {
+        CatalogImage catalog = await session.Engine.Catalogs.ReadAtAsync(_client, at, cancellationToken).ConfigureAwait(false)
+            ?? throw DatabaseImage.Missing(session.DatabaseName);
+        Publication[] found = [.. catalog.Defined.Publications.Where(each => publications.Contains(each.Name))];
+        foreach (string missing in publications.Except(found.Select(static each => each.Name)))
+        {
+            CatalogImage latest = await session.Engine.Catalogs.ReadLatestAsync(_client, cancellationToken).ConfigureAwait(false);
+            PublicationRelations.Get(latest, missing);
+        }
+
+        return new PublishedTables(catalog, found);
+    }
+}
