@@ -134,8 +134,11 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
         return asked != Outcome.Done ? Outcome.Unknown : hasCommitted ? Outcome.Done : Outcome.NotDone;
     }
 
-    private async Task<ISqlSession> OpenSessionAsync() => UsesWire
-        ? await WireSession.OpenAsync(node.Transport, dice.Pick(Array.FindAll(world.Serving, static each => each.Node is { IsOpen: true })
-            is [_, ..] open ? open : [node.Machine]).Host)
-        : new AdoSession(await Db.Sql.OpenConnectionAsync());
+    /// <summary>Connects to some node by PostgreSQL's protocol. Each further name and value at startup ends with a zero.</summary>
+    public Task<WireSession> OpenWireAsync(string parameters = "") => WireSession.OpenAsync(node.Transport, dice.Pick(
+        Array.FindAll(world.Serving, static each => each.Node is { IsOpen: true }) is [_, ..] open ? open : [node.Machine]).Host,
+        parameters);
+
+    private async Task<ISqlSession> OpenSessionAsync() =>
+        UsesWire ? await OpenWireAsync() : new AdoSession(await Db.Sql.OpenConnectionAsync());
 }

@@ -10,14 +10,15 @@ internal sealed class WireSession(Stream stream) : ISqlSession
 {
     private const int ProtocolVersion = 3 << 16;
 
-    public static async Task<ISqlSession> OpenAsync(ITransport transport, Host server)
+    public static async Task<WireSession> OpenAsync(ITransport transport, Host server, string parameters = "")
     {
         try
         {
             ITransportConnection connection =
                 await transport.ConnectAsync(SimulatedNetwork.AddressOf(server, World.PostgresPort), CancellationToken.None);
             WireSession session = new(((SimulatedConnection)connection).AsStream());
-            await session.ExchangeAsync(Message(' ', [.. Int32(ProtocolVersion), .. "user\0shardforge\0database\0shardforge\0\0"u8])[1..]);
+            byte[] startup = Encoding.UTF8.GetBytes($"user\0shardforge\0database\0shardforge\0{parameters}\0");
+            await session.ExchangeAsync(Message(' ', [.. Int32(ProtocolVersion), .. startup])[1..]);
             return session;
         }
         catch (IOException error)
@@ -37,6 +38,21 @@ internal sealed class WireSession(Stream stream) : ISqlSession
             .. Message('P', [0, .. statement, 0, 0]), .. Message('B', [0, 0, 0, 0, 0, (byte)parameters.Length, .. values, 0, 0]),
             .. Message('E', [0, .. Int32(0)]), .. Message('S', []),
         ]);
+    }
+
+    /// <summary>Runs START_REPLICATION. For each message, the function gives the position to confirm, or null to end the stream.</summary>
+    public Task StreamAsync(string command, Func<byte[], ulong?> read)
+    {
+        bool isDone = false;
+        return ExchangeAsync(Message('Q', Encoding.UTF8.GetBytes(command + '\0')), message =>
+        {
+            if (isDone)
+                return [];
+            ulong? position = read(message);
+            byte[] status = [(byte)'r', .. new byte[33]];
+            BinaryPrimitives.WriteUInt64BigEndian(status.AsSpan(9), position ?? 0);
+            return (isDone = position is null) ? Message('c', []) : Message('d', status);
+        });
     }
 
     public ValueTask DisposeAsync() => stream.DisposeAsync();
@@ -66,7 +82,7 @@ internal sealed class WireSession(Stream stream) : ISqlSession
         return new(fields['C'].First(), string.Join(' ', fields['M'].Concat(fields['D'])));
     }
 
-    private async Task<List<string?[]>> ExchangeAsync(byte[] request)
+    private async Task<List<string?[]>> ExchangeAsync(byte[] request, Func<byte[], byte[]>? answer = null)
     {
         List<string?[]> rows = [];
         WireException? failure = null;
@@ -80,6 +96,8 @@ internal sealed class WireSession(Stream stream) : ISqlSession
                 await stream.ReadExactlyAsync(body);
                 if (header[0] == 'D')
                     rows.Add(ReadRow(body));
+                else if (header[0] == 'd' && answer!(body) is [_, ..] reply)
+                    await stream.WriteAsync(reply);
                 else if (header[0] == 'E')
                     failure ??= ReadError(body);
             }

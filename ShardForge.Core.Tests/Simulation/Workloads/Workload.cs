@@ -21,6 +21,7 @@ internal abstract class Workload
         ("sequence", 1, static _ => new SequenceWorkload()),
         ("leader", 1, static _ => new LeaderWorkload()),
         ("backup", 1, static _ => new BackupWorkload()),
+        ("slot", 1, static _ => new SlotWorkload()),
     ];
 
     /// <summary>Each process gets one client for each role, which takes this step again and again.</summary>
