@@ -40,16 +40,15 @@ internal sealed record Plan
 
     public static Plan Choose(Dice dice)
     {
-        int nodes = dice.OneIn(4) ? dice.Pick(1, 4, 5, 5) : 3;
-
-        // Some runs have only faults that no client may notice.
-        bool isGentle = dice.OneIn(10);
+        // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
+        bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(5);
+        int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(6) ? dice.Pick(1, 4, 5) : 3;
         return new()
         {
             StorageNodes = nodes,
             ClientNodes = dice.Pick(0, 0, 0, 1, 1, 2),
             UsesList = dice.OneIn(2),
-            Shards = dice.Between(1, 4),
+            Shards = dice.Pick(1, 2, 2, 3, 3, 4),
             ReplicationFactor = nodes == 5 && dice.OneIn(3) ? 5 : null,
             Colocates = dice.OneIn(2),
             HistoryWindow = dice.OneIn(3) ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
@@ -57,13 +56,17 @@ internal sealed record Plan
             MaxShardBytes = dice.OneIn(4) ? 256 * 1024 : null,
             StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),
             DriftMax = dice.Pick(500, 500, 20_000),
-            Overlap = dice.Pick(1, 2, 2, 3),
-            Workloads = [.. dice.Some(Workload.All.SelectMany(static each => Enumerable.Repeat(each.Name, each.Weight)), 3).Distinct()],
+            Overlap = dice.Pick(1, 2, 3, 3),
+            Workloads =
+            [
+                .. dice.Some(Workload.All.SelectMany(static each => Enumerable.Repeat(each.Name, each.Weight)),
+                    isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3)).Distinct(),
+            ],
             Faults =
             [
                 .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3)),
-                .. Some(Lane.Environment, isGentle ? 0 : dice.Between(2, 7)),
-                .. Some(Lane.Operator, isGentle || dice.OneIn(2) ? 0 : dice.Between(1, 3)),
+                .. Some(Lane.Environment, isGentle ? 0 : isOperated ? dice.Below(3) : dice.Between(2, 7)),
+                .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
             ],
         };
 

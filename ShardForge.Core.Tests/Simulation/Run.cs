@@ -36,6 +36,7 @@ internal sealed class Run(World world, Dice dice)
         Probes.Reset();
         ErrorJudge.Reset();
         Pace.Reset();
+        Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
         Plan plan = Plan.Choose(dice.Split());
@@ -44,6 +45,7 @@ internal sealed class Run(World world, Dice dice)
             Workloads = options.Workloads.Length == 0 ? plan.Workloads : options.Workloads.Split(','),
             Faults = options.Faults.Length == 0 ? plan.Faults : options.Faults.Split(','),
         };
+        Knobs.Choose(dice.Split());
         Homes.ColocatesByDefault = () => plan.Colocates;
         StagedOutcomes.DefaultBufferBytes = plan.StagingBytes;
         Report.Begin(options, plan);
@@ -80,6 +82,7 @@ internal sealed class Run(World world, Dice dice)
                 : null));
         foreach (Machine machine in world.Serving)
             await OnNodeAsync(machine, "writes and reads", (db, sql) => ServeAsync(db, sql, machine.Name));
+        Invariants.End();
         foreach (Workload workload in _workloads)
             await OnNodeAsync(dice.Pick(world.Serving), $"checks {workload.GetType().Name}", workload.CheckAsync);
         await OnNodeAsync(world.Members[0], "compares indexes with tables", CheckTablesAsync);

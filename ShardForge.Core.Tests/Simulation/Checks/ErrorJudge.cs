@@ -71,6 +71,7 @@ internal static class ErrorJudge
     {
         "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage),
         "40P01" => kind.HasFlag(CallKind.MayDeadlock),
+        "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
         "23503" or "23505" => kind.HasFlag(CallKind.MayViolateConstraint),
         "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),
         UnknownOutcome => kind.HasFlag(CallKind.Writes) && effects.HasFlag(Effects.Outage),

@@ -11,11 +11,13 @@ internal sealed record VersionWrite(int Number, string Client, string[] Puts, st
 {
     public TimeSpan Begun { get; } = Scheduler.Now;
 
+    public SimulatedProcess Process { get; } = Scheduler.Current.Process;
+
     public TimeSpan Ended { get; set; } = TimeSpan.MaxValue;
 
     public Outcome Outcome { get; set; }
 
-    /// <summary>The commit timestamp, once the call or a feed has told it.</summary>
+    /// <summary>The commit timestamp, once the call, a feed or the log has told it.</summary>
     public ulong? Commit { get; set; }
 
     /// <summary>The reads that must still hold at the commit.</summary>
@@ -32,9 +34,10 @@ internal sealed record VersionWrite(int Number, string Client, string[] Puts, st
 /// a read at a timestamp      sees the last version at or below it
 /// a read of the newest       sees one snapshot, which is not below what was known when it began
 /// a commit                   is above what was known when it began, and its validated reads hold just before it
+/// a write that was given up  is below its process's later writes of the same keys, if it commits at all (R115)
 /// a feed                     has every commit between its two positions, whole and once
 /// </code>
-/// With a short history window, nobody may learn the timestamp of some writes. Every rule gives those the benefit of the doubt.
+/// The timestamp of a write is unknown for as long as it has only locks. Every rule gives it the benefit of the doubt.
 /// </remarks>
 internal sealed class VersionHistory
 {
@@ -50,8 +53,9 @@ internal sealed class VersionHistory
         return _writes[^1];
     }
 
-    public void Date(VersionWrite write, Timestamp commit)
+    public void Date(int number, Timestamp commit)
     {
+        VersionWrite write = _writes[number - 1];
         if ((write.Commit ??= commit.Value) != commit.Value)
             Report.Fail($"The write {write} has also committed at {commit.Value}.");
     }
@@ -75,7 +79,7 @@ internal sealed class VersionHistory
             watch.To = Math.Max(watch.To, position.Value);
             foreach (VersionWrite write in changes.Where(static each => each.Write > 0).Select(each => _writes[each.Write - 1]).Distinct())
             {
-                Date(write, position);
+                Date(write.Number, position);
                 watch.Delivered.Add(write.Number);
                 if (write.Puts.Any(key => !changes.Contains(new(key, write.Number))))
                     Report.Fail($"The feed of {client} delivers only a part of {write}: {string.Join(", ", changes)}.");
@@ -120,6 +124,12 @@ internal sealed class VersionHistory
             else if (Array.Find(write.Validated, seen => FirstMoment(seen, commit - 1) != commit - 1) is { Key: not null } stale)
             {
                 Report.Fail($"The write {write} has committed although its read {stale} no longer held. {Explain([stale], commit)}");
+            }
+            else if (write.Outcome == Outcome.Unknown && write.Puts.Concat(write.Deletes).SelectMany(key => _versions[key])
+                .FirstOrDefault(each => each.Process == write.Process && each.Begun > write.Ended && each.Commit < commit
+                    && each.Outcome == Outcome.Done) is { } later)
+            {
+                Report.Fail($"The abandoned write {write} has overwritten the later write {later}.");
             }
             else if (_watches.Find(each => each.From < commit && commit <= each.To && !each.Delivered.Contains(write.Number)) is { } watch)
             {

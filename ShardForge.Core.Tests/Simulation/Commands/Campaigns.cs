@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Simulation;
 /// <param name="jobs">How many seeds run at once.</param>
 internal sealed class Campaigns(int jobs)
 {
-    private const int ProblemLengthMax = 200;
+    private const int LengthMax = 200;
 
     /// <summary>Runs seeds until they or the CPU time are used up, and sums up what they have reached.</summary>
     /// <param name="runs">The seeds.</param>
@@ -21,41 +21,42 @@ internal sealed class Campaigns(int jobs)
             results.Enqueue(result);
             Console.WriteLine(result);
         });
-        Summarize([.. results]);
-        bool doRepeat = repeats == 0 || CheckDeterminism([.. results.Reverse().Take(repeats)]);
-        return doRepeat && results.All(static each => each.Problem is null) ? 0 : 1;
+        return Conclude([.. results], repeats) ? 0 : 1;
     }
 
-    /// <summary>Puts each bug back, runs seeds until one fails that passes without the bug, and prints a table.</summary>
-    public int Hunt(IReadOnlyList<string> bugs, IEnumerable<RunOptions> runs, double cpuSecondsMax)
+    /// <summary>Runs each seed without a bug, and then with each bug that it reaches and no earlier seed has found.</summary>
+    public int Hunt(IReadOnlyList<string> bugs, IEnumerable<RunOptions> runs, double cpuSecondsMax, int repeats)
     {
-        ConcurrentDictionary<int, bool> passesWithoutBug = [];
-        int found = 0;
+        ConcurrentDictionary<string, double> cpu = new(bugs.Select(static bug => KeyValuePair.Create(bug, 0.0)), StringComparer.Ordinal);
+        ConcurrentQueue<RunResult> withoutBugs = [];
+        ConcurrentDictionary<string, bool> found = [];
         Console.WriteLine("| bug | seed | CPU seconds | what failed |\n|---|---|---|---|");
-        ForEach(bugs, (worker, bug) =>
+        ForEach(runs.TakeWhile(_ => bugs.Any(IsOpen)), (worker, options) =>
         {
-            double cpu = 0;
-            foreach (RunOptions options in runs.TakeWhile(_ => cpu < cpuSecondsMax))
+            RunResult without = worker.Run(options);
+            withoutBugs.Enqueue(without);
+            Console.Error.WriteLine(without);
+            foreach (string bug in bugs.Where(bug => without.Problem is null && IsOpen(bug)))
             {
-                RunResult result = worker.Run(options with { Bug = bug });
-                cpu += result.CpuSeconds;
-                if (result.Problem?.Split('\n')[0] is not { } problem
-                    || !passesWithoutBug.GetOrAdd(options.Seed, _ => worker.Run(options).Problem is null))
-                {
-                    continue;
-                }
-
-                Console.WriteLine($"| {bug} | {options.Seed} | {cpu:0} | {problem[..Math.Min(problem.Length, ProblemLengthMax)]} |");
-                Interlocked.Increment(ref found);
-                return;
+                RunResult result = KnownBugs.IsReached(bug, without) ? worker.Run(options with { Bug = bug }) : without;
+                double spent = cpu.AddOrUpdate(bug, 0, (_, before) => before + result.CpuSeconds);
+                if (result.Problem?.Split('\n')[0] is { } problem && found.TryAdd(bug, true))
+                    Console.WriteLine($"| {bug} | {options.Seed} | {spent:0} | {string.Concat(problem.Take(LengthMax))} |");
             }
-
-            Console.WriteLine($"| {bug} | | over {cpu:0} | nothing |");
         });
-        Console.WriteLine($"\n{found} of {bugs.Count} bugs were found.");
-        foreach (int seed in passesWithoutBug.Where(static each => !each.Value).Select(static each => each.Key))
-            Console.WriteLine($"Seed {seed} was left out, because it fails without a bug too.");
-        return found == bugs.Count ? 0 : 1;
+        foreach (string bug in bugs.Except(found.Keys))
+            Console.WriteLine($"| {bug} | | over {cpu[bug]:0} | nothing |");
+        Console.WriteLine($"\n{found.Count} of {bugs.Count} bugs were found. The rest is about the same seeds without a bug.");
+        return Conclude([.. withoutBugs], repeats) && found.Count == bugs.Count ? 0 : 1;
+
+        bool IsOpen(string bug) => !found.ContainsKey(bug) && cpu[bug] < cpuSecondsMax;
+    }
+
+    private static bool Conclude(RunResult[] results, int repeats)
+    {
+        Summarize(results);
+        bool doRepeat = repeats == 0 || CheckDeterminism([.. Enumerable.Reverse(results).Take(repeats)]);
+        return doRepeat && Array.TrueForAll(results, static each => each.Problem is null);
     }
 
     private static void Summarize(RunResult[] results)
@@ -65,8 +66,7 @@ internal sealed class Campaigns(int jobs)
             .Where(static name => name.StartsWith(Calls, StringComparison.Ordinal)).Select(name => $"{name[Calls.Length..]} {Sum(name)}");
         Console.WriteLine($"Outcomes of calls: {string.Join(", ", outcomes)}.");
 
-        Probes.Load(PrivateRuntime.App);
-        HashSet<int> reached = [.. results.SelectMany(static each => each.ReachedSites)];
+        HashSet<int> reached = [.. results.SelectMany(static each => each.ReachedSites).Where(Probes.Names.ContainsKey)];
         string file = Path.Combine(RunOptions.Folder, "unreached.txt");
         File.WriteAllLines(file, Probes.Names.Keys.Except(reached).Select(static site => Probes.Names[site]).Order(StringComparer.Ordinal));
         Console.WriteLine($"The seeds reached {reached.Count} of {Probes.Names.Count} methods of the protocol. The others are in {file}");

@@ -37,7 +37,7 @@ internal static class CommandLine
             campaigns.Run(RunsOf(given), given.GetValue(s_cpu) ?? double.MaxValue, given.GetValue(s_repeat))),
         Command("bugs", "Puts known bugs back one at a time, and tries seeds on each for ten CPU minutes.", static (given, campaigns) =>
             campaigns.Hunt(given.GetValue(s_bug)?.Split(',') ?? [.. KnownBugs.Names],
-                [.. RunsOf(given).Select(static each => each with { Bug = "" })], given.GetValue(s_cpu) ?? 600)),
+                [.. RunsOf(given).Select(static each => each with { Bug = "" })], given.GetValue(s_cpu) ?? 600, given.GetValue(s_repeat))),
     }.Parse(arguments).Invoke();
 
     private static Command Command(string name, string description, Func<ParseResult, Campaigns, int> run)
@@ -52,6 +52,7 @@ internal static class CommandLine
             }
 
             PrivateRuntime.Prepare();
+            Probes.Load(PrivateRuntime.App);
             return run(given, new(given.GetValue(s_jobs)));
         });
         return command;

@@ -41,6 +41,14 @@ internal static class KnownBugs
 
     public static IEnumerable<string> Names => s_hooks.Keys.Concat(s_switches.Select(static each => each.Name));
 
+    /// <summary>Returns the name of the bug that a property of the library switches, or null.</summary>
+    public static string? SwitchOf(string type, string property) =>
+        Array.Find(s_switches, each => each.Switch.Name == property && each.Rules.GetType().FullName == type).Name;
+
+    /// <summary>Whether a run without a bug has reached code that the bug changes. If not, it would be the same with the bug.</summary>
+    public static bool IsReached(string bug, RunResult without) => (s_hooks.GetValueOrDefault(bug) ?? [bug])
+        .Any(name => !Probes.BugSites.TryGetValue(name, out int site) || without.ReachedSites.Contains(site));
+
     /// <summary>Puts a bug back until the result is disposed.</summary>
     public static IDisposable PutBack(string bug)
     {
@@ -91,14 +99,12 @@ internal static class KnownBugs
     public static int[]? HideSettling(object report) => null;
 
     /// <summary>Undoes b7590264: a node polls the same member for as long as that answers, although it has no news.</summary>
-    [Hook(typeof(StateFollower), "PollAsync")]
+    [Hook(typeof(StateFollower), "PollAsync", Kind = HookKind.Wraps)]
     public static async Task<bool> PollSameMember(StateFollower follower, string target, ClusterState state, TimeSpan waitMax)
     {
         if (s_polled.TryGetValue(follower, out string? last) && state.MetadataGroup.ReplicaOn(last) is not null)
             target = last;
-        Switch(nameof(PollSameMember), isOn: false);
-        Task<bool> poll = PollAsync(follower, target, state, waitMax);
-        Switch(nameof(PollSameMember), isOn: true);
+        Task<bool> poll = PollAsync(HookAttribute.Original(follower), target, state, waitMax);
         s_polled.Remove(follower);
         if (await poll)
             s_polled.AddOrUpdate(follower, target);

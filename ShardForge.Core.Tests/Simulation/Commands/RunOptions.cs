@@ -5,7 +5,7 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Everything that defines a run. An empty text leaves the choice to the seed.</summary>
 internal sealed record RunOptions
 {
-    public const int DefaultSeconds = 10;
+    public const int DefaultSeconds = 6;
 
     public int Seed { get; init; }
 

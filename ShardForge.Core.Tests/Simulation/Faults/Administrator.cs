@@ -19,9 +19,12 @@ internal static class Administrator
         CommandAsync(nemesis, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
 
     /// <summary>Gives a command to some member, which may refuse it.</summary>
-    public static async Task CommandAsync(Nemesis nemesis, string what, Func<ShardForgeCluster, Dice, Task> command)
+    public static Task CommandAsync(Nemesis nemesis, string what, Func<ShardForgeCluster, Dice, Task> command) =>
+        CommandAsync(nemesis, nemesis.Dice.Pick(nemesis.World.Members), what, command);
+
+    public static async Task CommandAsync(Nemesis nemesis, Machine machine, string what, Func<ShardForgeCluster, Dice, Task> command)
     {
-        if (nemesis.Dice.Pick(nemesis.World.Members) is not { Node.IsOpen: true } machine)
+        if (machine is not { Node.IsOpen: true, IsStranger: false })
             return;
         using IDisposable fault = nemesis.Begin(Effects.None, $"{machine.Name} {what}");
         await machine.CallAsync(async node =>
@@ -30,7 +33,8 @@ internal static class Administrator
             {
                 await command(node.Db!, nemesis.Dice);
             }
-            catch (Exception error) when (error is ShardForgeException or InvalidOperationException or ArgumentException)
+            catch (Exception error)
+                when (error is ShardForgeException or InvalidOperationException or ArgumentException or OperationCanceledException)
             {
                 Report.Detail($"refuses the command: {error.Message}");
             }

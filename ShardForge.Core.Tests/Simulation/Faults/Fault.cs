@@ -22,8 +22,8 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
 {
     public static IReadOnlyList<Fault> All { get; } =
     [
-        new("pause", Lane.Environment, 5, MachineFaults.PauseAsync),
-        new("pause-all", Lane.Environment, 1, MachineFaults.PauseAllAsync),
+        new("pause", Lane.Environment, 8, MachineFaults.PauseAsync),
+        new("pause-all", Lane.Environment, 2, MachineFaults.PauseAllAsync),
         new("stall", Lane.Environment, 5, MachineFaults.StallAsync),
         new("crash", Lane.Environment, 4, MachineFaults.CrashAsync),
         new("blackout", Lane.Environment, 1, MachineFaults.BlackOutAsync),
@@ -31,10 +31,14 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("slow-disk", Lane.Environment, 2, MachineFaults.SlowDiskAsync),
         new("full-disk", Lane.Environment, 1, MachineFaults.FillDiskAsync),
         new("failing-disk", Lane.Environment, 1, MachineFaults.FailDiskAsync),
+        new("suspect", Lane.Environment, 3, Misjudgements.SuspectOwnersAsync),
+        new("doubt", Lane.Environment, 3, Misjudgements.LoseAnswersAsync),
+        new("forget", Lane.Environment, 2, Misjudgements.ForgetHistoryAsync),
         new("partition", Lane.Environment, 5, NetworkFaults.CutAsync),
         new("slow-link", Lane.Environment, 3, NetworkFaults.SlowAsync),
         new("connection", Lane.Environment, 3, NetworkFaults.BreakConnectionsAsync),
-        new("transfer", Lane.Administrator, 2, Administrator.TransferLeadershipAsync),
+        new("detour", Lane.Environment, 3, NetworkFaults.DetourAsync),
+        new("transfer", Lane.Administrator, 3, Administrator.TransferLeadershipAsync),
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
         new("restart", Lane.Operator, 2, Operator.RestartAsync),

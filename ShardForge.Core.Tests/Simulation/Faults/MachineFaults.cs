@@ -12,6 +12,11 @@ internal static class MachineFaults
         using IDisposable fault = nemesis.Begin(Effects.Outage, $"{process.Name} is paused");
         process.Pause();
         await nemesis.LastAsync();
+
+        // The process often works for a while before it hears what it has missed.
+        TimeSpan deafUntil = Scheduler.Now + (nemesis.Dice.OneIn(2) ? nemesis.Dice.AnyScale(3, 200) : TimeSpan.Zero);
+        foreach (SimulatedConnection end in nemesis.World.Network.Open.Where(end => end.Process == process && end.HeldUntil < deafUntil))
+            end.HeldUntil = deafUntil;
         process.Resume();
     }
 
@@ -35,7 +40,7 @@ internal static class MachineFaults
         Dice dice = nemesis.Dice.Split();
         Host? host = dice.OneIn(2) ? dice.Pick(nemesis.World.Serving).Host : null;
         (double longest, int count) = dice.Pick((3.0, 400), (30.0, 150), (1_000.0, 50));
-        int[] sites = dice.Some(Probes.Names.Keys.Where(static site => site != Probes.Clock), count);
+        int[] sites = dice.Some(dice.OneIn(3) ? [.. Probes.Names.Keys] : nemesis.ChooseSites(), count);
         Dictionary<int, int> stallsLeft = sites.ToDictionary(static site => site, static _ => 20);
         using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.Delay,
             $"Threads of {(host is null ? "all nodes" : nemesis.World.Machines[host.Index].Name)} stall for up to {longest} ms");
@@ -53,7 +58,7 @@ internal static class MachineFaults
                 Report.Detail($"stalls for {length.TotalMilliseconds} ms in {Probes.Names[site]}");
             Scheduler.Sleep(length);
         });
-        await Task.Delay(dice.AnyScale(100, 2_000));
+        await nemesis.BrieflyAsync();
     }
 
     /// <summary>Kills a process or cuts its power, and sometimes does so again during its recovery.</summary>

@@ -41,7 +41,8 @@ internal static class Mistakes
     public static Task StartStrangerAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
     {
         (SimulatedDisk own, ShardForgeConfig settings) = (machine.Disk, machine.Settings);
-        (SimulatedDisk foreign, ShardForgeConfig alone) = (new(nemesis.Dice.Split()), new() { NodeId = machine.Name });
+        SimulatedDisk foreign = new(nemesis.Dice.Split()) { IsForeign = true };
+        ShardForgeConfig alone = new() { NodeId = machine.Name };
         await UseAsync("alone on another volume", foreign, alone);
         await UntilKeyIsStoredAsync(nemesis, machine, writes: true);
 

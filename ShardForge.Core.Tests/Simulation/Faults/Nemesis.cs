@@ -10,7 +10,7 @@ internal sealed class Nemesis(World world, Dice dice)
     [
         "a reading of the clock", "a change on the disk", "Consensus.Elections", "Consensus.Snapshots", "Consensus.NodeLog",
         "Transactions.Commits", "Transactions.Commits", "Transactions.Commits", "Transactions.Locks", "Transactions.Staging",
-        "Replication.Writes", "Replication.Writes", "Replication.Reads", "Replication.Leaders", "Split", "Metadata.", "Sql.",
+        "Replication.Writes", "Replication.Writes", "Replication.Reads", "Replication.Leaders", "Routing.", "Split", "Metadata.", "Sql.",
     ];
 
     private static readonly Dictionary<string, int[]> s_sites = s_targets.Distinct().ToDictionary(static target => target,
@@ -38,6 +38,9 @@ internal sealed class Nemesis(World world, Dice dice)
         ]);
     }
 
+    /// <summary>Returns the sites of one of the parts of the library at which faults are aimed.</summary>
+    public int[] ChooseSites() => s_sites[dice.Pick(s_targets)];
+
     /// <summary>Notes that a fault begins, and that it is repaired when the result is disposed.</summary>
     public IDisposable Begin(Effects effects, string what)
     {
@@ -55,17 +58,25 @@ internal sealed class Nemesis(World world, Dice dice)
     /// <summary>Waits for the length of a fault. Some outlast an election, some the lease of row locks, and a few every lease.</summary>
     public Task LastAsync()
     {
-        TimeSpan length = dice.Below(24) switch
+        TimeSpan length = dice.Below(40) switch
         {
             0 => dice.Milliseconds(16_000, 22_000),
-            < 6 => dice.Milliseconds(3_000, 8_000),
-            _ => dice.AnyScale(150, 2_500),
+            < 6 => dice.Milliseconds(2_500, 7_000),
+            _ => dice.AnyScale(150, 2_000),
         };
 
         // The clients also rush about when the others have elected new leaders.
         if (dice.Milliseconds(500, 1_000) is var failover && failover < length)
             Scheduler.Post(Scheduler.Director, failover, Pace.Rush);
         return Task.Delay(length);
+    }
+
+    /// <summary>Waits for the length of a fault that matters only while clients are busy.</summary>
+    public async Task BrieflyAsync()
+    {
+        await Task.Delay(dice.AnyScale(20, 300));
+        Pace.Rush();
+        await Task.Delay(dice.AnyScale(20, 300));
     }
 
     /// <summary>Does something that needs a working cluster. No further fault of the environment begins meanwhile.</summary>
@@ -84,8 +95,7 @@ internal sealed class Nemesis(World world, Dice dice)
     /// </summary>
     public async Task<Machine> AimAsync()
     {
-        string target = dice.Pick(s_targets);
-        int[] sites = dice.Some(s_sites[target], SitesAimedAt);
+        int[] sites = dice.Some(ChooseSites(), SitesAimedAt);
         TaskCompletionSource<Machine> victim = new();
         int passes = dice.Between(1, sites is [Probes.Clock] ? 200 : 4);
         using IDisposable trap = Probes.Trap(dice.OneIn(4) ? [] : sites, site =>
@@ -112,8 +122,8 @@ internal sealed class Nemesis(World world, Dice dice)
             [.. world.Plan.Faults.Select(static name => Fault.All.Single(each => each.Name == name)).Where(each => each.Lane == lane)];
         while (Scheduler.RunningTime < end)
         {
-            await Task.Delay(dice.AnyScale(lane == Lane.Environment ? 100 : 500, lane == Lane.Environment ? 1_200 : 3_000));
-            if (faults.Length == 0 || (lane == Lane.Environment && _quietRequests > 0))
+            await Task.Delay(lane == Lane.Environment ? dice.AnyScale(50, 800) : dice.AnyScale(200, 2_000));
+            if (faults.Length == 0 || Scheduler.RunningTime >= end || (lane == Lane.Environment && _quietRequests > 0))
                 continue;
             _environmentFaults += lane == Lane.Environment ? 1 : 0;
             Pace.Rush();

@@ -40,6 +40,15 @@ internal static class NetworkFaults
         await Task.Delay(held);
     }
 
+    /// <summary>Delays single requests to shards, as a third node does that relays them (R115).</summary>
+    public static async Task DetourAsync(Nemesis nemesis)
+    {
+        using IDisposable fault = nemesis.Begin(Effects.Outage, "Every sixth request to another node's shard takes up to 3 s");
+        Knobs.Detours++;
+        await nemesis.BrieflyAsync();
+        Knobs.Detours--;
+    }
+
     private static async Task ApplyAsync(Nemesis nemesis, string what, LinkFault links)
     {
         using IDisposable fault = nemesis.Begin(Effects.Outage, what);

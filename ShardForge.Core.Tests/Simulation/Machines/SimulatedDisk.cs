@@ -19,6 +19,9 @@ internal sealed class SimulatedDisk
 
     public FaultyFileSystem Files { get; }
 
+    /// <summary>Whether the directory belongs to another cluster.</summary>
+    public bool IsForeign { get; init; }
+
     /// <summary>Whether an fsync has failed since the last boot, so that the page cache has bytes which the disk will never get.</summary>
     public bool NeedsReboot { get; private set; }
 

@@ -1,6 +1,7 @@
 using System.Reflection;
 using Mono.Cecil;
 using Mono.Cecil.Cil;
+using Mono.Cecil.Rocks;
 using FieldAttributes = Mono.Cecil.FieldAttributes;
 using TypeAttributes = Mono.Cecil.TypeAttributes;
 
@@ -14,6 +15,9 @@ internal sealed class Patcher
 
     private readonly ModuleDefinition _module;
     private readonly TypeDefinition _table;
+    private readonly FieldDefinition _takeTurn, _pass;
+    private readonly int? _firstSite;
+    private readonly List<string> _probed = [];
     private FieldDefinition? _isOn;
 
     private Patcher(ModuleDefinition module)
@@ -21,6 +25,9 @@ internal sealed class Patcher
         _module = module;
         _table = new("", HookAttribute.Table, TypeAttributes.Abstract | TypeAttributes.Sealed, module.TypeSystem.Object);
         module.Types.Add(_table);
+        _takeTurn = AddField(nameof(HookAttribute.TakeTurn), module.TypeSystem.IntPtr);
+        _pass = AddField(nameof(Probes.Pass), module.TypeSystem.IntPtr);
+        _firstSite = Probes.FirstSiteOf(module.Assembly.Name.Name);
     }
 
     /// <returns>The names of the methods that got probes.</returns>
@@ -35,7 +42,8 @@ internal sealed class Patcher
         Patcher patcher = new(module);
         if (name == HookAttribute.CoreLib)
             patcher.PrepareCoreLib();
-        List<string> probed = Probes.FirstSiteOf(name) is { } first ? patcher.AddProbes(first) : [];
+        if (patcher._firstSite is not null)
+            patcher.AddProbes();
         foreach ((MethodInfo method, HookAttribute hook) in HookAttribute.All.Where(each => each.Hook.Assembly == name))
             patcher.AddHook(method, hook);
 
@@ -47,7 +55,7 @@ internal sealed class Patcher
         }
 
         module.Write(target);
-        return probed;
+        return patcher._probed;
     }
 
     private static void SetBody(MethodDefinition method, params Instruction[] code)
@@ -108,29 +116,48 @@ internal sealed class Patcher
             ?? throw new InvalidOperationException($"This runtime has no {type}.{name}.");
     }
 
-    private List<string> AddProbes(int firstSite)
+    private void AddProbes()
     {
-        FieldDefinition pointer = AddField(nameof(Probes.Pass), _module.TypeSystem.IntPtr);
-        CallSite signature = new(_module.TypeSystem.Void) { Parameters = { new(_module.TypeSystem.Int32) } };
-        List<string> names = [];
-        foreach (TypeDefinition type in _module.GetTypes().Where(static type => Probes.Covers(type.FullName)))
+        foreach (MethodDefinition method in _module.GetTypes().SelectMany(static type => type.Methods))
         {
-            foreach (MethodDefinition method in type.Methods)
-            {
-                if (ProbeNameOf(method) is not { } name)
-                    continue;
-                Prepend(method, pointer, [Instruction.Create(OpCodes.Ldc_I4, firstSite + names.Count)], signature, returns: false);
-                names.Add(name);
-            }
+            if (method is { IsConstructor: true, IsStatic: true })
+                MarkInitializer(method);
+            else if (method.IsGetter && KnownBugs.SwitchOf(method.DeclaringType.FullName, method.Name["get_".Length..]) is { } bug)
+                AddProbe(method, Probes.BugPrefix + bug);
+            else if (Probes.Covers(method.DeclaringType.FullName) && ProbeNameOf(method) is { } name)
+                AddProbe(method, name["ShardForge.".Length..]);
+        }
+    }
+
+    private void AddProbe(MethodDefinition method, string name)
+    {
+        InsertProbe(method, 0, _firstSite!.Value + _probed.Count);
+        _probed.Add(name);
+    }
+
+    private void MarkInitializer(MethodDefinition method)
+    {
+        method.Body.SimplifyMacros();
+        foreach (Instruction end in method.Body.Instructions.Where(static each => each.OpCode == OpCodes.Ret).ToArray())
+        {
+            // Branches lead to this instruction, so it must stay in front of the probe.
+            end.OpCode = OpCodes.Nop;
+            method.Body.GetILProcessor().InsertAfter(end, Instruction.Create(OpCodes.Ret));
+            InsertProbe(method, method.Body.Instructions.IndexOf(end) + 1, Probes.InitializerEnds);
         }
 
-        return names;
+        InsertProbe(method, 0, Probes.InitializerBegins);
     }
+
+    private void InsertProbe(MethodDefinition method, int at, int site) => Insert(
+        method, at, _pass, [Instruction.Create(OpCodes.Ldc_I4, site)],
+        new(_module.TypeSystem.Void) { Parameters = { new(_module.TypeSystem.Int32) } }, HookKind.Observes);
 
     private void AddHook(MethodInfo method, HookAttribute hook)
     {
+        bool observes = hook.Kind == HookKind.Observes;
         MethodDefinition[] found =
-            [.. _module.GetType(hook.TypeName)?.Methods.Where(each => each.Name == hook.Method && Fits(each, method, hook.Observes)) ?? []];
+            [.. _module.GetType(hook.TypeName)?.Methods.Where(each => each.Name == hook.Method && Fits(each, method, observes)) ?? []];
         if (found.Length > 1)
             found = Array.FindAll(found, static each => each.HasThis);
 
@@ -139,12 +166,14 @@ internal sealed class Patcher
             return;
         if (found is not [MethodDefinition target])
             throw new InvalidOperationException($"The hook {method.Name} fits {found.Length} methods {hook.TypeName}.{hook.Method}.");
-        CallSite signature = new(hook.Observes ? _module.TypeSystem.Void : target.ReturnType);
+        CallSite signature = new(observes ? _module.TypeSystem.Void : target.ReturnType);
         foreach (TypeReference type in ArgumentsOf(target))
             signature.Parameters.Add(new(IsReference(type) ? _module.TypeSystem.Object : type));
         List<Instruction> arguments = target.HasThis ? [Instruction.Create(OpCodes.Ldarg_0)] : [];
         arguments.AddRange(target.Parameters.Select(static parameter => Instruction.Create(OpCodes.Ldarg, parameter)));
-        Prepend(target, AddField(method.Name, _module.TypeSystem.IntPtr), arguments, signature, returns: !hook.Observes);
+        Insert(target, 0, AddField(method.Name, _module.TypeSystem.IntPtr), arguments, signature, hook.Kind);
+        if (method.DeclaringType == typeof(KnownBugs))
+            AddProbe(target, Probes.BugPrefix + method.Name);
     }
 
     private FieldDefinition AddField(string name, TypeReference type)
@@ -153,15 +182,22 @@ internal sealed class Patcher
         return _table.Fields[^1];
     }
 
-    // The method then begins with: if (IsOn && pointer != null) [return] pointer(arguments);
-    private void Prepend(MethodDefinition target, FieldDefinition pointer, List<Instruction> arguments, CallSite signature, bool returns)
+    // The inserted code is: if (IsOn && pointer != null [&& TakeTurn()]) [return] pointer(arguments);
+    private void Insert(
+        MethodDefinition target, int at, FieldDefinition pointer, List<Instruction> arguments, CallSite signature, HookKind kind)
     {
         ILProcessor il = target.Body.GetILProcessor();
-        Instruction original = target.Body.Instructions[0];
+        Instruction original = target.Body.Instructions[at];
         List<Instruction> code = _isOn is null ? [] : [il.Create(OpCodes.Ldsfld, _isOn), il.Create(OpCodes.Brfalse, original)];
-        code.AddRange([il.Create(OpCodes.Ldsfld, pointer), il.Create(OpCodes.Brfalse, original), .. arguments]);
-        code.AddRange(il.Create(OpCodes.Ldsfld, pointer), il.Create(OpCodes.Calli, signature));
-        if (returns)
+        code.AddRange([il.Create(OpCodes.Ldsfld, pointer), il.Create(OpCodes.Brfalse, original)]);
+        if (kind == HookKind.Wraps)
+        {
+            code.AddRange(il.Create(OpCodes.Ldsfld, _takeTurn), il.Create(OpCodes.Calli, new CallSite(_module.TypeSystem.Boolean)),
+                il.Create(OpCodes.Brfalse, original));
+        }
+
+        code.AddRange([.. arguments, il.Create(OpCodes.Ldsfld, pointer), il.Create(OpCodes.Calli, signature)]);
+        if (kind != HookKind.Observes)
             code.Add(il.Create(OpCodes.Ret));
         foreach (Instruction instruction in code)
             il.InsertBefore(original, instruction);

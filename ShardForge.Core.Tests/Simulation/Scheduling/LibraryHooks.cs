@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Replaces the library's native waits, and what all nodes of a real process share.</summary>
 internal static class LibraryHooks
 {
+    private static readonly FieldInfo s_spareAlarms = Field(typeof(Deadline).GetNestedType("Alarm", BindingFlags.NonPublic)!, "s_spare");
     private static Meter? s_meter;
     private static Instruments? s_instruments;
 
@@ -24,9 +25,14 @@ internal static class LibraryHooks
         Field(typeof(ReadEpoch), "s_waitingStamp").SetValue(null, 0L);
         ((List<nint>)Field(typeof(ReadEpoch), "s_slots").GetValue(null)!).Clear();
         ((Queue<(long, IRetired)>)Field(typeof(ReadEpoch), "s_retired").GetValue(null)!).Clear();
+    }
 
-        static FieldInfo Field(Type type, string name) => type.GetField(name, BindingFlags.NonPublic | BindingFlags.Static)
-            ?? throw new InvalidOperationException($"{type} has no field {name} any more.");
+    /// <summary>Makes the calling thread one of another process. Its pool of timers stays behind, because they are still set.</summary>
+    public static void MoveThread(SimulatedProcess from, SimulatedProcess to)
+    {
+        using Outside outside = new();
+        from.SpareAlarms ??= s_spareAlarms.GetValue(null);
+        s_spareAlarms.SetValue(null, to.SpareAlarms);
     }
 
     [Hook(typeof(ShortSleep), nameof(ShortSleep.For))]
@@ -55,12 +61,15 @@ internal static class LibraryHooks
     [Hook(typeof(WarmUp), "get_" + nameof(WarmUp.OfProcess))]
     public static WarmUp WarmUpOfProcess() => Scheduler.Current.Process.WarmUp;
 
-    [Hook(typeof(InMemoryContent), nameof(InMemoryContent.Write), Observes = true)]
+    [Hook(typeof(InMemoryContent), nameof(InMemoryContent.Write), Kind = HookKind.Observes)]
     public static void WriteFile(object content, string path, ReadOnlySpan<byte> bytes, long offset) =>
         Scheduler.Record(path, offset, bytes);
 
     // The library would only stop a replica, and might recover before anybody notices.
-    [Hook(typeof(Invariant), "Fail", Observes = true)]
+    [Hook(typeof(Invariant), "Fail", Kind = HookKind.Observes)]
     public static void FailInvariant(string condition, string file, int line) =>
         Report.Fail($"An invariant does not hold on {Scheduler.Current.Process.Name}: {condition} ({Path.GetFileName(file)}:{line}).");
+
+    private static FieldInfo Field(Type type, string name) => type.GetField(name, BindingFlags.NonPublic | BindingFlags.Static)
+        ?? throw new InvalidOperationException($"{type} has no field {name} any more.");
 }

@@ -13,24 +13,36 @@ internal static class Probes
     /// <summary>The site just before any fsync or change of a directory.</summary>
     public const int Disk = 1;
 
+    /// <summary>The sites around each static constructor.</summary>
+    public const int InitializerBegins = 2, InitializerEnds = 3;
+
+    /// <summary>The start of the names of sites that only tell whether a run has reached the code of a known bug.</summary>
+    public const string BugPrefix = "bug ";
+
     private const int SitesPerAssembly = 8_192;
 
     private static readonly string[] s_assemblies =
         ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core"];
     private static readonly bool[] s_isReached = new bool[(s_assemblies.Length + 1) * SitesPerAssembly];
     private static readonly Action<int>?[] s_traps = new Action<int>?[s_isReached.Length];
+    private static int s_initializers;
 
     public static IReadOnlyList<string> Namespaces { get; } =
     [
         "Consensus", "Metadata", "Node", "Replication", "Routing", "Transactions", "Sql.Rows.Leases", "Sql.Rows.Locks",
-            "Sql.Rows.Sequences",
-        "Sql.Rows.Transactions", "Sql.Ddl.SchemaChanges",
+        "Sql.Rows.Sequences", "Sql.Rows.Transactions", "Sql.Ddl.SchemaChanges",
     ];
 
     /// <summary>The name of each site, without the root namespace. It is empty until <see cref="Load"/>.</summary>
     public static SortedDictionary<int, string> Names { get; } = [];
 
-    public static IEnumerable<int> Reached => Names.Keys.Where(static site => s_isReached[site]);
+    /// <summary>The site of each switch and hook of <see cref="KnownBugs"/>. No fault is aimed at these.</summary>
+    public static Dictionary<string, int> BugSites { get; } = [];
+
+    public static IEnumerable<int> Reached => Names.Keys.Concat(BugSites.Values).Where(static site => s_isReached[site]);
+
+    /// <summary>Whether a static constructor is running. Only the first seed of a process runs it, so it must not affect the run.</summary>
+    public static bool IsInitializing => s_initializers > 0;
 
     public static bool Covers(string type) => Namespaces.Any(each => type.StartsWith($"ShardForge.{each}.", StringComparison.Ordinal));
 
@@ -46,7 +58,12 @@ internal static class Probes
         {
             int site = FirstSiteOf(assembly)!.Value;
             foreach (string name in File.ReadLines(ListOf(folder, assembly)))
-                Names[site++] = name["ShardForge.".Length..];
+            {
+                if (name.StartsWith(BugPrefix, StringComparison.Ordinal))
+                    BugSites[name[BugPrefix.Length..]] = site++;
+                else
+                    Names[site++] = name;
+            }
         }
     }
 
@@ -65,7 +82,9 @@ internal static class Probes
     public static void Pass(int site)
     {
         s_isReached[site] = true;
-        if (s_traps[site] is { } trap && RuntimeInternals.IsSimulated)
+        if (site is InitializerBegins or InitializerEnds)
+            s_initializers += site == InitializerBegins ? 1 : -1;
+        else if (s_traps[site] is { } trap && RuntimeInternals.IsSimulated && !IsInitializing)
             trap(site);
     }
 

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
 using System.IO.Hashing;
 using System.Runtime.InteropServices;
@@ -24,12 +23,13 @@ internal static class Scheduler
     private const int StackBytes = 8 * 1024 * 1024, FirstThreadId = 1_000_000;
 
     private static readonly PriorityQueue<ScheduledEvent, Due> s_events = new();
-    private static readonly List<SimulatedThread> s_waiters = [], s_started = [], s_workers = [];
+    private static readonly List<SimulatedThread> s_waiters = [], s_started = [];
+    private static readonly Stack<SimulatedThread> s_idle = new();
     private static readonly XxHash3 s_hash = new();
     private static Dice s_order = null!;
     private static SimulatedThread s_caller = null!;
     private static long s_sequence;
-    private static int s_threadCount;
+    private static int s_threadCount, s_lateOneIn;
     private static TimeSpan s_skipped;
 
     /// <summary>The process that directs the run. It is never paused or killed.</summary>
@@ -59,18 +59,18 @@ internal static class Scheduler
     {
         (s_order, Randomness) = (dice.Split(), dice.Split());
         (Now, s_skipped, s_sequence, s_threadCount, EventCount) = (default, default, 0, 0, 0);
+        s_lateOneIn = s_order.Pick(0, 8, 30, 100);
         s_hash.Reset();
         Current = s_caller = NewThread(Director = new("", new Host(-1)));
         Post(Director, TimeSpan.Zero, start);
         Sleep(Timeout.InfiniteTimeSpan);
 
         // An idle thread that gets the baton without work ends. Any other stays parked for ever.
-        foreach (SimulatedThread worker in s_workers.Where(static each => each.Work is null))
+        while (s_idle.TryPop(out SimulatedThread? worker))
             worker.GiveBaton();
         s_events.Clear();
         s_waiters.Clear();
         s_started.Clear();
-        s_workers.Clear();
     }
 
     [DoesNotReturn]
@@ -92,7 +92,7 @@ internal static class Scheduler
         Current.Process.Host.ToWorldTime(delay) + Lag(), new(Current.Process, EventKind.Timer, timer, ++RuntimeInternals.Version(timer)));
 
     /// <summary>Lets the shortest time pass, so that a loop which reads the clock ends.</summary>
-    public static void Tick() => Now += new TimeSpan(1);
+    public static void Tick() => Now += new TimeSpan(Probes.IsInitializing ? 0 : 1);
 
     /// <summary>Pauses everything for a time, which costs nothing.</summary>
     public static void Skip(TimeSpan time) => (Now, s_skipped) = (Now + time, s_skipped + time);
@@ -115,10 +115,7 @@ internal static class Scheduler
         ReadEpoch epoch = ReadEpoch.Enter();
         bool isInEpoch = *(nint*)&epoch == 0;
         epoch.Dispose();
-
-        // The runtime makes other threads wait for a static constructor in native code, where they cannot pass the baton on.
-        using Outside outside = new();
-        return !isInEpoch && !Array.Exists(new StackTrace().GetFrames(), static frame => frame.GetMethod()?.Name == ".cctor");
+        return !isInEpoch;
     }
 
     public static void Sleep(TimeSpan time) => Wait(null, time);
@@ -177,8 +174,8 @@ internal static class Scheduler
 
     public static bool Join(Thread real, TimeSpan time) => !s_started.Exists(thread => thread.Real == real) || Wait(real, time);
 
-    // Ready work waits 1 to 30 µs for a CPU.
-    private static TimeSpan Lag() => new(s_order.Between(10, 300));
+    // Ready work waits 1 to 30 µs for a CPU. In most seeds some of it waits for milliseconds, so that a round trip can overtake it.
+    private static TimeSpan Lag() => new(s_order.Between(10, s_order.OneIn(s_lateOneIn) ? 40_000 : 300));
 
     private static void Schedule(TimeSpan delay, ScheduledEvent what) => s_events.Enqueue(what, new((Now + delay).Ticks, ++s_sequence));
 
@@ -218,8 +215,8 @@ internal static class Scheduler
             if (next.Kind == EventKind.Thread)
                 return (SimulatedThread)next.Target;
 
-            // A process's pool grows whenever all its threads are blocked.
-            SimulatedThread worker = process.IdleThreads.TryPop(out SimulatedThread? idle) ? idle : StartWorker(process);
+            // All processes share one pool, so a thread mostly takes the next event itself, which saves a context switch.
+            SimulatedThread worker = s_idle.TryPop(out SimulatedThread? idle) ? idle : StartWorker(process);
             worker.Work = next;
             return worker;
         }
@@ -235,7 +232,6 @@ internal static class Scheduler
     {
         using Outside outside = new();
         SimulatedThread worker = NewThread(process);
-        s_workers.Add(worker);
         new Thread(() => RunWorker(worker), StackBytes) { IsBackground = true }.UnsafeStart();
         return worker;
     }
@@ -249,8 +245,10 @@ internal static class Scheduler
         RuntimeInternals.SetIsThreadPoolThread(real, true);
         me.TakeBaton();
         RuntimeInternals.IsSimulated = true;
-        while (me.Work is var (_, kind, target, _))
+        while (me.Work is var (process, kind, target, _))
         {
+            if (process != me.Process)
+                LibraryHooks.MoveThread(me.Process, me.Process = process);
             if (kind == EventKind.Timer)
                 RuntimeHooks.Rearm(target);
             else if (kind == EventKind.WorkItem)
@@ -261,7 +259,7 @@ internal static class Scheduler
                 RuntimeInternals.DispatchWorkItem(null, target, real);
             RuntimeInternals.ResetThreadPoolThread(null, real);
             me.Work = null;
-            me.Process.IdleThreads.Push(me);
+            s_idle.Push(me);
             if (PassBaton())
                 me.TakeBaton();
         }

@@ -22,8 +22,11 @@ internal sealed class SimulatedProcess(string name, Host host)
     /// <summary>The events that came due during a pause.</summary>
     public List<ScheduledEvent> Held { get; } = [];
 
-    /// <summary>The pool's idle threads. Processes share none, because thread statics hold armed timers.</summary>
-    public Stack<SimulatedThread> IdleThreads { get; } = new();
+    /// <summary>Whether the process runs a node of the cluster under test, and not one of a second cluster.</summary>
+    public bool IsOfCluster { get; init; }
+
+    /// <summary>See <see cref="LibraryHooks.MoveThread"/>.</summary>
+    public object? SpareAlarms { get; set; }
 
     public long PendingWorkItems { get; set; }
 

@@ -18,7 +18,8 @@ internal sealed unsafe partial class SimulatedThread
 
     public int Id { get; }
 
-    public SimulatedProcess Process { get; }
+    /// <summary>The process for which the thread runs. A pool thread gets that of each event.</summary>
+    public SimulatedProcess Process { get; set; }
 
     /// <summary>The thread that the program has started, or null for one of the pool.</summary>
     public Thread? Real { get; }

@@ -19,6 +19,9 @@ internal enum CallKind
     MayConflict = 16,
     MayDeadlock = 32,
     MayViolateConstraint = 64,
+
+    /// <summary>It runs under <c>statement_timeout</c> or <c>lock_timeout</c>.</summary>
+    MayTimeOut = 128,
 }
 
 /// <summary>One caller inside a process of the application. It traces its calls, and has their errors and times judged.</summary>
@@ -69,7 +72,9 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
     /// <summary>Makes a call. If its outcome is unknown, the client may go on to resolve it, and then has no result.</summary>
     public async Task<Outcome> CallAsync(string what, CallKind kind, Func<CancellationToken, Task> call)
     {
-        using CancellationTokenSource? patience = kind.HasFlag(CallKind.Impatient) ? new(dice.AnyScale(dice.OneIn(4) ? 1 : 15, 700)) : null;
+        // Some calls are given up in the middle of their ordinary course, and the others only if a fault holds them up.
+        using CancellationTokenSource? patience = !kind.HasFlag(CallKind.Impatient) ? null
+            : new(dice.OneIn(3) ? dice.Milliseconds(1, 10) : dice.AnyScale(15, 700));
         CancellationToken token = patience?.Token ?? (kind.HasFlag(CallKind.Endless) ? _stopping.Token : CancellationToken.None);
         (TimeSpan begun, TimeSpan paused) = (Scheduler.RunningTime, node.Process.PausedFor);
         (Running, LastError) = (what, null);
@@ -112,7 +117,7 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
         if (LastError is not { } error || _session is null)
             return outcome;
         bool isUsable = ErrorJudge.CodeOf(error) is not (ErrorJudge.LostConnection or "57P01") && !node.IsStopping
-            && await CallAsync("rolls back", CallKind.Reads, _ => _session.QueryAsync("rollback")) == Outcome.Done;
+            && await CallAsync("rolls back", kind & CallKind.MayTimeOut, _ => _session.QueryAsync("rollback")) == Outcome.Done;
         if (!isUsable)
             await CloseSessionAsync();
         LastError = error;

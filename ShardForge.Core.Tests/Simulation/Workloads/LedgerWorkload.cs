@@ -3,11 +3,12 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Ledgers that only a lock keeps correct, one for each kind of lock.</summary>
 /// <remarks>
 /// A holder reads the highest number and adds the next under a key of its own, so no two holders ever write the same key. No number may
-/// occur twice. Each transaction wants just one lock that others want, so there is never a deadlock.
+/// occur twice. All transactions take their locks in one order, so there is never a deadlock.
 /// </remarks>
 internal sealed class LedgerWorkload(Dice dice) : Workload
 {
     private const int KeyLock = -1;
+    private const CallKind Kind = CallKind.Writes | CallKind.MayTimeOut;
 
     // A holder of the weaker lock adds nothing, but joins the queues.
     private static readonly (string Exclusive, string Weaker)[] s_locks =
@@ -20,8 +21,9 @@ internal sealed class LedgerWorkload(Dice dice) : Workload
     ];
 
     private readonly int[] _kinds = dice.Some(Enumerable.Range(KeyLock, s_locks.Length + 1), dice.Between(1, 3));
-    private readonly int _deadlockMilliseconds = dice.Pick(1, 10, 1_000);
+    private readonly int _deadlockMilliseconds = dice.Pick(1, 1, 10, 1_000);
     private readonly Outcomes _entries = new("entry of a ledger");
+    private readonly Dictionary<(int Kind, long Number), int> _acknowledged = [];
 
     public override IEnumerable<Func<Client, Task>> Roles => [HoldAsync, HoldAgainAsync];
 
@@ -47,9 +49,9 @@ internal sealed class LedgerWorkload(Dice dice) : Workload
         int kind = client.Dice.Pick(_kinds);
         if (kind != KeyLock && client.Dice.OneIn(4))
         {
-            await client.SqlAsync($"runs {s_locks[kind].Weaker}", CallKind.Writes, async sql =>
+            await client.SqlAsync($"runs {s_locks[kind].Weaker}", Kind, async sql =>
             {
-                await LockAsync(sql, s_locks[kind].Weaker);
+                await LockAsync(client, sql, kind, s_locks[kind].Weaker);
                 await sql.QueryAsync("commit");
             });
             return;
@@ -57,13 +59,15 @@ internal sealed class LedgerWorkload(Dice dice) : Workload
 
         int id = _entries.Add();
         _entries[id] = kind == KeyLock ? await HoldKeyAsync(client, id)
-            : await client.SqlAsync($"adds entry {id} under {s_locks[kind].Exclusive}", CallKind.Writes, async sql =>
+            : await client.SqlAsync($"adds entry {id} under {s_locks[kind].Exclusive}", Kind, async sql =>
             {
-                await LockAsync(sql, s_locks[kind].Exclusive);
+                await LockAsync(client, sql, kind, s_locks[kind].Exclusive);
                 long next = (await sql.NumberAsync("select max(n) from ledger where kind = $1", kind) ?? 0) + 1;
                 await sql.QueryAsync("insert into ledger values ($1, $2, $3)", id, kind, next);
                 await CommitSoonAsync(client, next);
                 await sql.QueryAsync("commit");
+                if (!_acknowledged.TryAdd((kind, next), id))
+                    Report.Fail($"The entries {_acknowledged[(kind, next)]} and {id} have missed each other under one lock.");
             });
     }
 
@@ -85,9 +89,13 @@ internal sealed class LedgerWorkload(Dice dice) : Workload
             await holder.CommitAsync(token);
         });
 
-    private async Task LockAsync(ISqlSession sql, string statement)
+    private async Task LockAsync(Client client, ISqlSession sql, int kind, string statement)
     {
-        await sql.QueryAsync($"begin; set local deadlock_timeout = {_deadlockMilliseconds}");
+        string patience = client.Dice.OneIn(3)
+            ? $"set local {client.Dice.Pick("lock", "statement")}_timeout = {client.Dice.Pick(5, 30, 300)}" : "";
+        await sql.QueryAsync($"begin; set local deadlock_timeout = {_deadlockMilliseconds}; {patience}");
+        foreach (int earlier in _kinds.Order().Where(each => each != KeyLock && each < kind && client.Dice.OneIn(2)))
+            await sql.QueryAsync(client.Dice.Pick(s_locks[earlier].Exclusive, s_locks[earlier].Weaker));
         await sql.QueryAsync(statement);
     }
 }

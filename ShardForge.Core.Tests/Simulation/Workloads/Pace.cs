@@ -3,7 +3,9 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Makes clients rush around each fault and each repair, and dawdle in between, which spends the CPU where the bugs are.</summary>
 internal static class Pace
 {
-    private static readonly TimeSpan s_rush = TimeSpan.FromMilliseconds(20);
+    /// <summary>More clients than this share the calls that so many would make, so that a larger cluster costs little more.</summary>
+    private const int Crowd = 12;
+
     private static readonly List<(SimulatedProcess Process, TaskCompletionSource Wait)> s_dawdling = [];
     private static TimeSpan s_rushEnd;
 
@@ -15,10 +17,9 @@ internal static class Pace
 
     public static void Rush()
     {
-        s_rushEnd = Scheduler.Now + s_rush;
-        foreach ((SimulatedProcess process, TaskCompletionSource wait) in s_dawdling.Where(static each => !each.Wait.Task.IsCompleted))
-            Scheduler.Post(process, Scheduler.Randomness.Milliseconds(0, 6), () => wait.TrySetResult());
-        s_dawdling.Clear();
+        s_rushEnd = Scheduler.Now + Scheduler.Randomness.Milliseconds(10, 60);
+        foreach ((SimulatedProcess process, TaskCompletionSource wait) in Scheduler.Randomness.Some(Dawdling(), Crowd))
+            Scheduler.Post(process, Scheduler.Randomness.Milliseconds(0, 4), () => wait.TrySetResult());
     }
 
     /// <summary>Waits between two calls of a client.</summary>
@@ -28,8 +29,14 @@ internal static class Pace
         bool rushes = Scheduler.Now < s_rushEnd;
         if (!rushes)
             s_dawdling.Add((Scheduler.Current.Process, wait));
-        Scheduler.Post(Scheduler.Current.Process, rushes ? dice.Milliseconds(0, 6)
-            : dice.Milliseconds(0, 1_200), () => wait.TrySetResult());
+        TimeSpan pause = dice.Milliseconds(0, rushes ? 6 : 1_500 * Math.Max(Dawdling().Count, Crowd) / Crowd);
+        Scheduler.Post(Scheduler.Current.Process, pause, () => wait.TrySetResult());
         return wait.Task;
+    }
+
+    private static List<(SimulatedProcess Process, TaskCompletionSource Wait)> Dawdling()
+    {
+        s_dawdling.RemoveAll(static each => each.Wait.Task.IsCompleted || each.Process.IsDead);
+        return s_dawdling;
     }
 }

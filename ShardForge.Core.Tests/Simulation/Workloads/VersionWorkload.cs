@@ -8,16 +8,26 @@ internal sealed class VersionWorkload(Dice dice) : Workload
 {
     private const string Prefix = "v/";
 
-    private readonly string[] _keys = [.. Enumerable.Range(0, dice.Pick(3, 6, 16)).Select(static i => $"{Prefix}{i}")];
+    private readonly string[] _keys = [.. Enumerable.Range(0, dice.Pick(3, 5, 12)).Select(static i => $"{Prefix}{i}")];
     private readonly int _largeOneIn = dice.Pick(0, 0, 200);
+    private readonly bool _hasFeeds = dice.OneIn(2);
     private readonly VersionHistory _history = new();
     private readonly List<Timestamp> _moments = [];
 
     // Readers are clients of their own, because a writer on a node that is cut off hangs in its first write.
-    public override IEnumerable<Func<Client, Task>> Roles => [WriteAsync, TransactAsync, GetAsync, ReadSnapshotAsync, WatchAsync];
+    public override IEnumerable<Func<Client, Task>> Roles =>
+        [WriteAsync, TransactAsync, GetAsync, ReadSnapshotAsync, _hasFeeds ? WatchAsync : TransactAsync];
 
-    public override async Task PrepareAsync(ShardForgeCluster db, ISqlSession sql) =>
+    public override async Task PrepareAsync(ShardForgeCluster db, ISqlSession sql)
+    {
+        // A blind write does not return its timestamp, and a feed tells that only while there is history.
+        Invariants.Store.Committed += (key, commit, value) =>
+        {
+            if (Encoding.UTF8.GetString(key).StartsWith(Prefix, StringComparison.Ordinal))
+                _history.Date(NumberOf(value), commit);
+        };
         _moments.Add((await db.GetFeedPositionAsync()).Timestamp);
+    }
 
     public override void CheckSoFar() => _history.Check(isComplete: false);
 
@@ -45,8 +55,9 @@ internal sealed class VersionWorkload(Dice dice) : Workload
         _history.Check(isComplete);
     }
 
-    private static Seen Parse(string key, byte[]? value) =>
-        new(key, value is null ? 0 : int.Parse(value.AsSpan(0, Array.IndexOf(value, (byte)':')), CultureInfo.InvariantCulture));
+    private static int NumberOf(ReadOnlySpan<byte> value) => int.Parse(value[..value.IndexOf((byte)':')], CultureInfo.InvariantCulture);
+
+    private static Seen Parse(string key, byte[]? value) => new(key, value is null ? 0 : NumberOf(value));
 
     private static Seen[] Parse(string[] keys, byte[]?[] values) => [.. keys.Zip(values, Parse)];
 
@@ -109,7 +120,7 @@ internal sealed class VersionWorkload(Dice dice) : Workload
             foreach (string key in written)
                 await (write.Puts.Contains(key) ? transaction.PutAsync(key, ValueOf(write), token) : transaction.DeleteAsync(key, token));
             await transaction.CommitAsync(token);
-            _history.Date(write, transaction.CommitTimestamp!.Value);
+            _history.Date(write.Number, transaction.CommitTimestamp!.Value);
             _moments.Add(transaction.CommitTimestamp.Value);
         });
         if (write is not null)

@@ -10,7 +10,7 @@ internal abstract class Workload
     /// <summary>Each workload's name for <c>--workloads</c>, and how likely a seed is to choose it.</summary>
     public static IReadOnlyList<(string Name, int Weight, Func<Dice, Workload> Create)> All { get; } =
     [
-        ("versions", 7, static dice => new VersionWorkload(dice)),
+        ("versions", 9, static dice => new VersionWorkload(dice)),
         ("registers", 2, static _ => new RegisterWorkload()),
         ("counters", 1, static _ => new CounterWorkload()),
         ("lists", 2, static dice => new ListWorkload(dice)),
@@ -18,6 +18,7 @@ internal abstract class Workload
         ("transfers", 2, static _ => new TransferWorkload()),
         ("orders", 2, static _ => new OrderWorkload()),
         ("families", 2, static dice => new FamilyWorkload(dice)),
+        ("vectors", 1, static dice => new VectorWorkload(dice)),
         ("sequence", 1, static _ => new SequenceWorkload()),
         ("leader", 1, static _ => new LeaderWorkload()),
         ("backup", 1, static _ => new BackupWorkload()),

@@ -1,0 +1,44 @@
+using ShardForge.Common;
+using ShardForge.Transactions;
+using ShardForge.Transactions.History;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Makes live nodes seem silent. In a real silence that is long enough, little is left that could race.</summary>
+internal static class Misjudgements
+{
+    /// <summary>Lets whoever meets a prewrite lock recover its transaction while the owner is still committing (R17).</summary>
+    public static async Task SuspectOwnersAsync(Nemesis nemesis)
+    {
+        using IDisposable fault = nemesis.Begin(Effects.Outage, "Leaders take the owners of all prewrite locks for dead");
+        Knobs.Suspicions++;
+        await nemesis.BrieflyAsync();
+        Knobs.Suspicions--;
+    }
+
+    /// <summary>Makes senders repeat writes, as they do when an answer is lost (R21, R22).</summary>
+    public static async Task LoseAnswersAsync(Nemesis nemesis)
+    {
+        using IDisposable fault = nemesis.Begin(Effects.Outage, "Leaders answer every third write with an unknown outcome");
+        Knobs.Doubts++;
+        await nemesis.BrieflyAsync();
+        Knobs.Doubts--;
+    }
+
+    /// <summary>Raises the history limit past the open snapshots and requests, as if their nodes were gone (R28).</summary>
+    public static async Task ForgetHistoryAsync(Nemesis nemesis)
+    {
+        Machine machine = await nemesis.AimAsync();
+        ErrorJudge.Begin(Effects.LostHistory);
+        using IDisposable period = ErrorJudge.Begin(Effects.Outage);
+        await Administrator.CommandAsync(nemesis, machine, "gives up all history", static async (db, dice) =>
+        {
+            TransactionContext context = db.Node.Transactions;
+            using Deadline deadline = context.StartBackground();
+            Timestamp now = await context.Timestamps.NextAsync(deadline.Token);
+            await HistoryLimits.RaiseAsync(context, now, now, deadline);
+            if (dice.OneIn(2))
+                await db.Admin.CompactAsync();
+        });
+    }
+}

@@ -1,0 +1,41 @@
+using ShardForge.Common;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>One key of the <see cref="StoreModel"/>.</summary>
+internal sealed class KeyModel(byte[] bytes)
+{
+    public byte[] Bytes => bytes;
+
+    /// <summary>All versions that the key has ever had, oldest first.</summary>
+    public List<Version> Versions { get; } = [];
+
+    /// <summary>The highest timestamp at which any replica has answered a read of the key.</summary>
+    public Timestamp HighestRead { get; private set; }
+
+    /// <summary>The transaction whose prewrite lock the key has, or null.</summary>
+    public TransactionModel? Holder { get; set; }
+
+    public void NoteRead(Timestamp at) => HighestRead = Timestamp.Later(HighestRead, at);
+
+    public bool HasVersionOf(OperationId id) => Versions.FindLastIndex(version => version.Writer == id) >= 0;
+
+    public void Add(Version added)
+    {
+        if (!added.Writer.IsNone && Versions.Exists(version => version.Writer == added.Writer && version.Commit != added.Commit))
+            Invariants.Fail($"applies a second version of {this} by {added.Writer}, at {added.Commit} (R22)");
+        Versions.Insert(Versions.FindLastIndex(version => version.Commit <= added.Commit) + 1, added);
+    }
+
+    /// <summary>Checks that no other transaction has written the key between a transaction's start and its commit (R12, R16).</summary>
+    public void CheckUnchanged(OperationId id, Timestamp start, Timestamp commit)
+    {
+        if (Versions.FindLast(version => version.Commit <= commit && version.Writer != id).Commit is var other && other > start)
+            Invariants.Fail($"lets {id}, which has read {this} at {start}, go on at {commit}, although the key has a version at {other}");
+    }
+
+    public override string ToString() => ByteOrder.Show(bytes);
+
+    /// <summary>A version. A tombstone or a value with an expiry time may be collected although it is the newest.</summary>
+    internal readonly record struct Version(Timestamp Commit, OperationId Writer, bool MayBeCollected);
+}

@@ -1,0 +1,115 @@
+using System.IO.Hashing;
+using System.Runtime.CompilerServices;
+using ShardForge.Consensus;
+using ShardForge.Consensus.Elections;
+using ShardForge.Metadata.Group;
+using ShardForge.Replication;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Checks Raft's safety properties and the leader lease (R04) across all nodes.</summary>
+internal static class RaftInvariants
+{
+    private static readonly List<RaftGroup> s_opened = [];
+    private static readonly Dictionary<ShardId, List<(Term Term, ReplicaId Leader)>> s_elections = [];
+    private static readonly Dictionary<(ShardId? Shard, LogIndex Index), (Term Term, ulong Hash)> s_applied = [];
+
+    public static void Reset()
+    {
+        s_opened.Clear();
+        s_elections.Clear();
+        s_applied.Clear();
+    }
+
+    /// <summary>Returns the highest term in which a group, or one of its replicas, has had a leader.</summary>
+    public static Term NewestTerm(ShardId shard, ReplicaId? of = null)
+    {
+        Term newest = default;
+        foreach ((Term term, ReplicaId leader) in s_elections.GetValueOrDefault(shard) ?? [])
+            newest = term > newest && (of is null || of == leader) ? term : newest;
+        return newest;
+    }
+
+    [Hook(typeof(RaftNode), "Add", Kind = HookKind.Observes)]
+    public static void OpenGroup(object node, RaftGroup group)
+    {
+        if (Invariants.Apply)
+            s_opened.Add(group);
+    }
+
+    [Hook(typeof(LeaderRole), nameof(LeaderRole.Begin), Kind = HookKind.Observes)]
+    public static void BeginLeadership(LeaderRole role)
+    {
+        if (!Invariants.Apply)
+            return;
+        RaftGroup group = GroupOf(role);
+        Term term = group.Log.Stored.Term;
+        if (!s_elections.TryGetValue(group.Shard, out List<(Term Term, ReplicaId Leader)>? elections))
+            s_elections[group.Shard] = elections = [];
+        if (elections.Exists(each => each.Term == term && each.Leader != group.LocalReplica))
+            Invariants.Fail($"is the second leader of shard {group.Shard} in term {term}");
+        elections.Add((term, group.LocalReplica));
+    }
+
+    // While the members change, the majority may still be that of the configuration before.
+    [Hook(typeof(LeaderRole), nameof(LeaderRole.Commit), Kind = HookKind.Wraps)]
+    public static void CommitEntries(LeaderRole role, RaftLeadership leadership)
+    {
+        RaftGroup group = GroupOf(role);
+        (LogIndex before, int members) = (group.Log.Committed, group.Members.View.Remote.Length + 1);
+        HookAttribute.Original(role).Commit(leadership);
+        LogIndex committed = group.Log.Committed;
+        if (committed == before || !Invariants.Apply || leadership.IsOver || group.Members.View.Remote.Length + 1 != members)
+            return;
+        int copies = s_opened.Where(each => each.Shard == group.Shard && each.Log.Stored.DurableIndex >= committed)
+            .Select(static each => each.LocalReplica).Append(group.LocalReplica).Distinct().Count();
+        if (copies < (members + 1) / 2)
+            Invariants.Fail($"commits index {committed} of shard {group.Shard}, which is durable on {copies} of {members} replicas");
+    }
+
+    [Hook(typeof(RaftGroup), nameof(RaftGroup.HasLease), Kind = HookKind.Wraps)]
+    public static bool CheckLease(RaftGroup group, Term term)
+    {
+        Term newest = NewestTerm(group.Shard);
+        bool hasLease = HookAttribute.Original(group).HasLease(term);
+        if (hasLease && term < newest)
+            Invariants.Fail($"has a lease on shard {group.Shard} in term {term}, although a leader was elected in term {newest}");
+        return hasLease;
+    }
+
+    [Hook(typeof(RaftGroup), nameof(RaftGroup.ConfirmLeadershipAsync), Kind = HookKind.Wraps)]
+    public static ValueTask<LogIndex?> ConfirmLeaderAsync(RaftGroup group, Term term, CancellationToken cancellationToken)
+    {
+        Term newest = NewestTerm(group.Shard);
+        return Invariants.ThenAsync(HookAttribute.Original(group).ConfirmLeadershipAsync(term, cancellationToken), confirmed =>
+        {
+            if (confirmed is not null && term < newest)
+                Invariants.Fail($"is confirmed as the leader of shard {group.Shard} in term {term}, after the election of term {newest}");
+        });
+    }
+
+    [Hook(typeof(MetadataReplica), nameof(MetadataReplica.ApplyAsync), Kind = HookKind.Observes)]
+    public static void ApplyToMetadata(object replica, ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken) =>
+        Apply(shard: null, entries.Span);
+
+    [Hook(typeof(ShardReplica), nameof(ShardReplica.ApplyAsync), Kind = HookKind.Observes)]
+    public static void ApplyToShard(ShardReplica replica, ReadOnlyMemory<CommittedEntry> entries, CancellationToken cancellationToken) =>
+        Apply(replica.Shard, entries.Span);
+
+    private static void Apply(ShardId? shard, ReadOnlySpan<CommittedEntry> entries)
+    {
+        using Outside outside = new();
+        foreach (CommittedEntry entry in Invariants.Apply ? entries : [])
+        {
+            (Term, ulong) content = (entry.Term, XxHash3.HashToUInt64(entry.Payload.Span));
+            bool isFirst = s_applied.TryAdd((shard, entry.Index), content);
+            if (s_applied[(shard, entry.Index)] != content)
+                Invariants.Fail($"applies another entry at index {entry.Index} of {shard?.ToString() ?? "the metadata"} than was applied");
+            if (isFirst && shard is { } id && entry.Kind == RaftEntryKind.Command)
+                Invariants.Store.Apply(id, entry.Payload.Span);
+        }
+    }
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
+    private static extern ref RaftGroup GroupOf(LeaderRole role);
+}

@@ -1,0 +1,94 @@
+using System.Diagnostics;
+using ShardForge.Consensus;
+using ShardForge.Consensus.NodeLog;
+using ShardForge.Network;
+using ShardForge.Replication;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Writes;
+using ShardForge.Routing;
+using ShardForge.Sql.Rows.Vectors;
+using ShardForge.Storage.Lsm.Manifest;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Changes limits that users cannot set, so that a run of seconds reaches what otherwise takes gigabytes or bad luck.</summary>
+/// <remarks>The library must be correct with any of these values.</remarks>
+internal static class Knobs
+{
+    private static int s_retainedLogBytes, s_logTailBytes, s_logCacheBytes, s_messageBytes;
+    private static TimeSpan s_closedLag;
+
+    /// <summary>The number of faults in force under which leaders take the owner of every prewrite lock for dead.</summary>
+    public static int Suspicions { get; set; }
+
+    /// <summary>The number of faults in force under which leaders often answer a write with an unknown outcome.</summary>
+    public static int Doubts { get; set; }
+
+    /// <summary>The number of faults in force under which later requests often overtake one to a shard.</summary>
+    public static int Detours { get; set; }
+
+    public static void Choose(Dice dice)
+    {
+        (s_retainedLogBytes, s_logTailBytes) = dice.Pick((0, 1 << 10), (256 << 10, 1 << 10), (256 << 10, 64 << 10), (64 << 20, 16 << 20));
+        (s_logCacheBytes, s_messageBytes) = (dice.Pick(1 << 10, 4 << 20), dice.Pick(4 << 10, 256 << 10));
+        (s_closedLag, Suspicions, Doubts, Detours) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0, 0, 0);
+    }
+
+    [Hook(typeof(NodeLogOptions), nameof(NodeLogOptions.Validated), Kind = HookKind.Wraps)]
+    public static NodeLogOptions ShrinkLog(NodeLogOptions options) => HookAttribute.Original(options).Validated() with
+    {
+        RetainedBytesMax = s_retainedLogBytes,
+        RetainedBytesPerReplica = 0,
+        CacheBytesMax = s_logCacheBytes,
+        FragmentBytes = s_messageBytes,
+    };
+
+    [Hook(typeof(RaftNodeOptions), "get_" + nameof(RaftNodeOptions.LogTailBytesMax))]
+    public static long LogTailBytes(object options) => s_logTailBytes;
+
+    [Hook(typeof(RaftNodeOptions), "get_" + nameof(RaftNodeOptions.AppendBytesMax))]
+    public static long AppendBytes(object options) => s_messageBytes;
+
+    [Hook(typeof(RaftNodeOptions), "get_" + nameof(RaftNodeOptions.SnapshotChunkBytes))]
+    public static int SnapshotChunkBytes(object options) => s_messageBytes;
+
+    [Hook(typeof(ShardReplicaOptions), "get_" + nameof(ShardReplicaOptions.ClosedLag))]
+    public static TimeSpan ClosedLag(object options) => s_closedLag;
+
+    [Hook(typeof(ShardReplicaOptions), "get_" + nameof(ShardReplicaOptions.LockWait), Kind = HookKind.Wraps)]
+    public static TimeSpan LockWait(ShardReplicaOptions options) =>
+        Suspicions > 0 ? TimeSpan.Zero : HookAttribute.Original(options).LockWait;
+
+    [Hook(typeof(LeaderState), nameof(LeaderState.HeardLocked), Kind = HookKind.Wraps)]
+    public static long HearOwner(LeaderState leader, OperationId id, long now, bool isHeard) =>
+        HookAttribute.Original(leader).HeardLocked(id, now, isHeard) - (Suspicions > 0 ? 60 * Stopwatch.Frequency : 0);
+
+    [Hook(typeof(ShardWrites), nameof(ShardWrites.WriteAsync), Kind = HookKind.Wraps)]
+    public static async ValueTask<ShardResponse> LoseAnswerAsync(
+        ShardWrites writes, WriteRequest request, Epoch epoch, CancellationToken cancellationToken)
+    {
+        ShardResponse response = await HookAttribute.Original(writes).WriteAsync(request, epoch, cancellationToken).ConfigureAwait(false);
+        return Doubts > 0 && Scheduler.Randomness.OneIn(3) ? new() { Status = ShardStatus.OutcomeUnknown } : response;
+    }
+
+    [Hook(typeof(ShardService), nameof(ShardService.HandleAsync), Kind = HookKind.Wraps)]
+    public static async ValueTask<PeerReply> DelayRequestAsync(ShardService service, PeerRequest request, CancellationToken stopping)
+    {
+        if (Detours > 0 && Scheduler.Randomness.OneIn(6))
+            await Task.Delay(Scheduler.Randomness.AnyScale(2, 3_000), CancellationToken.None).ConfigureAwait(false);
+        return await HookAttribute.Original(service).HandleAsync(request, stopping).ConfigureAwait(false);
+    }
+
+    // This is the size at which lists of the longest vectors split.
+    [Hook(typeof(VectorList), "get_" + nameof(VectorList.IsFull))]
+    public static bool IsListFull(VectorList list) => list.Count >= 4 * VectorList.EntriesMin;
+
+    // This assertion reads all SSTables, which after every tiny flush would take a sixth of the CPU time.
+    [Hook(typeof(LevelChecker), nameof(LevelChecker.Verify), Kind = HookKind.Wraps)]
+    public static void CheckLevelsSometimes(LsmVersion version, int suffixBytes)
+    {
+        if (Scheduler.Randomness.OneIn(16))
+            LevelChecker.Verify(HookAttribute.Original(version), suffixBytes);
+    }
+}
