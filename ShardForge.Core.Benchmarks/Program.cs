@@ -46,6 +46,8 @@ if (args is ["client-nodes"])
     return await ClientNodeBenchmark.RunAsync();
 if (args is ["consumer"])
     return await ConsumerBenchmark.RunAsync();
+if (args is ["follow", .. string[] followArgs])
+    return await new FollowBenchmark(followArgs).RunAsync();
 if (args is ["routines", .. string[] routineArgs])
     return await RoutineBenchmark.RunAsync(routineArgs);
 if (args is ["oltp", .. string[] oltpArgs])

@@ -130,6 +130,7 @@ public sealed class SqlToolTests
     [TestCase("do $a$ ; $$ ; $a$; y", "do $a$ ; $$ ; $a$;|y")]
     [TestCase("/* ; /* ; */ ; */ z;", "z;")]
     [TestCase("select $1; select a$b$c;", "select $1;|select a$b$c;")]
+    [TestCase("create rule r as on delete to t do (a; b); x (; y", "create rule r as on delete to t do (a; b);|x (;|y")]
     [TestCase("begin; f begin atomic select case when a then 1 end; end; end;",
         "begin;|f begin atomic select case when a then 1 end; end;|end;")]
     public void Statements_end_at_semicolons_outside_of_strings_and_comments(string text, string statements) =>

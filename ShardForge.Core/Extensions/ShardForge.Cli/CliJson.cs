@@ -4,6 +4,7 @@ using System.Text.Json.Serialization;
 using ShardForge.Admin;
 using ShardForge.Backup;
 using ShardForge.Cli.Commands;
+using ShardForge.Follow;
 
 namespace ShardForge.Cli;
 
@@ -66,10 +67,12 @@ internal sealed class TaskStateConverter() : JsonStringEnumConverter<BackgroundT
 
 internal sealed class ShardStateConverter() : JsonStringEnumConverter<RecoveredShardState>(JsonNamingPolicy.CamelCase);
 
+internal sealed class FollowPhaseConverter() : JsonStringEnumConverter<FollowPhase>(JsonNamingPolicy.CamelCase);
+
 /// <summary>The JSON documents of <c>--json</c>. Scripts depend on them, so fields may be added but never renamed.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase,
-    Converters = [typeof(HealthConverter), typeof(TaskStateConverter), typeof(ShardStateConverter)])]
+    Converters = [typeof(HealthConverter), typeof(TaskStateConverter), typeof(ShardStateConverter), typeof(FollowPhaseConverter)])]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<NodeOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardOverview>))]
@@ -108,6 +111,9 @@ internal sealed class ShardStateConverter() : JsonStringEnumConverter<RecoveredS
 [JsonSerializable(typeof(SettingValue))]
 [JsonSerializable(typeof(IReadOnlyList<SettingValue>))]
 [JsonSerializable(typeof(IReadOnlyList<SettingChange>))]
+[JsonSerializable(typeof(FollowCheck))]
+[JsonSerializable(typeof(FollowStatus))]
+[JsonSerializable(typeof(IReadOnlyList<TableComparison>))]
 [JsonSerializable(typeof(string))]
 [JsonSerializable(typeof(JsonElement))]
 internal sealed partial class CliJson : JsonSerializerContext

@@ -25,7 +25,7 @@ internal static class Tool
         if (parsed.Action is ParseErrorAction)
         {
             foreach (ParseError error in parsed.Errors)
-                await console.Error.WriteLineAsync($"shardforge: {error.Message}");
+                await console.Error.WriteLineAsync($"shardforge: {FollowCommands.HidePasswords(error.Message)}");
             await console.Error.WriteLineAsync($"Try '{NameOf(parsed)} --help'.");
             return ExitCode.Usage;
         }
@@ -72,6 +72,7 @@ internal static class Tool
             ClusterCommands.Locate(host),
             ImportCommand.Create(host),
             ExportCommand.Create(host),
+            new FollowCommands(host).Create(),
             ActionCommands.Leader(host),
             ActionCommands.Shard(host),
             ActionCommands.Node(host),

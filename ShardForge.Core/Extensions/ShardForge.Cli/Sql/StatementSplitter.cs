@@ -4,7 +4,7 @@ namespace ShardForge.Cli.Sql;
 
 /// <summary>
 /// Splits SQL text, line by line, into statements and backslash commands. A statement ends at a semicolon outside any string, quoted name,
-/// comment or <c>BEGIN ATOMIC</c> body.
+/// comment, list of a rule's actions or <c>BEGIN ATOMIC</c> body.
 /// </summary>
 internal sealed class StatementSplitter
 {
@@ -39,6 +39,8 @@ internal sealed class StatementSplitter
         _ => $"The quoted string that begins in line {_openLine} is unterminated.",
     };
 
+    private bool IsInActionsOfRule => _parenthesisDepth > 0 && _head is ["CREATE", "RULE", ..] or ["CREATE", "OR", "REPLACE", "RULE"];
+
     /// <summary>Returns the statements of a text with their first line numbers. Text after the last semicolon is a statement too.</summary>
     public static IEnumerable<(string Statement, int Line)> Split(string text) =>
         ItemsOf(text).Select(static item => (item.Text, item.Line));
@@ -47,10 +49,13 @@ internal sealed class StatementSplitter
     {
         StatementSplitter statements = new();
         List<ScriptItem> items = [];
-        using StringReader reader = new(text);
-        PlainLines lines = new(reader);
-        for (int number = 1; lines.Read() is { } line; number++)
-            items.AddRange(statements.Add(line, number));
+        for (int at = 0, number = 1, next; at < text.Length; at = next, number++)
+        {
+            int end = text.AsSpan(at).IndexOfAny('\r', '\n');
+            next = end < 0 ? text.Length : at + end + (text.AsSpan(at + end) is ['\r', '\n', ..] ? 2 : 1);
+            items.AddRange(statements.Add(text[at..next], number));
+        }
+
         return statements.TakeStatement() is { } last ? [.. items, last] : items;
     }
 
@@ -79,7 +84,7 @@ internal sealed class StatementSplitter
             if (_text.Length == 0)
                 _firstLine = number;
             _text.Append(line, at, next - at);
-            if (isCode && line[at] == ';' && _bodyDepth == 0)
+            if (isCode && line[at] == ';' && _bodyDepth == 0 && !IsInActionsOfRule)
                 items.Add(TakeStatement()!);
         }
 

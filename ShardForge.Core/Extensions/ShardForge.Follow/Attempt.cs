@@ -1,0 +1,278 @@
+using System.Diagnostics;
+using ShardForge.Follow.Changes;
+using ShardForge.Follow.Connections;
+using ShardForge.Follow.Schemas;
+
+namespace ShardForge.Follow;
+
+/// <summary>The work between two failures: a session on each side, the schemas that it has checked, and the state that it owns.</summary>
+internal sealed class Attempt(Link source, Link target, string owner, FollowOptions options, CancellationToken cancellationToken)
+{
+    public const string Begin = "begin isolation level read committed; set constraints all deferred";
+
+    /// <summary>Turns off triggers, rules and foreign keys. The source has run them, and sends their effects.</summary>
+    public const string AsReplica = "set session_replication_role = replica";
+
+    private static readonly TimeSpan s_beat = TimeSpan.FromSeconds(2);
+
+    private DatabaseSchema _targetSchema = new();
+    private TimeSpan _pause = s_beat;
+
+    public Link Source => source;
+
+    public Link Target => target;
+
+    public string Owner => owner;
+
+    public string ReaderLabel => $"shardforge follow {owner} reader";
+
+    public FollowState State { get => field ?? throw new InvalidOperationException("The attempt owns no state."); set; }
+
+    public Publisher Publisher => new(source, State.Name);
+
+    public DatabaseSchema? SourceSchema { get; private set; }
+
+    public List<FollowedTable> Tables { get; private set; } = [];
+
+    public Sequences Sequences => field ??= new(source, target, SourceSchema!, _targetSchema);
+
+    public static async Task<Link> OpenAsync(Endpoint endpoint, string label, string setup, CancellationToken cancellationToken)
+    {
+        Link link = await endpoint.OpenAsync(label, cancellationToken);
+        try
+        {
+            await link.ExecuteAsync(link.Version >= 17 ? $"set transaction_timeout = 0; {setup}" : setup);
+            return link;
+        }
+        catch
+        {
+            await link.DisposeAsync();
+            throw;
+        }
+    }
+
+    /// <summary>Opens a session that qualifies all names, so that both sides write them alike.</summary>
+    public static Task<Link> OpenPlainAsync(Endpoint endpoint, string label, CancellationToken cancellationToken) =>
+        OpenAsync(endpoint, label, "set search_path = ''; set default_transaction_isolation = 'read committed'", cancellationToken);
+
+    public Task<Link> OpenReaderAsync(Endpoint endpoint, CancellationToken token) => OpenPlainAsync(endpoint, ReaderLabel, token);
+
+    /// <summary>Opens a session for rows. It keeps the usual search path, on which the functions in checks and indexes may rely.</summary>
+    public Task<Link> OpenWriterAsync(CancellationToken token) => OpenAsync(target.Endpoint, FollowState.LabelOf(owner), AsReplica, token);
+
+    /// <summary>Reads both schemas, and pairs their tables.</summary>
+    public async Task ReadSchemasAsync(Findings findings)
+    {
+        Task<DatabaseSchema> ours = DatabaseSchema.ReadAsync(source), theirs = DatabaseSchema.ReadAsync(target);
+        await Task.WhenAll(ours, theirs);
+        (SourceSchema, _targetSchema) = (await ours, await theirs);
+        foreach (string misfit in SchemaComparison.FindMisfits(SourceSchema, _targetSchema))
+            findings.Problem(misfit);
+        Tables = [.. SourceSchema.Tables.Where(table => _targetSchema.Find(table) is not null)
+            .Select(table => new FollowedTable(table, _targetSchema.Find(table)!))];
+    }
+
+    /// <summary>Checks a target that follows nothing yet. Its schema is created in a transaction, which the caller ends.</summary>
+    /// <param name="findings">Takes the results.</param>
+    /// <param name="hasRows">Whether the target is known to have the source's tables and rows, as for the stream back.</param>
+    public async Task CheckStartAsync(Findings findings, bool hasRows)
+    {
+        if (source.Version < 14)
+            throw new FollowException($"The source has version {source.Version}, and 14 is the oldest that can be followed.");
+        await Prerequisites.CheckServersAsync(source, target, findings, cancellationToken);
+        if (!hasRows && await FollowState.ReadAsync(source) is { Stage: Stage.Active or Stage.Reserved } upstream
+            && await new Publisher(target, upstream.Name).ExistsAsync())
+        {
+            findings.Problem("The source follows the target. Finish or abandon that first.");
+        }
+
+        await target.ExecuteAsync(Begin);
+        if (await target.TryAsync(() => target.ExecuteAsync(AsReplica)) is not null)
+            findings.Problem("The target's role may not set session_replication_role, which turns off triggers. Use a superuser.");
+        Findings misfits = new(acceptsDifferences: false);
+        await ReadSchemasAsync(misfits);
+        await Prerequisites.CheckTablesAsync(source, SourceSchema!, findings);
+        bool needsDump = !hasRows && Tables.Count == 0;
+        if (needsDump && !await SchemaDump.LoadAsync(source, target, options, findings, cancellationToken))
+            return;
+        if (needsDump)
+            await ReadSchemasAsync(misfits = new(acceptsDifferences: false));
+        foreach (string misfit in misfits.ToCheck().Problems)
+            findings.Problem(misfit);
+        if (!needsDump)
+        {
+            foreach (string lack in SchemaComparison.FindUnmatchedDdl(SourceSchema!, _targetSchema, []).Except(misfits.ToCheck().Problems))
+                findings.Note(lack);
+        }
+
+        if (hasRows)
+            return;
+        await Prerequisites.CheckOmissionsAsync(source, target, SourceSchema!, findings);
+        if (!needsDump && !findings.HasProblems)
+            await CheckRowsAsync(Tables, findings);
+    }
+
+    /// <summary>Commits the transaction of <see cref="CheckStartAsync"/> with a new state.</summary>
+    public async Task StartAsync(Stage stage)
+    {
+        await FollowState.DropAsync(target);
+        State = await FollowState.CreateAsync(target, stage, owner);
+        await SaveAsync([]);
+    }
+
+    /// <summary>Checks a target that follows already, and decides which tables need a new copy. It changes nothing.</summary>
+    /// <param name="findings">Takes the results.</param>
+    /// <param name="mustCopy">Chooses further tables to copy.</param>
+    /// <returns>The step that stores what was decided.</returns>
+    public async Task<Func<Task>> CheckResumeAsync(Findings findings, Func<Relation, bool> mustCopy)
+    {
+        if (State.Position is not null && !await Publisher.ExistsAsync())
+            throw new FollowException($"The target follows another database: this source has no schema {State.Name}.");
+        await ReadSchemasAsync(findings);
+        await Prerequisites.CheckTablesAsync(source, SourceSchema!, findings);
+        Dictionary<string, AgreedObject> agreed = await FollowState.ReadObjectsAsync(target);
+        foreach (string difference in SchemaComparison.FindUnmatchedDdl(SourceSchema!, _targetSchema, agreed))
+            findings.Difference(difference);
+
+        Dictionary<uint, StoredTable> stored = await FollowState.ReadTablesAsync(target);
+        HashSet<uint> published = await Publisher.ListAsync(), written = [.. stored.Values.Select(static table => table.Target)];
+        foreach (FollowedTable table in Tables)
+        {
+            if (stored.TryGetValue(table.Source.Id, out StoredTable? before) && before.Target == table.Target.Id
+                && published.Contains(table.Source.Id) && SchemaComparison.KeepsRows(table.Source, before.Shape, before.File)
+                && !mustCopy(table.Source))
+            {
+                table.CopiedAt = before.CopiedAt;
+            }
+        }
+
+        if (State.Position is { } position && !await Publisher.CanResumeAtAsync(position))
+        {
+            if (Tables.TrueForAll(static table => table.CopiedAt is null))
+                State = State with { Position = null };
+            else
+                findings.Problem($"The source's slot {State.Name} is gone, invalidated or ahead of the target. Pass --recopy '*'.");
+        }
+
+        if (!findings.HasProblems)
+            await CheckRowsAsync(Tables.Where(table => !written.Contains(table.Target.Id)), findings);
+        return async () =>
+        {
+            await target.ExecuteAsync(Begin);
+            await SaveAsync(agreed, stored);
+        };
+    }
+
+    /// <summary>Publishes the tables, and copies those that need it.</summary>
+    public async Task CopyAsync()
+    {
+        await Publisher.PublishAsync(SourceSchema!.Tables);
+        List<FollowedTable> pending = Tables.FindAll(static table => table.CopiedAt is null);
+        if (pending.Count == 0 && State.Position is not null)
+            return;
+
+        // A snapshot ends with its connection, so a copy that is resumed takes a newer one. The stream then leaves out, for each
+        // table, the transactions that its copy has.
+        options.Log?.Invoke($"Copying {pending.Count:N0} of {Tables.Count:N0} tables, once the source's open transactions have ended.");
+        await using (SlotSnapshot snapshot = await Publisher.CreateSlotAsync(State.Position is not null, ReaderLabel, cancellationToken))
+        {
+            await CommitAsync(State with { Position = State.Position ?? snapshot.Position });
+            await new TableCopy(this, options, snapshot, pending).RunAsync(cancellationToken);
+        }
+
+        await RefreshViewsAsync();
+    }
+
+    /// <summary>Starts the stream at the present, for a target that is known to have the source's rows.</summary>
+    public async Task AdoptAsync()
+    {
+        await using SlotSnapshot snapshot = await Publisher.CreateSlotAsync(isTemporary: false, ReaderLabel, cancellationToken);
+        await target.ExecuteAsync(Begin);
+        await target.ExecuteAsync($"update {FollowState.Schema}.tables set lsn = $1", $"{snapshot.Position}");
+        await (State with { Position = snapshot.Position }).CommitAsync(target);
+    }
+
+    public async Task CommitAsync(FollowState state)
+    {
+        await target.ExecuteAsync(Begin);
+        await state.CommitAsync(target);
+        State = state;
+    }
+
+    /// <summary>Waits until all that the source has committed by now is applied.</summary>
+    public async Task CatchUpAsync(ChangeStream stream) => await WatchAsync(stream, stream.WaitForAsync(await Publisher.MarkAsync()));
+
+    /// <summary>Until a task completes, writes marks, looks for DDL, and throws if the stream fails.</summary>
+    public async Task WatchAsync(ChangeStream stream, Task until)
+    {
+        while (true)
+        {
+            Task ended = Task.WhenAny(until, stream.Completion);
+            await ended.WaitAsync(_pause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
+            if (ended.IsCompleted)
+            {
+                await (stream.Completion.IsCompleted ? stream.Completion : until);
+                return;
+            }
+
+            // Reading the catalogs of a large schema takes at most a twentieth of the time.
+            long begun = Stopwatch.GetTimestamp();
+            await Publisher.MarkAsync();
+            await RequireSameSchemaAsync();
+            await Sequences.NoteAsync();
+            _pause = TimeSpan.FromSeconds(Math.Clamp(20 * Stopwatch.GetElapsedTime(begun).TotalSeconds, s_beat.TotalSeconds, 30));
+        }
+    }
+
+    public async Task RequireSameSchemaAsync()
+    {
+        if (!(await DatabaseSchema.ReadAsync(source)).IsSameAs(SourceSchema!))
+            throw new RestartException();
+    }
+
+    /// <summary>Fills the materialized views, which are not in the stream, in the order of their creation.</summary>
+    public async Task RefreshViewsAsync()
+    {
+        Relation[] views = [.. SourceSchema!.All.Where(static view => view is { Kind: 'm', IsPopulated: true })
+            .Select(_targetSchema.Find).OfType<Relation>().OrderBy(static view => view.Id)];
+        if (views.Length == 0)
+            return;
+        await using Link writer = await OpenWriterAsync(cancellationToken);
+        foreach (Relation view in views)
+        {
+            try
+            {
+                await writer.ExecuteAsync($"refresh materialized view {view.Sql}");
+            }
+            catch (ServerException refusal) when (!refusal.IsTransient)
+            {
+                options.Log?.Invoke($"The materialized view {view.Name} was not refreshed: {refusal.Reason}");
+            }
+        }
+    }
+
+    private async Task CheckRowsAsync(IEnumerable<FollowedTable> tables, Findings findings)
+    {
+        foreach (FollowedTable table in options.Overwrite ? [] : tables)
+        {
+            if (await Prerequisites.WouldLoseRowsAsync(source, target, table.Source, table.Target))
+                findings.Problem($"The target's table {table.Source.Name} has rows of its own. To replace them, pass --overwrite.");
+        }
+    }
+
+    // Only what has changed is written, since a finish passes here while the application waits.
+    private async Task SaveAsync(Dictionary<string, AgreedObject> agreed, Dictionary<uint, StoredTable>? stored = null)
+    {
+        Dictionary<string, AgreedObject> now = SchemaComparison.Agree(SourceSchema!, _targetSchema, agreed);
+        if (now.Count != agreed.Count || now.Except(agreed).Any())
+            await FollowState.WriteObjectsAsync(target, now);
+        if (stored?.Count != Tables.Count || Tables.Exists(table => stored.GetValueOrDefault(table.Source.Id)
+            != new StoredTable(table.Target.Id, table.Source.File, table.Source.Shape, table.CopiedAt)))
+        {
+            await FollowState.WriteTablesAsync(target, Tables);
+        }
+
+        await State.CommitAsync(target);
+    }
+}

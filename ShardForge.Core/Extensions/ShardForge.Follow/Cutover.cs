@@ -1,0 +1,113 @@
+using ShardForge.Follow.Changes;
+using ShardForge.Follow.Connections;
+using ShardForge.Follow.Schemas;
+
+namespace ShardForge.Follow;
+
+/// <summary>Finishes a move. The commit of <see cref="Stage.Finished"/> decides, and all before it can be repeated.</summary>
+internal sealed class Cutover(Operation operation, FinishOptions options)
+{
+    /// <summary>How long the source must have had no writes.</summary>
+    private static readonly TimeSpan s_quiet = TimeSpan.FromMilliseconds(200);
+
+    private Task? _writersStopped;
+
+    private CancellationToken CancellationToken => operation.CancellationToken;
+
+    /// <summary>Refuses a target that is not ready. That precedes the takeover, which would end a copy that is under way.</summary>
+    public static async Task<FollowState> RequireCopiedAsync(Link target)
+    {
+        FollowState? state = await FollowState.ReadAsync(target);
+        if (state is null or { Stage: Stage.Abandoned })
+            throw new FollowException("The target follows no database. Run 'shardforge follow' first.");
+        FollowStatus status = await state.DescribeAsync(target);
+        return status.TablesCopied == status.Tables ? state : throw new FollowException(
+            $"Only {status.TablesCopied} of {status.Tables} tables are copied. Let 'shardforge follow' copy the rest first.");
+    }
+
+    public async Task<bool> FinishAsync(Attempt attempt)
+    {
+        FollowState state = _writersStopped is null ? await RequireCopiedAsync(attempt.Target)
+            : await FollowState.ReadAsync(attempt.Target) ?? throw Abandoned();
+        if (state.Stage != Stage.Finished)
+        {
+            await SwitchAsync(attempt);
+            operation.Say("Finished. The target has all changes, and the application may write to it.");
+            await attempt.RefreshViewsAsync();
+        }
+        else if (options.Reverse && await FollowState.ReadAsync(attempt.Source) is not { Stage: Stage.Reserved or Stage.Active })
+        {
+            throw new FollowException("The target was finished without the stream back, which now needs a new copy (--overwrite).");
+        }
+
+        await new Publisher(attempt.Source, state.Name).DropAsync(CancellationToken);
+        return true;
+    }
+
+    /// <summary>Finishes with the changes that have arrived.</summary>
+    public async Task<bool> ForceAsync(Link target, string owner)
+    {
+        FollowState state = await (await RequireCopiedAsync(target)).TakeOverAsync(target, owner);
+        if (state.Stage != Stage.Finished)
+        {
+            if ((await state.DescribeAsync(target)).Phase != FollowPhase.Following)
+                throw new FollowException("The target's tables are not yet those of one moment. To use them anyway, abandon with --force.");
+            await Sequences.AdvanceAsync(target, await DatabaseSchema.ReadAsync(target));
+            await target.ExecuteAsync(Attempt.Begin);
+            await (state with { Stage = Stage.Finished }).CommitAsync(target);
+        }
+
+        operation.Say($"Finished with the source's commits until {state.AppliedUntil:u}. If the source returns, keep its writers away, "
+            + "and finish again without --force to drop its slot.");
+        return true;
+    }
+
+    private static FollowException Abandoned() => new("Another command has abandoned the target.");
+
+    private async Task SwitchAsync(Attempt attempt)
+    {
+        if (!await operation.PrepareAsync(attempt, yields: false))
+            throw await FollowState.ReadAsync(attempt.Target) is { Stage: Stage.Finished } ? new RestartException() : Abandoned();
+        await using ChangeStream stream = new(attempt, end: null, CancellationToken);
+        Attempt? reverse = options.Reverse ? await PrepareReverseAsync(attempt) : null;
+        await attempt.CatchUpAsync(stream);
+        await attempt.WatchAsync(stream, _writersStopped ??= options.StopWriters?.Invoke(CancellationToken) ?? Task.CompletedTask);
+
+        // A writer that is open when the locks are read is seen there. One that commits before the mark is counted.
+        long count;
+        for (int round = 0; ; round++)
+        {
+            count = stream.Count;
+            await Task.Delay(s_quiet, CancellationToken);
+            bool hasWriters = await attempt.Publisher.HasWritersAsync(attempt.SourceSchema!.Tables);
+            await attempt.CatchUpAsync(stream);
+            if (!hasWriters && stream.Count == count)
+                break;
+            if (round == 5)
+                operation.Say("The source is still being written. Waiting until its writers have stopped.");
+        }
+
+        // A change that is applied after the slot of the stream back was created would be sent home again.
+        await stream.StopAsync();
+        if (stream.Count != count)
+            throw new RestartException("The source was written again.");
+        await attempt.RequireSameSchemaAsync();
+        await attempt.Sequences.SetAsync();
+        if (reverse is not null)
+            await reverse.AdoptAsync();
+        await attempt.CommitAsync(attempt.State with { Stage = Stage.Finished });
+    }
+
+    private async Task<Attempt> PrepareReverseAsync(Attempt attempt)
+    {
+        Attempt reverse = new(attempt.Target, attempt.Source, attempt.Owner, operation.Options, CancellationToken);
+        Findings findings = new(operation.Options.AcceptDifferences);
+        if (await FollowState.ReadAsync(attempt.Source) is { Stage: not Stage.Finished })
+            findings.Problem("The old database follows another one itself.");
+        await reverse.CheckStartAsync(findings, hasRows: true);
+        operation.Require(findings, "Nothing was finished, because the stream back, whose source is the new database, fails its check.");
+        await reverse.StartAsync(Stage.Reserved);
+        await reverse.Publisher.PublishAsync(reverse.SourceSchema!.Tables);
+        return reverse;
+    }
+}

@@ -1,0 +1,21 @@
+namespace ShardForge.Follow.Schemas;
+
+/// <summary>What a check has found so far.</summary>
+internal sealed class Findings(bool acceptsDifferences)
+{
+    private readonly List<string> _problems = [], _differences = [], _notes = [];
+
+    public bool HasProblems => _problems.Count > 0 || (_differences.Count > 0 && !acceptsDifferences);
+
+    /// <summary>Adds something that makes following impossible or unsafe.</summary>
+    public void Problem(string text) => _problems.Add(text);
+
+    /// <summary>Adds something without which the rows can still be carried, if the user accepts that.</summary>
+    public void Difference(string text) => _differences.Add(text);
+
+    public void Note(string text) => _notes.Add(text);
+
+    public FollowCheck ToCheck() => acceptsDifferences
+        ? new([.. _problems.Distinct()], [.. _differences.Concat(_notes).Distinct()])
+        : new([.. _problems.Concat(_differences).Distinct()], [.. _notes.Distinct()]);
+}

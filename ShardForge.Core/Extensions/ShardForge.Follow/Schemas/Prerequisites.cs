@@ -1,0 +1,101 @@
+using Npgsql.Replication;
+using ShardForge.Follow.Connections;
+
+namespace ShardForge.Follow.Schemas;
+
+/// <summary>The settings and privileges that following needs, and what it cannot carry. Nothing here changes a database.</summary>
+internal static class Prerequisites
+{
+    private const int RowsComparedMax = 1_000;
+
+    public static async Task CheckServersAsync(Link source, Link target, Findings findings, CancellationToken cancellationToken)
+    {
+        string?[] facts = (await source.QueryAsync("""
+            select current_setting('wal_level'), pg_is_in_recovery(), has_database_privilege(current_database(), 'create'), current_user,
+                   current_setting('max_replication_slots', true)::int - (select count(*) from pg_replication_slots),
+                   current_setting('max_wal_senders', true)::int - (select count(*) from pg_stat_replication),
+                   current_setting('application_name')
+            """))[0];
+        if (facts[0] != "logical")
+            findings.Problem($"The source has wal_level = {facts[0]}. Run there 'alter system set wal_level = logical', and restart it.");
+        if (facts[1] == "t")
+            findings.Problem("The source is a standby, which cannot create a publication. Follow its primary.");
+        if (facts[2] != "t")
+            findings.Problem($"The role {facts[3]} needs the privilege CREATE on the source's database.");
+        foreach ((string setting, string? free) in new[] { ("max_replication_slots", facts[4]), ("max_wal_senders", facts[5]) })
+        {
+            if (free is not null && int.Parse(free) < 2)
+                findings.Problem($"The source has room for {free} more under {setting}, and two are needed. Raise it, and restart.");
+        }
+
+        const string Session = "select from pg_stat_activity where application_name = $1 and datname = current_database()";
+        if (await target.ExistsAsync(Session, facts[6]!))
+            findings.Problem("The source and the target are the same database.");
+        try
+        {
+            await using LogicalReplicationConnection connection = await source.Endpoint.OpenReplicationAsync(facts[6]!, cancellationToken);
+        }
+        catch (ServerException refusal) when (refusal.SqlState is not null)
+        {
+            findings.Problem($"The source refuses a replication connection ({refusal.Reason}). The role needs the attribute REPLICATION.");
+        }
+
+        foreach (string slot in await source.ListAsync(
+            "select slot_name from pg_replication_slots where slot_name ~ '^shardforge_follow' and not active"))
+        {
+            findings.Note($"Nobody reads the source's slot {slot}. If its target is gone, run: shardforge follow abandon --slot {slot}");
+        }
+    }
+
+    public static async Task CheckTablesAsync(Link source, DatabaseSchema schema, Findings findings)
+    {
+        foreach (string problem in SchemaComparison.FindUnpublishable(schema))
+            findings.Problem(problem);
+        Dictionary<string, Relation> carried = schema.Tables.Concat(schema.All.Where(static relation => relation.Kind == 'S'))
+            .ToDictionary(static relation => $"{relation.Id}");
+        foreach (string?[] row in await source.QueryAsync("""
+            select oid, current_user, has_table_privilege(oid, 'select') and has_schema_privilege(relnamespace, 'usage'),
+                   relkind = 'S' or pg_has_role(relowner, 'usage'), relrowsecurity and row_security_active(oid)
+            from pg_class where relkind in ('r', 'S') and not (select rolsuper from pg_roles where rolname = current_user)
+            """))
+        {
+            if (!carried.TryGetValue(row[0]!, out Relation? relation))
+                continue;
+            if (row[2] != "t")
+                findings.Problem($"The role {row[1]} may not read {relation.Name} at the source. Grant it SELECT, and schema USAGE.");
+            if (row[3] != "t")
+                findings.Problem($"The role {row[1]} must own {relation.Name} to publish it. Make it a member of the owner.");
+            if (row[4] == "t")
+                findings.Problem($"Row-level security hides rows of {relation.Name} from the role {row[1]}. Give it BYPASSRLS.");
+        }
+    }
+
+    /// <summary>Lists what the user should know before the first copy.</summary>
+    public static async Task CheckOmissionsAsync(Link source, Link target, DatabaseSchema schema, Findings findings)
+    {
+        if (await source.ExistsAsync("select from pg_largeobject_metadata"))
+            findings.Difference("The source has large objects, which are not carried. Store them as bytea.");
+        foreach (Relation table in schema.All.Where(static relation => relation is { Kind: 'r', IsLogged: false }))
+            findings.Note($"The rows of the unlogged table {table.Name} are not carried.");
+        foreach (string trigger in await target.ListAsync(
+            "select tgname || ' of ' || tgrelid::regclass::text from pg_trigger where tgenabled in ('A', 'R') and not tgisinternal"))
+        {
+            findings.Note($"The target's trigger {trigger} is enabled for replicas, so it fires for the rows that are carried.");
+        }
+
+        const string Collation = "select case when datcollate ~ '^(C|POSIX)($|[.])' then 'C' else datcollate end from pg_database "
+            + "where datname = current_database()";
+        (string? ours, string? theirs) = (await source.ScalarAsync(Collation), await target.ScalarAsync(Collation));
+        if (ours != theirs)
+            findings.Note($"Text sorts by the collation {ours} at the source, and by {theirs} at the target.");
+    }
+
+    /// <summary>Whether a copy would delete rows that only the target has. Migrations may have put some on both sides.</summary>
+    public static async Task<bool> WouldLoseRowsAsync(Link source, Link target, Relation table, Relation twin)
+    {
+        string Rows(Relation side) => $"select md5(row({string.Join(", ", table.Carried.Select(static column => column.Sql))})::text) "
+            + $"from {side.Only} limit {RowsComparedMax + 1}";
+        List<string> rows = await target.ListAsync(Rows(twin));
+        return rows.Count > RowsComparedMax || (rows.Count > 0 && rows.Except(await source.ListAsync(Rows(table))).Any());
+    }
+}
