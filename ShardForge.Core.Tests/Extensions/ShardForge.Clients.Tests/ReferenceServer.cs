@@ -6,7 +6,8 @@ namespace ShardForge.Tests.Clients;
 [SetUpFixture]
 public sealed class ReferenceServer
 {
-    private static readonly string[] s_settings = ["listen_addresses=127.0.0.1", "fsync=off", "timezone=UTC"];
+    private static readonly string[] s_settings =
+        ["listen_addresses=127.0.0.1", "fsync=off", "timezone=UTC", "wal_retrieve_retry_interval=200ms"];
     private static readonly Dictionary<string, PostgresPeer> s_servers = new(StringComparer.Ordinal);
 
     /// <param name="binaries">The folder with the server's programs, or null for the system's installation.</param>
