@@ -114,10 +114,10 @@ public sealed class PlatformTests
         silent.Listen(0);
         await queued.ConnectAsync(first, port);
         using CancellationTokenSource limit = new(HealthWaits.Patience);
-        using Socket connected = await TcpDialer.ConnectAsync([first, IPAddress.Loopback], port, limit.Token);
+        using Socket connected = await TcpDialer.ConnectAsync([first, IPAddress.Loopback], port, isForLoop: false, limit.Token);
         Assert.That(connected.RemoteEndPoint, Is.EqualTo(listener.LocalEndpoint));
 
-        Task<Socket> waiting = TcpDialer.ConnectAsync([first], port, limit.Token);
+        Task<Socket> waiting = TcpDialer.ConnectAsync([first], port, isForLoop: false, limit.Token);
         await limit.CancelAsync();
         await Assert.ThatAsync(() => waiting, Throws.InstanceOf<OperationCanceledException>());
     }

@@ -29,6 +29,22 @@ internal sealed class ResponseLinkTests(TransportKind kind)
     }
 
     [Test]
+    public async Task A_pong_uses_the_outgoing_link_only_if_its_ping_allows_that()
+    {
+        await using PeerWorld world = new(kind);
+        PeerNetwork node = world.Add("node-1");
+        await using RawPeer pinging = await RawPeer.DialAsync(world.Transport(0), node.ListenEndPoint!);
+        await using RawPeer linked = await LinkAsync(world, node);
+
+        await pinging.WriteAsync(pinging.Frame(FrameKind.Ping, [], correlation: 1, code: FrameReader.PongByOwnLink));
+        await pinging.WriteAsync(pinging.Frame(FrameKind.Ping, [], correlation: 2, code: 0));
+
+        FrameHeader shared = (await linked.ReadAsync())!.Value.Header, direct = (await pinging.ReadAsync())!.Value.Header;
+        Assert.That((shared.Kind, shared.Correlation, direct.Kind, direct.Correlation),
+            Is.EqualTo((FrameKind.Pong, 1UL, FrameKind.Pong, 2UL)));
+    }
+
+    [Test]
     public async Task A_node_accepts_responses_on_the_outgoing_link_of_its_peer()
     {
         await using PeerWorld world = new(kind);

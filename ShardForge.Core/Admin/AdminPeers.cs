@@ -77,9 +77,10 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
         if (request.Payload.Length != 2)
             return PeerReply.Empty;
 
-        // Yield the connection's thread, because querying the size of a volume can be slow.
+        // Yield the connection's thread, because querying the size of a volume can be slow. The health is known without I/O.
         AdminQuestion question = (AdminQuestion)request.Payload.Span[1];
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        if (question != AdminQuestion.Health)
+            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         return question switch
         {
             AdminQuestion.Report => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetReport(), AdminJson.Default.NodeReport)),

@@ -52,6 +52,7 @@ internal sealed class CancellationTimer : IDisposable
         lock (_gate)
         {
             _timer?.Dispose();
+            _onLoop?.Stop();
             (_timer, _running, _firesAt) = (null, null, Never);
         }
     }

@@ -110,6 +110,7 @@ internal sealed class Deadline : IDisposable
 
     private Alarm SetAlarm()
     {
+        ThreadPoolMonitor.NoteCall();
         Alarm alarm = Alarm.Start(this);
         if (Interlocked.CompareExchange(ref _alarm, alarm, null) is not { } earlier)
             return alarm;

@@ -26,29 +26,37 @@ internal sealed class EventLoop
     // After this many rounds with only one socket, the loop polls briefly for that client's next request.
     private const int LoneRoundsMin = 8;
 
+    // A loop that has this many rounds in a window counts as busy.
+    private const int BusyRoundsMin = 100;
+
+    private static readonly TimeSpan s_busyWindow = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan s_roundMax = TimeSpan.FromMilliseconds(5), s_pause = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan s_takeoverGapMin = TimeSpan.FromMilliseconds(50), s_starvedRoundMax = TimeSpan.FromMilliseconds(50);
     private static readonly Lock s_gate = new();
-    private static EventLoop? s_running;
+    private static volatile EventLoop? s_running;
 
     [ThreadStatic]
     private static Runner? s_runner;
 
     private readonly Epoll _epoll;
     private readonly ConcurrentDictionary<long, PolledStream> _streams = new();
-    private readonly AutoResetEvent _wakesWatchdog = new(initialState: false);
+    private readonly KernelTimer _alarm;
     private readonly Lock _gate = new();
     private readonly Queue<IThreadPoolWorkItem> _work = new();
     private readonly List<DeferredWakes.IWakeable> _deferred = [];      // taken from the end
-    private readonly PriorityQueue<LoopTimer, long> _timers = new();
+    private readonly SortedSet<LoopTimer.Start> _timers = new(LoopTimer.Start.Order);
     private volatile Runner? _runner;
     private volatile bool _isPaused;
-    private bool _isWaiting, _isInterrupted, _isWatchdogAsleep, _isUnused, _hasEnded;
-    private long _steps, _pausedAt, _takenOverAt;
+    private bool _isWaiting, _isInterrupted, _isBusy, _isUnused, _hasEnded;
+    private long _steps, _pausedAt, _takenOverAt, _wakesAt, _lastTimer;
+    private long _alarmSetAt;   // zero while the watchdog's alarm is off
     private long _lastId;       // this and the count are guarded by the static lock
-    private int _streamCount;
+    private int _userCount;
 
-    private EventLoop(Epoll epoll) => _epoll = epoll;
+    private EventLoop(Epoll epoll, KernelTimer alarm) => (_epoll, _alarm) = (epoll, alarm);
+
+    /// <summary>The loop that runs the timers of the process's nodes, or null if there is none.</summary>
+    public static EventLoop? Main => s_running;
 
     /// <summary>The loop that the calling thread runs, or null if there is none or it is paused.</summary>
     public static EventLoop? Current => s_runner is { Loop: { _isPaused: false } loop } runner && loop._runner == runner ? loop : null;
@@ -95,7 +103,7 @@ internal sealed class EventLoop
         {
             if (!IsWanted || (s_running ??= TryStart()) is not { } loop)
                 return null;
-            loop._streamCount++;
+            loop._userCount++;
             loop._streams[id = ++loop._lastId] = stream;
             bool isAdded = false;
             try
@@ -111,15 +119,29 @@ internal sealed class EventLoop
         }
     }
 
-    /// <summary>Adds a timer. Returns false if the loop is paused or ending.</summary>
-    public bool TrySchedule(LoopTimer timer, long dueAt)
+    /// <summary>Keeps the loop running for a node's timers, until the result is disposed.</summary>
+    /// <returns>Null in the same cases as <see cref="TryAdd"/>.</returns>
+    public static IDisposable? TryHold()
+    {
+        lock (s_gate)
+        {
+            if (!IsWanted || (s_running ??= TryStart()) is not { } loop)
+                return null;
+            loop._userCount++;
+            return new Hold(loop);
+        }
+    }
+
+    /// <summary>Adds a timer. Returns false if the loop is ending.</summary>
+    public bool TrySchedule(LoopTimer.Start timer)
     {
         lock (_gate)
         {
-            if (_isPaused || _isUnused)
+            if (_isUnused)
                 return false;
-            _timers.Enqueue(timer, dueAt);
-            if (!_isWaiting || _isInterrupted)
+            timer.Number = ++_lastTimer;
+            _timers.Add(timer);
+            if (!_isWaiting || _isInterrupted || timer.DueAt >= _wakesAt)
                 return true;
             _isInterrupted = true;
         }
@@ -128,11 +150,23 @@ internal sealed class EventLoop
         return true;
     }
 
+    public void Unschedule(LoopTimer.Start timer)
+    {
+        lock (_gate)
+            _timers.Remove(timer);
+    }
+
     public void Remove(long id)
+    {
+        if (_streams.TryRemove(id, out _))
+            Release();
+    }
+
+    private void Release()
     {
         lock (s_gate)
         {
-            if (!_streams.TryRemove(id, out _) || --_streamCount > 0)
+            if (--_userCount > 0)
                 return;
             s_running = null;
         }
@@ -144,13 +178,19 @@ internal sealed class EventLoop
     {
         if (SpareDescriptors.AreShort || Epoll.TryCreate() is not { } epoll)
             return null;
-        EventLoop loop = new(epoll);
-        if (!TryStartThread((loop._runner = new Runner(loop)).Run, "shardforge-loop"))
-            epoll.Dispose();
-        else if (!TryStartThread(loop.Watch, "shardforge-watch"))
-            loop.Stop();
-        else
-            return loop;
+        if (KernelTimer.TryCreate() is { } alarm)
+        {
+            EventLoop loop = new(epoll, alarm);
+            bool isWatched = TryStartThread(loop.Watch, "shardforge-watch");
+            if (isWatched && TryStartThread((loop._runner = new Runner(loop)).Run, "shardforge-loop"))
+                return loop;
+            lock (loop._gate)
+                loop.EndWatchdogLocked();
+            if (!isWatched)
+                alarm.Dispose();
+        }
+
+        epoll.Dispose();
         return null;
     }
 
@@ -193,16 +233,31 @@ internal sealed class EventLoop
     // Queues the timers that are due, or all of them if the loop is ending. Returns the milliseconds until the next one.
     private int QueueTimersLocked()
     {
-        for (; _timers.TryPeek(out LoopTimer? timer, out long dueAt); _timers.Dequeue())
+        long now = Stopwatch.GetTimestamp();
+        for (; _timers.Min is { } next; _timers.Remove(next))
         {
-            if (timer.DueAt != dueAt)
-                continue;
-            if (!_isUnused && Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), dueAt) is { Ticks: > 0 } left)
-                return (int)Math.Ceiling(left.TotalMilliseconds);
-            _work.Enqueue(timer);
+            if (!_isUnused && (_wakesAt = next.DueAt) > now)
+                return (int)Math.Min(Math.Ceiling(Stopwatch.GetElapsedTime(now, next.DueAt).TotalMilliseconds), int.MaxValue);
+            if (next.Timer.MayBeLong && _isBusy)
+                ThreadPool.UnsafeQueueUserWorkItem(next.Timer, preferLocal: false);
+            else
+                _work.Enqueue(next.Timer);
         }
 
+        _wakesAt = long.MaxValue;
         return Timeout.Infinite;
+    }
+
+    private void SetAlarmLocked(long now)
+    {
+        _alarm.Set(now == 0 ? TimeSpan.Zero : s_roundMax);
+        _alarmSetAt = now;
+    }
+
+    private void EndWatchdogLocked()
+    {
+        _hasEnded = true;
+        _alarm.Set(TimeSpan.FromMicroseconds(100));
     }
 
     private void PauseLocked() => (_isPaused, _pausedAt) = (true, Stopwatch.GetTimestamp());
@@ -214,29 +269,29 @@ internal sealed class EventLoop
             ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
     }
 
-    // The watchdog sleeps while the loop does. It never replaces a waiting thread, so only one thread uses the epoll.
+    // The loop puts the alarm off while it makes progress, so only a long round wakes the watchdog. That never replaces a waiting thread,
+    // so only one thread uses the epoll.
     private void Watch()
     {
         int collections = 0;
-        for (long seen = -1; ; Thread.Sleep(s_roundMax))
+        for (long seen = -1; ;)
         {
-            bool hasCollected = collections != (collections = GC.CollectionCount(0)), sleeps;
+            _alarm.Wait();
+            bool hasCollected = collections != (collections = GC.CollectionCount(0));
             bool isStuck = Volatile.Read(ref _steps) == seen && !Volatile.Read(ref _isWaiting) && IsStuck(seen, hasCollected);
             lock (_gate)
             {
                 if (_hasEnded)
                     break;
-                sleeps = _isWatchdogAsleep = _steps == seen && _isWaiting;
-                if (isStuck && _steps == seen && !_isWaiting)
+                if (_isWaiting)
+                    SetAlarmLocked(0);
+                else if (isStuck && _steps == seen)
                     TakeOverLocked();
                 seen = _steps;
             }
-
-            if (sleeps)
-                _wakesWatchdog.WaitOne();
         }
 
-        _wakesWatchdog.Dispose();
+        _alarm.Dispose();
     }
 
     private bool IsStuck(long step, bool hasCollected)
@@ -270,6 +325,13 @@ internal sealed class EventLoop
         }
     }
 
+    private sealed class Hold(EventLoop loop) : IDisposable
+    {
+        private EventLoop? _loop = loop;
+
+        public void Dispose() => Interlocked.Exchange(ref _loop, null)?.Release();
+    }
+
     private sealed class ActionItem(Action work) : IThreadPoolWorkItem
     {
         public void Execute() => work();
@@ -280,8 +342,8 @@ internal sealed class EventLoop
     {
         private TimeSpan _busy;
         private (TimeSpan Cpu, long Blocks)? _halfway;
-        private long _windowAt, _loneId, _blocks;
-        private int _messages, _rounds, _loneRounds, _eventCount;
+        private long _windowAt, _loneId, _blocks, _countedSince;
+        private int _messages, _rounds, _loneRounds, _eventCount, _countedRounds;
 
         public EventLoop Loop => loop;
 
@@ -347,12 +409,15 @@ internal sealed class EventLoop
                 isIdle = loop._work.Count + loop._deferred.Count == 0;
                 if (isIdle && loop._isUnused)
                 {
-                    (loop._runner, loop._hasEnded) = (null, true);
-                    loop._wakesWatchdog.Set();
+                    loop._runner = null;
+                    loop.EndWatchdogLocked();
                     loop._epoll.Dispose();
                     return false;
                 }
 
+                // A busy loop saves the two system calls, because its next round comes before the alarm does.
+                if (isIdle && !loop._isBusy && loop._alarmSetAt != 0)
+                    loop.SetAlarmLocked(0);
                 (loop._isWaiting, loop._isInterrupted) = (true, false);
             }
 
@@ -369,13 +434,22 @@ internal sealed class EventLoop
                     loop.PauseLocked();
                 else if (loop._isPaused && Stopwatch.GetElapsedTime(loop._pausedAt) > s_pause)
                     loop._isPaused = false;
-                if (loop._isWatchdogAsleep)
-                    loop._wakesWatchdog.Set();
-                (loop._isWaiting, loop._isWatchdogAsleep) = (false, false);
-                loop._steps++;
+                BeginRoundLocked(Stopwatch.GetTimestamp());
             }
 
             return true;
+        }
+
+        private void BeginRoundLocked(long now)
+        {
+            if (loop._alarmSetAt == 0 || Stopwatch.GetElapsedTime(loop._alarmSetAt, now) > s_roundMax / 2)
+                loop.SetAlarmLocked(now);
+            if (Stopwatch.GetElapsedTime(_countedSince, now) is var counted && counted > s_busyWindow)
+                (loop._isBusy, _countedRounds, _countedSince) = (_countedRounds >= BusyRoundsMin * (counted / s_busyWindow), 0, now);
+            _countedRounds++;
+            loop._isWaiting = false;
+            loop._steps++;
+            loop.QueueTimersLocked();
         }
 
         private void TellStreams()

@@ -2,30 +2,49 @@ using System.Diagnostics;
 
 namespace ShardForge.Common;
 
-/// <summary>Runs a callback after a few milliseconds on the <see cref="EventLoop"/>, for an owner that also has another timer.</summary>
+/// <summary>Runs a callback on the <see cref="EventLoop"/> after a delay, for an owner that also has another timer.</summary>
 /// <remarks>
 /// An ordinary timer wakes the timer thread and a pool worker, which then spins. The callback must not throw, and must allow for being
-/// called early or after its owner was disposed. Thread-safe.
+/// called early, which happens when the loop ends, or after <see cref="Stop"/>. Thread-safe.
 /// </remarks>
-internal sealed class LoopTimer(Action callback) : IThreadPoolWorkItem
+/// <param name="callback">The work.</param>
+/// <param name="mayBeLong">Whether the work goes to the thread pool while the loop is busy, so that no request waits for it.</param>
+internal sealed class LoopTimer(Action callback, bool mayBeLong = false) : IThreadPoolWorkItem
 {
-    // The loop keeps the owner alive until the time is over.
-    private static readonly TimeSpan s_delayMax = TimeSpan.FromMilliseconds(50);
+    private Start? _start;
 
-    private long _dueAt;
+    public bool MayBeLong => mayBeLong;
 
-    /// <summary>The <see cref="Stopwatch"/> time of the last start. The loop skips the times of earlier starts.</summary>
-    public long DueAt => Volatile.Read(ref _dueAt);
+    /// <summary>Starts the timer on the calling thread's loop, or else on the preferred one. This ends an earlier start.</summary>
+    /// <returns>False if there is no such loop, so that the owner must set its own timer.</returns>
+    public bool TryStart(TimeSpan delay, EventLoop? preferred = null) =>
+        TryStartAt(CancellationTimer.After(delay, Stopwatch.GetTimestamp()), EventLoop.Current ?? preferred);
 
-    /// <summary>Starts the timer on the calling thread's loop, or else on the preferred one.</summary>
-    /// <returns>False if there is no such loop or the delay is long, so that the owner must set its own timer.</returns>
-    public bool TryStart(TimeSpan delay, EventLoop? preferred = null)
+    /// <summary>The same for a <see cref="Stopwatch"/> time and a given loop.</summary>
+    public bool TryStartAt(long dueAt, EventLoop? loop)
     {
-        EventLoop? loop = delay <= s_delayMax ? EventLoop.Current ?? preferred : null;
-        long dueAt = loop is null ? 0 : CancellationTimer.After(delay, Stopwatch.GetTimestamp());
-        Volatile.Write(ref _dueAt, dueAt);
-        return loop?.TrySchedule(this, dueAt) == true;
+        Start? start = loop is null ? null : new(this, loop, dueAt);
+        if (Interlocked.Exchange(ref _start, start) is { } earlier)
+            earlier.Loop.Unschedule(earlier);
+        return start?.Loop.TrySchedule(start) == true;
     }
 
+    public void Stop() => TryStartAt(0, loop: null);
+
     public void Execute() => callback();
+
+    /// <summary>One start of a timer. Starts are ordered by their time, and then by the number that the loop gives them.</summary>
+    internal sealed class Start(LoopTimer timer, EventLoop loop, long dueAt)
+    {
+        public static IComparer<Start> Order { get; } =
+            Comparer<Start>.Create(static (a, b) => a.DueAt != b.DueAt ? a.DueAt.CompareTo(b.DueAt) : a.Number.CompareTo(b.Number));
+
+        public LoopTimer Timer => timer;
+
+        public EventLoop Loop => loop;
+
+        public long DueAt => dueAt;
+
+        public long Number { get; set; }
+    }
 }

@@ -7,7 +7,7 @@ internal static class NativeHeap
 {
     private const int GrowthBytesMax = 8 * 1024 * 1024;
 
-    private static readonly TimeSpan s_trimPause = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan s_trimPause = TimeSpan.FromMilliseconds(250), s_idlePause = TimeSpan.FromMilliseconds(500);
 
     // Only glibc has this function.
     private static readonly nint s_trim =
@@ -42,14 +42,21 @@ internal static class NativeHeap
     /// <remarks>glibc keeps freed memory in the arena that it came from, so each thread would keep as much as it ever had.</remarks>
     public static async Task TrimAsync(CancellationToken cancellationToken)
     {
-        while (s_trim != 0 && !cancellationToken.IsCancellationRequested)
+        for (long resident = 0, before = -1; s_trim != 0 && !cancellationToken.IsCancellationRequested;)
         {
-            await Task.Delay(s_trimPause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            long resident = Environment.WorkingSet, lowest = Volatile.Read(ref s_lowestResident);
+            await LoopTime.NextRoundAsync(resident - before > GrowthBytesMax / 8 ? s_trimPause : s_idlePause, cancellationToken)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            (before, resident) = (resident, Environment.WorkingSet);
+            long lowest = Volatile.Read(ref s_lowestResident);
             if (resident < lowest)
+            {
                 Volatile.Write(ref s_lowestResident, resident);
+            }
             else if (resident > lowest + GrowthBytesMax && Interlocked.Exchange(ref s_lowestResident, resident) == lowest)
+            {
+                await ThreadPoolYield.OffLoop();
                 Trim();
+            }
         }
     }
 

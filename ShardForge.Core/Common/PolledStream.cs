@@ -3,7 +3,7 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Common;
 
-/// <summary>An accepted socket whose asynchronous reads resume on the <see cref="EventLoop"/>, if there is one.</summary>
+/// <summary>A socket whose asynchronous reads resume on the <see cref="EventLoop"/>, if there is one.</summary>
 /// <remarks>It owns the socket. Closing the socket does not end a pending read, but disposing the stream does.</remarks>
 internal sealed class PolledStream : NetworkStream
 {

@@ -10,16 +10,19 @@ namespace ShardForge.Common;
 /// controllers), and meanwhile writes time out although the node is healthy. A dedicated thread therefore checks whether queued work
 /// completes, and raises the pool's minimum while none does (<see cref="PoolGrowth"/>). All nodes in a process share that thread. With an
 /// empty queue, a check costs two reads every <see cref="s_pause"/> and, on Unix, opening and closing one file descriptor for
-/// <see cref="SpareDescriptors"/>.
+/// <see cref="SpareDescriptors"/>. While the nodes give the pool no work, there is only one check a second.
 /// </remarks>
 internal sealed class ThreadPoolMonitor : IDisposable
 {
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(100), s_shortPause = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan s_idlePause = TimeSpan.FromSeconds(1);
     private static readonly Lock s_gate = new();
     private static readonly List<ThreadPoolMonitor> s_users = [];
     private static readonly AutoResetEvent s_wake = new(initialState: false);
     private static Thread? s_thread;
     private static volatile bool s_hasRead;     // a pool thread served a read since the last sample
+    private static volatile bool s_hasWork;     // since the last sample
+    private static bool s_isIdle;
 
     private readonly Action<int> _onStarved;
 
@@ -49,6 +52,22 @@ internal sealed class ThreadPoolMonitor : IDisposable
     {
         if (!s_hasRead && Thread.CurrentThread.IsThreadPoolThread)
             s_hasRead = true;
+        NoteCall();
+    }
+
+    /// <summary>Records that a call is about to wait, so that it may need a pool thread. Nearly always this only reads a flag.</summary>
+    public static void NoteCall()
+    {
+        if (!s_hasWork && !EventLoop.IsOwnThread)
+            NoteWork();
+    }
+
+    /// <summary>Records that a node depends on the pool now.</summary>
+    public static void NoteWork()
+    {
+        s_hasWork = true;
+        if (s_isIdle && Interlocked.Exchange(ref s_isIdle, false))
+            s_wake.Set();
     }
 
     /// <summary>Stops this user's watch. May be called more than once.</summary>
@@ -73,7 +92,11 @@ internal sealed class ThreadPoolMonitor : IDisposable
         long lookedAt = 0, endedCount = 0;
         while (!IsOver(minimum, usual))
         {
-            s_wake.WaitOne(probe.IsWaiting ? s_shortPause : s_pause);
+            bool isIdle = !s_hasWork && !probe.IsWaiting && minimum == usual;
+            s_hasWork = false;
+            Interlocked.Exchange(ref s_isIdle, isIdle);
+            s_wake.WaitOne(probe.IsWaiting ? s_shortPause : isIdle && !s_hasWork ? s_idlePause : s_pause);
+            Volatile.Write(ref s_isIdle, false);
             SpareDescriptors.Look();
             if (SpareDescriptors.AreShort)
                 continue;       // do not ask for threads now: if the pool cannot start one, the process aborts

@@ -16,6 +16,9 @@ internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, b
     /// <summary>Yields for short work, which stays on the <see cref="EventLoop"/> if it is there.</summary>
     public static ThreadPoolYield Briefly() => new(waits: true, staysOnLoop: true);
 
+    /// <summary>Moves to the thread pool if this is the <see cref="EventLoop"/>, before long work or the application's code.</summary>
+    public static ThreadPoolYield OffLoop() => new(waits: true, onlyOnLoop: true);
+
     /// <summary>Created before a wait for a task that callers share, and awaited after it, to go back to where the caller was.</summary>
     /// <remarks>
     /// A task that ends on the <see cref="EventLoop"/> resumes all its waiters there, one after the other. The application's code must not

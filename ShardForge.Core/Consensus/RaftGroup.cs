@@ -26,8 +26,8 @@ namespace ShardForge.Consensus;
 /// backpressure.</item>
 /// <item><see cref="StateMachineFeeder"/> applies committed entries, <see cref="LogRetention"/> compacts the log, and
 /// <see cref="StatusFeed"/> publishes role, term, leader and members.</item>
-/// <item><see cref="LeaderElection"/> runs elections, <see cref="Candidacy"/> and <see cref="ElectionAdmission"/> time them, and
-/// <see cref="Votes"/> handles vote requests.</item>
+/// <item><see cref="LeaderElection"/> runs elections, <see cref="Candidacy"/>, <see cref="LeaderWatch"/> and
+/// <see cref="ElectionAdmission"/> time them, and <see cref="Votes"/> handles vote requests.</item>
 /// <item><see cref="GroupMembers"/> holds the configuration, which <see cref="MemberChanges"/> changes after <see cref="LearnerCatchUp"/>
 /// has brought a new member up to date.</item>
 /// <item><see cref="SnapshotCreator"/> creates snapshots, which go from <see cref="SnapshotSender"/> to
@@ -83,6 +83,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Applying = new StateMachineFeeder(this, recovered);
         Backlog = new ApplyBacklog(this);
         Candidacy = new Candidacy(this);
+        Watch = new LeaderWatch(this);
         Admission = new ElectionAdmission(this);
         Votes = new Votes(this);
         Members = new GroupMembers(this);
@@ -139,6 +140,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     internal LogRetention Retention { get; }
 
     internal Candidacy Candidacy { get; }
+
+    internal LeaderWatch Watch { get; }
 
     internal ElectionAdmission Admission { get; }
 
@@ -384,11 +387,16 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     void IDotNextLogOwner.OnStandsForElection()
     {
+        Watch.End();
         Candidacy.OnBecomingCandidate();
         Feed.OnBecomingCandidate(new Term(Log.Stored.Term.Value + 1));
     }
 
-    void IDotNextLogOwner.OnTermChanged() => Feed.Publish();
+    void IDotNextLogOwner.OnTermChanged()
+    {
+        Watch.NoteRefresh();
+        Feed.Publish();
+    }
 
     void IDotNextLogOwner.OnNoOpAppended(Term term, LogIndex index) => Leader.SetBarrier(term, index);
 

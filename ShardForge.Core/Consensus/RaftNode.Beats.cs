@@ -5,21 +5,26 @@ using ShardForge.Consensus.Elections;
 namespace ShardForge.Consensus;
 
 /// <summary>
-/// The timers that all groups share, for heartbeats and commit notifications. One wake-up serves every group, and their messages to a peer
-/// share writes.
+/// The timers that all groups share, for heartbeats, election timeouts and commit notifications. One wake-up serves every group, and their
+/// messages to a peer share writes.
 /// </summary>
+/// <remarks>
+/// A node that gets heartbeats when its own are nearly due sends them with its answers, and so do the link's pings. The ticks of a
+/// cluster therefore fall together. Heartbeats are only ever sent early by that, and are answered at once, so leases are not affected.
+/// </remarks>
 internal sealed partial class RaftNode
 {
+    /// <summary>The most election timers that one tick parks, each of which costs a restart in DotNext.</summary>
+    private const int ParkingsMax = 8;
+
     private static readonly TimeSpan s_noticeInterval = TimeSpan.FromMilliseconds(4);
 
-    private readonly ITimer _beat, _notices;
+    private readonly Ticker _beat;
+    private readonly ITimer _notices, _silences;
     private readonly Lock _noticeGate = new();
     private List<LeaderHeartbeats> _owingNotice = [], _askedForNotice = [];     // the second is empty except during a poll
-    private LoopTimer? _noticesOnLoop;
     private bool _areNoticesDue;
     private long _logEndAtBeat;
-
-    private long _beatAt;
 
     // The slack for a busy node is left out, because the other nodes' timeouts have not grown.
     private TimeSpan BeatInterval => (Options.ElectionTimeoutLower + LinkSlack) * Options.HeartbeatFraction;
@@ -44,41 +49,47 @@ internal sealed partial class RaftNode
         StartNoticeTimer();
     }
 
-    private void StartNoticeTimer()
+    /// <summary>Starts or stops the heartbeat timer, which a node needs only if one of its groups has another member.</summary>
+    internal void ReviewBeat() => _beat.Review(() => Volatile.Read(ref _disposed) == 0
+        && _groups.Any(static each => !each.Value.Members.View.IsAlone || each.Value.Watch.IsWatching) ? BeatInterval : TimeSpan.Zero);
+
+    /// <summary>Records how late one of the node's fast timers has fired, from which <see cref="BusySlack"/> follows.</summary>
+    internal void NoteLateness(TimeSpan late)
     {
-        _noticesOnLoop ??= new LoopTimer(() => RunTimer(static node => node.EndNotices()));
-        if (!_noticesOnLoop.TryStart(s_noticeInterval, Shipping.Loop))
-            _notices.Change(s_noticeInterval, Timeout.InfiniteTimeSpan);
+        TimeSpan gap = (Options.ElectionTimeoutLower * Options.HeartbeatFraction) + (late * LatenessWeight);
+        lock (_busy)
+        {
+            if (_busy.Note(gap, Stopwatch.GetElapsedTime(0)))
+                Volatile.Write(ref _busyTicks, _busy.Value.Ticks);
+        }
     }
 
-    private void Beat()
+    private void StartNoticeTimer() => _notices.Change(s_noticeInterval, Timeout.InfiniteTimeSpan);
+
+    private void Beat(TimeSpan late)
     {
-        NoteLateness();
+        NoteLateness(late);
         long logEnd = Options.LogEnd();
         bool isLogGrowing = logEnd != _logEndAtBeat;
         _logEndAtBeat = logEnd;
         foreach ((_, RaftGroup group) in _groups)
             group.Heartbeats.Beat(isLogGrowing);
+        Link.OnBeat();
+        WatchLeaders(ParkingsMax);
     }
 
-    // A busy thread pool may run several timer callbacks at once. Only one of them measures.
-    private void NoteLateness()
+    // An election timeout that ends before the next tick gets a timer, so that the random timeouts of two replicas stay apart.
+    private void WatchLeaders(int parkingsLeft)
     {
-        if (!Monitor.TryEnter(_busy))
-            return;
-        try
+        TimeSpan next = TimeSpan.MaxValue;
+        foreach ((_, RaftGroup group) in _groups)
         {
-            long now = Stopwatch.GetTimestamp(), before = _beatAt;
-            _beatAt = now;
-            TimeSpan gap = (Options.ElectionTimeoutLower * Options.HeartbeatFraction)
-                + ((Stopwatch.GetElapsedTime(before, now) - BeatInterval) * LatenessWeight);
-            if (before != 0 && _busy.Note(gap, Stopwatch.GetElapsedTime(0, now)))
-                Volatile.Write(ref _busyTicks, _busy.Value.Ticks);
+            if (group.Watch.Look(ref parkingsLeft) is var left && left < next)
+                next = left;
         }
-        finally
-        {
-            Monitor.Exit(_busy);
-        }
+
+        if (next < BeatInterval * 1.25)
+            _silences.Change(TimeSpan.FromMilliseconds(Math.Ceiling(next.TotalMilliseconds)), Timeout.InfiniteTimeSpan);
     }
 
     // Calls never overlap, because the timer is rearmed only at the end.

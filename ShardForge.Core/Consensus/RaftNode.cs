@@ -41,15 +41,11 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         OutgoingSnapshots = new OutgoingSnapshots(_snapshotFiles);
         _busy = new BusySlack(options.ElectionTimeoutLower);
         Elections = new ElectionQueue(() => BusySlack > TimeSpan.Zero);
+        _beat = new Ticker(options.Timers, (_, late) => RunTimer(node => node.Beat(late)));
+        _notices = CreateTimer(LoopTime.Exact(TimeProvider.System), static node => node.EndNotices(), Timeout.InfiniteTimeSpan);
+        _silences = CreateTimer(LoopTime.Exact(options.Timers), static node => node.WatchLeaders(0), Timeout.InfiniteTimeSpan);
+        _health = CreateTimer(LoopTime.ForJobs(options.Timers), static node => node.CheckHealth(), options.HealthInterval);
         link.Register(this);
-        _beat = options.Timers.CreateTimer(
-            static node => ((RaftNode)node!).RunTimer(static node => node.Beat()), this, BeatInterval, BeatInterval);
-        _notices = TimeProvider.System.CreateTimer(
-            static node => ((RaftNode)node!).RunTimer(
-                static node => node.EndNotices()), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
-        _health = options.Timers.CreateTimer(
-            static node => ((RaftNode)node!).RunTimer(
-                static node => node.CheckHealth()), this, options.HealthInterval, options.HealthInterval);
     }
 
     public IRaftLink Link { get; }
@@ -68,7 +64,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         set
         {
             Volatile.Write(ref _slackTicks, value.Ticks);
-            _beat.Change(BeatInterval, BeatInterval);
+            ReviewBeat();
             foreach (RaftGroup group in _groups.Values)
                 group.Candidacy.ApplySlack();
         }
@@ -136,12 +132,15 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
             return;
         Shipping.Loop = EventLoop.Current;
         Options.PeerLogEndReported(RaftShipment.ReadReach(message.Span));
+        bool hasBeat = false, hasAnswer = false;
         try
         {
             for (ReadOnlyMemory<byte> rest = message[RaftShipment.HeaderBytes..]; !rest.IsEmpty;)
             {
                 ShipmentTag tag = RaftShipment.ReadHeader(rest.Span, out RaftHeader header);
                 rest = rest[RaftShipment.PartHeaderBytes..];
+                hasBeat |= tag == ShipmentTag.Heartbeat;
+                hasAnswer |= tag == ShipmentTag.HeartbeatAck;
                 RaftGroup? group = _groups.GetValueOrDefault(header.Target);
                 if (group is not null && (group.Shard != header.Shard || !group.Members.AcceptsMessage(header, from)))
                     group = null;
@@ -158,6 +157,10 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         {
             RaftLogMessages.ShipmentNotUnderstood(Options.Logger, from, error.Message);
         }
+
+        // A peer whose heartbeats come with answers has followed this node's tick, and following it in turn would speed both up.
+        if (hasBeat && !hasAnswer)
+            _beat.TickEarly();
     }
 
     public async ValueTask DisposeAsync()
@@ -165,7 +168,8 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         if (Interlocked.Exchange(ref _disposed, 1) != 0)
             return;
         await _health.DisposeAsync().ConfigureAwait(false);
-        await _beat.DisposeAsync().ConfigureAwait(false);
+        _beat.Dispose();
+        await _silences.DisposeAsync().ConfigureAwait(false);
         await _notices.DisposeAsync().ConfigureAwait(false);
         Task[] closing = [.. _groups.Values.Select(static group => group.DisposeAsync().AsTask())];
         await Task.WhenAll(closing).ConfigureAwait(false);
@@ -183,6 +187,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     {
         if (!_groups.TryAdd(group.LocalReplica, group))
             throw new InvalidOperationException($"Replica {group.LocalReplica} of shard {group.Shard} is open already.");
+        ReviewBeat();
     }
 
     internal void Remove(RaftGroup group) => _groups.TryRemove(new KeyValuePair<ReplicaId, RaftGroup>(group.LocalReplica, group));
@@ -221,8 +226,13 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         return RaftShipment.BeatBytes;
     }
 
+    private ITimer CreateTimer(TimeProvider time, Action<RaftNode> work, TimeSpan period) =>
+        time.CreateTimer(_ => RunTimer(work), state: null, period, period);
+
     private void CheckHealth()
     {
+        ReviewBeat();
+        NoteLateness(TimeSpan.Zero);
         foreach (RaftGroup group in _groups.Values)
             group.CheckHealth();
         _ = OutgoingSnapshots.DeleteEndedAsync();      // never fails

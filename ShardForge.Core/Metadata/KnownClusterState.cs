@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Metadata;
 
 /// <summary>Holds the latest cluster state known to this node, and lets callers wait for a newer one.</summary>
@@ -64,6 +66,16 @@ internal sealed class KnownClusterState(string nodeId, CancellationToken stop)
         using CancellationTokenSource end = CancellationTokenSource.CreateLinkedTokenSource(stop);
         await Task.WhenAny(news, Task.Delay(waitMax, end.Token)).ConfigureAwait(false);
         await end.CancelAsync().ConfigureAwait(false);
+        stop.ThrowIfCancellationRequested();
+    }
+
+    /// <summary>The same for the pause between two rounds of a background job (<see cref="LoopTime"/>).</summary>
+    public async Task NextRoundAsync(ulong version, TimeSpan period)
+    {
+        Task news = News();
+        if (Current is { } state && state.Version > version)
+            return;
+        await LoopTime.NextRoundAsync(period, news, stop).ConfigureAwait(false);
         stop.ThrowIfCancellationRequested();
     }
 

@@ -89,7 +89,7 @@ internal sealed class MetadataService : IAsyncDisposable
         _client = new(options, _known, _forwarded);
         _timestamps = new(_client, options.OldestOpenSnapshot);
         _registration = new(options, _known, _client, _addresses, _membership, stop);
-        _clock = new(options, _timestamps, stop);
+        _clock = new(options, _timestamps, () => _known.Current is { HasSeveralNodes: false } ? _client.Replica?.Oracle : null, stop);
         _requests = new(options, _known, _client, _forwarded, _timestamps, stop);
         _joins = new(options, _known, _client, stop);
         _formation = NewFormation(record);
@@ -279,6 +279,9 @@ internal sealed class MetadataService : IAsyncDisposable
 
     /// <inheritdoc cref="KnownClusterState.WaitForNewerStateAsync"/>
     public Task WaitForNewerStateAsync(ulong version, TimeSpan waitMax) => _known.WaitForNewerStateAsync(version, waitMax);
+
+    /// <inheritdoc cref="KnownClusterState.NextRoundAsync"/>
+    public Task NextRoundAsync(ulong version, TimeSpan period) => _known.NextRoundAsync(version, period);
 
     /// <inheritdoc cref="TimestampClient.Learn"/>
     public void Learn(Timestamp timestamp) => _timestamps.Learn(timestamp);

@@ -15,8 +15,15 @@ internal sealed class FrameReader(
     PeerConnection connection, ITransportConnection transport, HandshakeOutcome handshake, PeerNetworkOptions options,
     PeerCounters counters, PeerCalls calls, RequestDispatcher requests) : IDisposable
 {
+    /// <summary>The code of a ping whose pong may use the responder's own connection. Versions before 0.5.0 ignore it.</summary>
+    public const ushort PongByOwnLink = 1;
+
+    // Behind more traffic than this, a pong would measure the queue and not the link.
+    private const int QuietBytesMax = 16 * 1024;
+
     private readonly MessageAssembler _assembler = new(options.MessageBytesMax);
     private ulong _expectedSequence;
+    private long _sentAtPing;
 
     public void Dispose() => _assembler.Dispose();
 
@@ -91,18 +98,27 @@ internal sealed class FrameReader(
         return goodbye;
     }
 
+    private PeerConnection ChoosePongPath(in FrameHeader ping)
+    {
+        (long before, _sentAtPing) = (_sentAtPing, counters.BytesSent);
+        return ping.Code == PongByOwnLink && _sentAtPing - before < QuietBytesMax
+            && requests.OutgoingConnection is { IsClosed: false, QueuedBytes: < QuietBytesMax } own ? own : connection;
+    }
+
     private CloseCause? Handle(in FrameHeader header, in ReadOnlySequence<byte> payload)
     {
         switch (header.Kind)
         {
             case FrameKind.Ping:
                 // If the queue is full the pong is dropped; the queued frames show just as well that this node is alive.
-                connection.TryAdd(new OutgoingMessage(FrameKind.Pong, PeerPriority.Control, 0, header.Correlation, Payload: null));
+                ChoosePongPath(header).TryAdd(
+                    new OutgoingMessage(FrameKind.Pong, PeerPriority.Control, 0, header.Correlation, Payload: null));
                 return null;
             case FrameKind.Pong:
                 long sent = (long)header.Correlation, now = Stopwatch.GetTimestamp();
                 if (sent <= 0 || sent > now)
                     return null;
+                (connection.Direction == LinkDirection.Outgoing ? connection : requests.OutgoingConnection)?.OnPong();
                 TimeSpan roundTrip = Stopwatch.GetElapsedTime(sent, now);
                 counters.RoundTrip(roundTrip);
                 counters.Probation.OnPong(roundTrip, Stopwatch.GetElapsedTime(0, now), isBusy: options.BusySlack() > TimeSpan.Zero);

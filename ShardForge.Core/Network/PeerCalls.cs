@@ -1,4 +1,5 @@
 using System.Text;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -31,7 +32,7 @@ internal sealed class PeerCalls : IDisposable
         _gate = gate;
         _options = options;
         _timer = connection.Direction == LinkDirection.Outgoing || connection.IsTwoWay
-            ? options.TimeProvider.CreateTimer(FailOverdue, this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan)
+            ? LoopTime.Exact(options.TimeProvider).CreateTimer(FailOverdue, this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan)
             : null;         // this side only answers
     }
 

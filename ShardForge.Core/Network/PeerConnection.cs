@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
 using System.IO.Pipelines;
 using System.Net;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -36,7 +37,7 @@ internal sealed class PeerConnection
     private readonly HandshakeOutcome _handshake;
     private readonly LinkDirection _direction;
     private readonly PeerNetworkOptions _options;
-    private readonly LinkProbation _probation;
+    private readonly PeerCounters _counters;
     private readonly PeerCalls _calls;
     private readonly FramePump _pump;
     private readonly RequestDispatcher _requests;
@@ -47,7 +48,8 @@ internal sealed class PeerConnection
     private ITimer? _goodbyeTimer;
     private CloseCause? _cause;
     private bool _isClosed;
-    private int _quietTicks;
+    private long _silenceTicks;
+    private volatile bool _awaitsPong;
 
     /// <summary>Takes ownership of a transport connection. The loops started by <see cref="Start"/> close and dispose it.</summary>
     /// <param name="transport">The open connection, after its handshake.</param>
@@ -70,7 +72,7 @@ internal sealed class PeerConnection
         _handshake = handshake;
         _direction = direction;
         _options = options;
-        _probation = counters.Probation;
+        _counters = counters;
         string way = direction == LinkDirection.Outgoing ? "link to" : "link from";
         _name = $"{way} {handshake.Remote.NodeId} ({transport.Remote?.ToString() ?? "address unknown"})";
         _calls = new PeerCalls(this, _gate, options);
@@ -232,17 +234,16 @@ internal sealed class PeerConnection
 
     /// <summary>Called once per heartbeat interval to send a ping and to close a silent connection.</summary>
     /// <remarks>
-    /// Silence is counted in ticks rather than time, so a pause of this process counts as one tick and the waiting input is read first.
+    /// Silence is added up tick by tick, so a pause of this process counts as one tick and the waiting input is read first.
     /// Only complete valid frames reset the count, so a corrupt length that swallows later frames also ends in a timeout.
     /// </remarks>
-    public void Tick(int quietTicksMax, bool pings)
+    public void Tick(TimeSpan passed, TimeSpan silenceMax, bool pings)
     {
-        int quietTicks = Interlocked.Increment(ref _quietTicks);
-        if (quietTicks > quietTicksMax)
+        if (Interlocked.Add(ref _silenceTicks, passed.Ticks) > silenceMax.Ticks)
         {
             // An incoming connection may be a leftover of one that the peer has replaced.
             if (_direction == LinkDirection.Outgoing && !IsClosed)
-                _probation.OnSilent(Stopwatch.GetElapsedTime(0));
+                _counters.Probation.OnSilent(Stopwatch.GetElapsedTime(0));
             Close(new CloseCause(
                 RefusalCode.Silent, $"Nothing was heard for {_options.SilenceAlarm.TotalMilliseconds:N0} ms.", CloseKind.Lost));
             return;
@@ -254,7 +255,14 @@ internal sealed class PeerConnection
     }
 
     /// <summary>Records that a complete valid frame arrived.</summary>
-    internal void OnHeard() => Volatile.Write(ref _quietTicks, 0);
+    internal void OnHeard() => Volatile.Write(ref _silenceTicks, 0);
+
+    /// <summary>Records that a ping of this connection was answered, over this or the peer's own connection.</summary>
+    internal void OnPong()
+    {
+        _awaitsPong = false;
+        OnHeard();
+    }
 
     /// <summary>Closes the connection at once after a write failure.</summary>
     internal void Break(string reason)
@@ -270,9 +278,15 @@ internal sealed class PeerConnection
 
     private void Ping()
     {
-        // The pong echoes the send time, which gives the round-trip time.
-        TryAdd(new OutgoingMessage(FrameKind.Ping, PeerPriority.Control, 0, (ulong)Stopwatch.GetTimestamp(), Payload: null));
-        _pump.Flush(isUrgent: true);
+        // The pong may share a write with the peer's answers to heartbeats. If one is missing, the peer's connection may be at fault, so
+        // the next one has to come back over this connection.
+        bool mayShare = !_awaitsPong && !IsTwoWay && Remote.Purpose == HandshakePurpose.Link && _counters.IsLinkedBack;
+        _awaitsPong = true;
+
+        // The pong echoes the send time, which gives the round-trip time. The loop writes at the end of its round.
+        ushort code = mayShare ? FrameReader.PongByOwnLink : default;
+        TryAdd(new OutgoingMessage(FrameKind.Ping, PeerPriority.Control, code, (ulong)Stopwatch.GetTimestamp(), Payload: null));
+        _pump.Flush(isUrgent: EventLoop.Current is null);
     }
 
     private OverloadedException FullError(int pending, long queuedBytes) =>
@@ -304,6 +318,7 @@ internal sealed class PeerConnection
         }
 
         Close(cause);
+        await ThreadPoolYield.OffLoop();
         try
         {
             await _ended.CancelAsync().ConfigureAwait(false);

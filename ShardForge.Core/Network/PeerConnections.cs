@@ -10,6 +10,15 @@ internal sealed class PeerConnections
     private CloseCause? _closed;
     private int _ticksSincePing;
 
+    public bool Any
+    {
+        get
+        {
+            lock (_gate)
+                return _open.Count > 0;
+        }
+    }
+
     /// <summary>
     /// Starts a connection and tracks it until it is removed. If the node is shutting down, the connection is closed at once with the same
     /// cause as the others.
@@ -68,15 +77,16 @@ internal sealed class PeerConnections
     }
 
     /// <summary>Runs the heartbeat and silence check of every connection.</summary>
-    /// <param name="quietTicksMax">The ticks without a frame after which a connection is closed.</param>
+    /// <param name="passed">The time that this tick counts for.</param>
+    /// <param name="silenceMax">The time without a frame after which a connection is closed.</param>
     /// <param name="pingTicksMax">The most ticks between two pings. A node with many peers pings each of them less often.</param>
-    public void Tick(int quietTicksMax, int pingTicksMax)
+    public void Tick(TimeSpan passed, TimeSpan silenceMax, int pingTicksMax)
     {
         bool pings = ++_ticksSincePing >= Math.Min((Count(LinkDirection.Outgoing) + 1) / NodesPerPingTick, pingTicksMax);
         if (pings)
             _ticksSincePing = 0;
         foreach (PeerConnection connection in Snapshot())
-            connection.Tick(quietTicksMax, pings);
+            connection.Tick(passed, silenceMax, pings);
     }
 
     /// <summary>Closes the connections with one peer.</summary>

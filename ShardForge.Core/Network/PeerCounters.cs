@@ -17,6 +17,8 @@ internal sealed class PeerCounters
     /// <summary>The <see cref="Stopwatch.GetTimestamp"/> of the last valid frame, or 0 if there was none.</summary>
     public long LastHeard => Volatile.Read(ref _lastHeard);
 
+    public long BytesSent => Volatile.Read(ref _bytesSent);
+
     /// <summary>Records that a link from the peer has opened or closed.</summary>
     public void LinkedBack(bool isOpen) => Interlocked.Add(ref _incomingCount, isOpen ? 1 : -1);
 

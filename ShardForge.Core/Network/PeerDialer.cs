@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Net;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -48,6 +49,10 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             string step = connection is null ? "accept a connection" : "finish its handshake";
             await EndAsync(connection).ConfigureAwait(false);
             throw Translate(error, endPoint, step, cancellationToken) ?? error;
+        }
+        finally
+        {
+            await ThreadPoolYield.OffLoop();        // the caller may be the application's call that opens the node
         }
     }
 

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -29,9 +30,9 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
     private readonly CancellationTokenSource _stop = new();
     private readonly ITransportListener? _listener;
     private readonly Lock _gate = new();
-    private Task _beating = Task.CompletedTask;
+    private readonly Ticker _ticker;
     private Task? _disposing;
-    private bool _isStopping;
+    private bool _isStarted, _isStopping;
 
     private PeerNetwork(PeerNetworkOptions options, ITransportListener? listener)
     {
@@ -39,6 +40,7 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
         NodeId = options.LocalHello().NodeId;
         Dialer = new PeerDialer(options, _stop.Token);
         _listener = listener;
+        _ticker = new Ticker(options.TimeProvider, Tick);
         Clients = new ClientLinks(this);
         Register(PeerService.Relay, Clients);
     }
@@ -88,7 +90,8 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
     public void Start()
     {
         using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-        _beating = BeatAsync();
+        Volatile.Write(ref _isStarted, true);
+        ReviewTicks();
         if (_listener is null)
             return;
         NetworkLog.Listening(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
@@ -97,6 +100,9 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
             NetworkLog.ListeningBeyondLoopback(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
         _accepting = AcceptAsync(_listener);
     }
+
+    /// <summary>Sends the pings now if they are nearly due, so that they share the writes of the caller's heartbeats.</summary>
+    public void TickEarly() => _ticker.TickEarly();
 
     /// <summary>Sets or replaces the handler of a service.</summary>
     public void Register(PeerService service, IPeerRequestHandler handler) => _handlers.Set(service, handler);
@@ -315,6 +321,7 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
             : null;
         PeerConnection connection = new(opened.Transport, opened.Outcome, direction, Options, _handlers, counters, ownLink);
         _connections.Start(connection);
+        ReviewTicks();
         return connection;
     }
 
@@ -322,6 +329,7 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
     internal void Forget(PeerConnection connection)
     {
         _connections.Remove(connection);
+        ReviewTicks();
         CloseCause cause = connection.Cause!;
         if (cause.Code is RefusalCode.None or RefusalCode.Closing or RefusalCode.Silent)
             return;
@@ -427,18 +435,21 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
         _activity.Exit();
     }
 
-    private async Task BeatAsync()
+    private void ReviewTicks() => _ticker.Review(
+        () => Volatile.Read(ref _isStarted) && !IsStopping && _connections.Any ? Options.HeartbeatInterval : TimeSpan.Zero);
+
+    private void Tick(TimeSpan passed, TimeSpan late)
     {
-        using PeriodicTimer timer = new(Options.HeartbeatInterval, Options.TimeProvider);
         try
         {
-            while (await timer.WaitForNextTickAsync(_stop.Token).ConfigureAwait(false))
-                _connections.Tick((int)Math.Ceiling((Options.SilenceAlarm + Options.BusySlack()) / Options.HeartbeatInterval),
-                    pingTicksMax: (int)(Options.SilenceAlarm / Options.HeartbeatInterval / 3));
+            Options.NoteLateness(late);
+            _connections.Tick(passed, Options.SilenceAlarm + Options.BusySlack(),
+                pingTicksMax: (int)(Options.SilenceAlarm / Options.HeartbeatInterval / 3));
         }
-        catch (OperationCanceledException)
+        catch (Exception error)
         {
-            // The network stops.
+            // An exception on a timer's thread would end the host's process. The next tick tries again.
+            NetworkLog.EventFailed(Options.Logger, NodeId, error);
         }
     }
 
@@ -454,6 +465,7 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
         // Stop new connections first. Then close the open ones with the real cause, before stopping the links, which would close them with
         // a vaguer one.
         _listener?.Dispose();
+        _ticker.Dispose();
         _stop.Cancel();
         _connections.CloseAll(cause);
         foreach (PeerLink link in links)
@@ -462,9 +474,8 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
 
     private async Task WhenEndedAsync()
     {
-        // Wait for the two loops first, because they can start more of the counted activities.
+        // Wait for the listener first, because it can start more of the counted activities.
         await _accepting.ConfigureAwait(false);
-        await _beating.ConfigureAwait(false);
         await _activity.WhenIdle().ConfigureAwait(false);
         await _handlers.Running.WhenIdle().ConfigureAwait(false);
     }

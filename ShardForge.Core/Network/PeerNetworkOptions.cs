@@ -66,6 +66,9 @@ internal sealed record PeerNetworkOptions
     /// <summary>Returns the time that is added to <see cref="SilenceAlarm"/> while this node is too busy to read promptly.</summary>
     public Func<TimeSpan> BusySlack { get; init; } = static () => TimeSpan.Zero;
 
+    /// <summary>Gets the lateness of each tick, from which <see cref="BusySlack"/> follows.</summary>
+    public Action<TimeSpan> NoteLateness { get; init; } = static _ => { };
+
     /// <summary>
     /// The delay after the first failed attempt to connect. The delay doubles up to <see cref="ReconnectDelayMax"/>, with jitter.
     /// </summary>

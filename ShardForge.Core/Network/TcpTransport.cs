@@ -14,6 +14,9 @@ internal sealed class TcpTransport : ITransport
 {
     private const int Backlog = 512;
 
+    /// <summary>Whether the <see cref="EventLoop"/> also waits for dialled connections, which are all that a client node has.</summary>
+    public bool PollsDialled { get; init; }
+
     public ITransportListener Listen(EndPoint endPoint)
     {
         if (endPoint is not IPEndPoint address)
@@ -46,8 +49,9 @@ internal sealed class TcpTransport : ITransport
         Socket? socket = null;
         try
         {
-            socket = await TcpDialer.ConnectAsync(endPoint, cancellationToken).ConfigureAwait(false);
-            return new TcpConnection(socket, isAccepted: false);
+            bool isPolled = PollsDialled && EventLoop.Main is not null;
+            socket = await TcpDialer.ConnectAsync(endPoint, isPolled, cancellationToken).ConfigureAwait(false);
+            return new TcpConnection(socket, isPolled);
         }
         catch (SocketException error)
         {
@@ -110,7 +114,7 @@ internal sealed class TcpTransport : ITransport
 
                 try
                 {
-                    return new TcpConnection(accepted, isAccepted: true);
+                    return new TcpConnection(accepted, isPolled: true);
                 }
                 catch (SocketException)
                 {
@@ -131,15 +135,15 @@ internal sealed class TcpTransport : ITransport
         private readonly NetworkStream _stream;
         private int _ended;
 
-        public TcpConnection(Socket socket, bool isAccepted)
+        public TcpConnection(Socket socket, bool isPolled)
         {
             socket.NoDelay = true;
             _socket = socket;
             Local = socket.LocalEndPoint;
             Remote = socket.RemoteEndPoint;
 
-            // Requests and nearly all replies arrive over the connections that the peers have opened.
-            _stream = isAccepted ? new PolledStream(socket) : new NetworkStream(socket, ownsSocket: true);
+            // A storage node gets requests and nearly all replies over the connections that its peers have opened.
+            _stream = isPolled ? new PolledStream(socket) : new NetworkStream(socket, ownsSocket: true);
             Input = PipeReader.Create(
                 _stream, new StreamPipeReaderOptions(bufferSize: BufferBytes, minimumReadSize: 4096, leaveOpen: true));
             Output = PipeWriter.Create(_stream, new StreamPipeWriterOptions(minimumBufferSize: BufferBytes, leaveOpen: true));

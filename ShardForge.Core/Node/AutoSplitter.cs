@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Replication;
@@ -51,7 +52,7 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
             if (!hasFailed)
                 core.Tasks.NoteSuccess(TaskName);
 
-            await Task.Delay(s_sizeInterval, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_sizeInterval, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication;
 
 namespace ShardForge.Node;
@@ -16,7 +17,7 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
     {
         while (true)
         {
-            await Task.Delay(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (core.Stopping.IsCancellationRequested)
                 return;
             bool hasPurged = false;

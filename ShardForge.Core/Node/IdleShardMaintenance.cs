@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication;
 
 namespace ShardForge.Node;
@@ -62,7 +63,7 @@ internal sealed class IdleShardMaintenance(NodeCore core, OpenReplicas replicas,
         Dictionary<ReplicaId, (long CollectedAt, Timestamp GrewAt)> grown = [];
         try
         {
-            using PeriodicTimer timer = new(LookAfter(historyWindow()), core.Config.TimeProvider);
+            using PeriodicTimer timer = new(LookAfter(historyWindow()), LoopTime.ForJobs(core.Config.TimeProvider));
             while (await timer.WaitForNextTickAsync(core.Stopping).ConfigureAwait(false))
             {
                 bool isQuiet = true;

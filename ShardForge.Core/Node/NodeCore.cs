@@ -175,7 +175,7 @@ internal sealed class NodeCore
         {
             Waits = !Location.IsFormed && _environment is { IsNewAddress: false, FormerMembers.Count: 0 } && SoleFounder.Is(Config),
         };
-        ITransport transport = _environment.Transport ?? new TcpTransport();
+        ITransport transport = _environment.Transport ?? new TcpTransport { PollsDialled = IsClient };
         PeerNetworkOptions defaults = new() { Transport = transport, LocalHello = Hello, Policy = Founder };
         Network = PeerNetwork.Open(defaults with
         {
@@ -191,6 +191,7 @@ internal sealed class NodeCore
             Limits = Config.Limits,
             SilenceAlarm = _environment.SilenceAlarm ?? defaults.SilenceAlarm,
             BusySlack = () => Raft?.BusySlack ?? TimeSpan.Zero,
+            NoteLateness = late => Raft?.NoteLateness(late),
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         await OpenDirectoriesAsync().ConfigureAwait(false);

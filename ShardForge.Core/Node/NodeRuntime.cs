@@ -7,6 +7,7 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.History;
 using ShardForge.Metadata.Settings;
 using ShardForge.Network;
 using ShardForge.Node.Clients;
@@ -73,6 +74,7 @@ internal sealed class NodeRuntime
     private readonly SnapshotWatch _snapshotWatch;
     private readonly CallGates _gates = new();
     private readonly ThreadPoolMonitor _pool;
+    private readonly IDisposable? _loop;
     private readonly Lock _stopGate = new();
 
     private ClientMembership _clients = null!;
@@ -89,6 +91,7 @@ internal sealed class NodeRuntime
         _core = new NodeCore(config, environment);
         config = _core.Config;
         _pool = ThreadPoolMonitor.Start(threads => _core.Logger.LogPoolStarved(config.NodeId, threads));
+        _loop = environment.Transport is null ? EventLoop.TryHold() : null;
         _snapshots = new OpenSnapshots(config.TimeProvider);
         _snapshotWatch = new SnapshotWatch(_snapshots, config.NodeId, _core.Loggers.CreateLogger("ShardForge.Transactions"));
 
@@ -321,6 +324,7 @@ internal sealed class NodeRuntime
             Timestamps = metadata.Timestamps,
             StartBackground = () => StartDeadline(CancellationToken.None),
             IsLocal = _replicas.IsLedHere,
+            FindPosition = _replicas.FindPosition,
             Local = new LocalReads(Router.Maps, _replicas.FindShard),
             FindLocalReplica = _replicas.FindShard,
             Features = new ClusterFeatures(() => metadata.KnownFeatureLevel, () => metadata.State.FeatureLevel,
@@ -433,6 +437,8 @@ internal sealed class NodeRuntime
             _core.Loggers.CreateLogger("ShardForge.Transactions"))
         {
             Lease = Sql.Catalogs.Version.Lease,
+            MaySleep = () => _core.Metadata is { State: { HasSeveralNodes: false } state, ClientNodes.Nodes.Count: 0 }
+                && !state.Holds.Any(static hold => hold.Kind == HoldKind.History) && _snapshots.Oldest() is null && !Monitor.IsAnyDiskFull,
         };
         Task ofEveryNode = Task.WhenAll(
             transactions.RunAsync(_core.Stopping),
@@ -579,6 +585,7 @@ internal sealed class NodeRuntime
         await _core.EndStepAsync("administration", _administration.DisposeAsync).ConfigureAwait(false);
         await _core.CancelAsync().ConfigureAwait(false);
         await _core.EndStepAsync("loops", () => new ValueTask(Task.WhenAll(_bringUp.WaitForEndAsync(), _saying))).ConfigureAwait(false);
+        await ThreadPoolYield.OffLoop();
         Repair.EndReads();
         _spills?.Dispose();
         if (_core.IsClient)
@@ -600,6 +607,8 @@ internal sealed class NodeRuntime
         await _core.EndStepAsync("directory", isKilled ? _core.Directory.KillAsync : _core.Directory.DisposeAsync).ConfigureAwait(false);
         await _core.EndStepAsync("disks", _core.Disks.DisposeAsync).ConfigureAwait(false);
         _pool.Dispose();
+        _loop?.Dispose();
+        await ThreadPoolYield.OffLoop();
         if (!isKilled)
             _core.Logger.LogStopped(Config.NodeId);
         Departure.LogOutage();
@@ -633,5 +642,7 @@ internal sealed class NodeRuntime
         if (_core.Disks is { } disks)
             await _core.EndStepAsync("disks", disks.DisposeAsync).ConfigureAwait(false);
         _pool.Dispose();
+        _loop?.Dispose();
+        await ThreadPoolYield.OffLoop();
     }
 }

@@ -12,6 +12,7 @@ using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows.Sequences;
+using ShardForge.Transactions;
 using ShardForge.Transactions.Reads;
 
 namespace ShardForge.Node;
@@ -63,6 +64,10 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
 
     /// <summary>The term in which this node leads and serves the key's shard, or null if it does not.</summary>
     public Term? FindLeadership(ReadOnlyMemory<byte> key) => FindServing(key)?.Status.Term;
+
+    /// <inheritdoc cref="TransactionContext.FindPosition"/>
+    public ShardPosition? FindPosition(ReadOnlyMemory<byte> key) =>
+        FindServing(key) is { } replica ? new(replica.Shard, replica.AppliedIndex) : null;
 
     private ShardReplica? FindServing(ReadOnlyMemory<byte> key) =>
         maps.Current is { } map && FindShard(map.Find(key.Span).Shard) is { IsServing: true } replica ? replica : null;

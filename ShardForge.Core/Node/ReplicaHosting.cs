@@ -46,7 +46,7 @@ internal sealed class ReplicaHosting(
                 core.Tasks.NoteSuccess(TaskName);
 
                 // On shutdown this wait is cancelled before the metadata service stops.
-                await Task.WhenAny(core.Metadata.WaitForNewerStateAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
+                await Task.WhenAny(core.Metadata.NextRoundAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
                     .WaitAsync(core.Stopping).ConfigureAwait(false);
             }
             catch (OperationCanceledException) when (core.Stopping.IsCancellationRequested)

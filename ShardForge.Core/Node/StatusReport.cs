@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Net;
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.History;
@@ -60,7 +61,7 @@ internal sealed class StatusReport(
             bool isStarting = true;
             for (TimeSpan pause = s_firstLook; ; pause = s_nextLook)
             {
-                await Task.Delay(pause, core.Stopping).ConfigureAwait(false);
+                await LoopTime.NextRoundAsync(pause, core.Stopping).ConfigureAwait(false);
                 bool isUp = core.BroughtUp.Task.IsCompletedSuccessfully && maps.Current is not null;
                 if (isUp && maps.Current!.Shards.All(
                     shard => router.GetLeader(shard.Shard) is not null || clusterProblems.Links.IsRelayed(shard.Shard, out _)))

@@ -42,6 +42,9 @@ internal sealed class TransactionContext
     /// <summary>Whether this node leads the shard of a key, as far as it knows.</summary>
     public required Func<ReadOnlyMemory<byte>, bool> IsLocal { get; init; }
 
+    /// <summary>Returns the position of a key's shard if this node leads it, and otherwise null.</summary>
+    public Func<ReadOnlyMemory<byte>, ShardPosition?> FindPosition { get; init; } = static _ => null;
+
     /// <summary>The fast path for reads of shards that this node leads. If null, every read goes through the router.</summary>
     public LocalReads? Local { get; init; }
 

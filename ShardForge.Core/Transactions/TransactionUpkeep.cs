@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
 using ShardForge.Replication;
@@ -29,6 +30,11 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     private const ulong RefreshMillisecondsMin = 1_000;
 
     private readonly RecordSweep _records = new(context, replicas, horizon, logger);
+    private readonly IdlePace _pace = new();
+    private bool _isSweepDue = true;
+
+    /// <summary>Whether this is a single node whose history nobody holds, so that it may sleep while nothing is written (R181).</summary>
+    public Func<bool> MaySleep { get; init; } = static () => false;
 
     /// <summary>The catalog lease, which is renewed with the heartbeats.</summary>
     public KeyLease? Lease { get; init; }
@@ -48,14 +54,14 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         Start("deleted range compaction", RaisePause, () => CollectVacantAsync(cancellationToken), cancellationToken),
         Start("garbage sampling", RaisePause, () => CompactGarbageAsync(cancellationToken), cancellationToken),
         Start("old version collection", RaisePause, RaiseLimitsAsync, cancellationToken),
-        Start("transaction record cleanup", static () => s_sweepPause, () => _records.RunAsync(cancellationToken), cancellationToken));
+        Start("transaction record cleanup", static () => s_sweepPause, () => SweepRecordsAsync(cancellationToken), cancellationToken));
 
     private Task Start(string name, Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken) =>
         context.Tasks.Watch(name, RepeatAsync(name, pause, round, cancellationToken));
 
     private async Task RepeatAsync(string name, Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken)
     {
-        using PeriodicTimer timer = new(pause(), context.TimeProvider);
+        using PeriodicTimer timer = new(pause(), LoopTime.ForJobs(context.TimeProvider));
         while (true)
         {
             try
@@ -182,10 +188,28 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         }
     }
 
+    private Task SweepRecordsAsync(CancellationToken cancellationToken) =>
+        Interlocked.Exchange(ref _isSweepDue, false) || !MaySleep() ? _records.RunAsync(cancellationToken) : Task.CompletedTask;
+
+    private bool IsRaiseDue()
+    {
+        if (!MaySleep() || RaisePause() < s_sweepPause || context.TimeProvider != TimeProvider.System)
+        {
+            _pace.Wake();
+            return true;
+        }
+
+        long[] applied = [.. replicas().Select(static replica => replica.AppliedIndex.Value)];
+        return _pace.IsDue(Stopwatch.GetElapsedTime(0), applied.Sum(), applied.Length, historyWindow(), horizon);
+    }
+
     // Every node takes a timestamp, which reports its oldest open snapshot to the oracle. The oracle's leader then knows the oldest
     // snapshot of the cluster, and sends the new history limit to every shard (R28).
     private async Task RaiseLimitsAsync()
     {
+        if (!IsRaiseDue())
+            return;
+        Volatile.Write(ref _isSweepDue, true);
         using Deadline deadline = context.StartBackground();
         Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
         ulong back = (ulong)historyWindow().TotalMilliseconds << Timestamp.CounterBits;

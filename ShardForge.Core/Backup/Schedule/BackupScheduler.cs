@@ -1,4 +1,3 @@
-using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Logging;
 using ShardForge.Backup.Produce;
 using ShardForge.Common;
@@ -17,7 +16,6 @@ namespace ShardForge.Backup.Schedule;
 /// <param name="schedule">Returns the current settings.</param>
 /// <param name="source">Describes the cluster.</param>
 /// <param name="logger">Receives the results of backups.</param>
-[SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
 internal sealed partial class BackupScheduler(
     StoreClient client, string nodeId, IReadOnlyDictionary<string, NamedStore> stores, Func<BackupSchedule> schedule,
     Func<BackupSource> source, ILogger logger)
@@ -30,7 +28,7 @@ internal sealed partial class BackupScheduler(
     private static readonly TimeSpan s_prunePause = TimeSpan.FromDays(1);
 
     private readonly ScheduledArchive _archive = new(client, logger);
-    private readonly SemaphoreSlim _wake = new(0);
+    private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ScheduleRecord? _record;
     private volatile FailedBackup? _failure, _pruneFailure;
 
@@ -41,7 +39,7 @@ internal sealed partial class BackupScheduler(
     private DateTimeOffset Now => client.Context.TimeProvider.GetUtcNow();
 
     /// <summary>Starts the next round at once, after a change of the settings.</summary>
-    public void Wake() => _wake.Release();
+    public void Wake() => Interlocked.Exchange(ref _woken, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
 
     /// <summary>The background loop, which ends when the node stops.</summary>
     public async Task RunAsync()
@@ -51,10 +49,13 @@ internal sealed partial class BackupScheduler(
         while (!stopping.IsCancellationRequested)
         {
             TimeSpan pause = s_round;
+            Task woken = Volatile.Read(ref _woken).Task;
             try
             {
                 BackupSchedule current = schedule();
                 ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
+                if (current.Store is not null)
+                    await ThreadPoolYield.OffLoop();        // the store may be the application's
                 NamedStore? store = FindStore(current);
                 bool archives = store is not null && current.IsArchiving;
                 await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
@@ -68,7 +69,7 @@ internal sealed partial class BackupScheduler(
                 // The cluster is unavailable, which its health reports. The next round tries again.
             }
 
-            await ((Task)_wake.WaitAsync(pause, stopping)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(pause, woken, stopping).ConfigureAwait(false);
         }
 
         await _archive.EndAsync(flushes: false).ConfigureAwait(false);

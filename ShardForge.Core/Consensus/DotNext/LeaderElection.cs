@@ -28,8 +28,9 @@ namespace ShardForge.Consensus.OnDotNext;
 /// calls the members and the log under that lock. So log methods must not call this class, and callbacks must not wait.</para>
 /// <para>This class sets three private fields of DotNext: <c>electionTimeout</c> (also the time limit of a vote, and how long votes are
 /// refused after a leader was heard), <c>electionTimeoutProvider</c> (the range of later timeouts) and <c>lastUpdated</c> (when a leader
-/// was last heard). They let a chosen replica start an election at once, and lengthen timeouts while links are slow. Safety depends only on
-/// terms, votes and logs. If a later DotNext lacks the fields, <see cref="CanSetTimers"/> is false and they are not used.</para>
+/// was last heard). They let a chosen replica start an election at once, lengthen timeouts while links are slow, and park the timer
+/// (<see cref="LeaderWatch"/>). Safety depends only on terms, votes and logs. If a later DotNext lacks the fields,
+/// <see cref="CanSetTimers"/> is false and they are not used.</para>
 /// </remarks>
 internal sealed class LeaderElection : RaftCluster<DotNextMember>
 {
@@ -41,6 +42,8 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
 
     private readonly RaftGroup _group;
     private readonly List<DotNextMember> _members = [];         // the members known to DotNext; guarded by its lock
+    private readonly Lock _timeoutGate = new();
+    private int? _displacedTimeout;     // the real timeout, while DotNext's field holds another one for a restart of its timer
 
     [SetsRequiredMembers]
     public LeaderElection(RaftGroup group) : base(new Configuration(group.Options))
@@ -59,8 +62,22 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     /// <summary>The election timeout in milliseconds. The remarks of the class list its other effects.</summary>
     public int ElectionTimeoutMilliseconds
     {
-        get => Volatile.Read(ref Fields.ElectionTimeout(this));
-        set => Volatile.Write(ref Fields.ElectionTimeout(this), value);
+        get
+        {
+            lock (_timeoutGate)
+                return _displacedTimeout ?? Volatile.Read(ref Fields.ElectionTimeout(this));
+        }
+
+        set
+        {
+            lock (_timeoutGate)
+            {
+                if (_displacedTimeout is null)
+                    Volatile.Write(ref Fields.ElectionTimeout(this), value);
+                else
+                    _displacedTimeout = value;
+            }
+        }
     }
 
     /// <summary>
@@ -179,6 +196,12 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     /// <returns>This replica's term, which is higher than the sender's if the sender is a stale leader.</returns>
     public async ValueTask<Term> OnHeartbeatAsync(ReplicaId sender, Term term, CancellationToken cancellationToken)
     {
+        if (_group.Log.Stored.Term == term && _group.Feed.IsLeader(sender, term) && _group.Watch.TryHear())
+        {
+            LibraryTimestamp.Refresh(ref Fields.LastUpdated(this));
+            return term;
+        }
+
         Result<ReplicationStatus> result = await TakeAsync(
             sender, term, ILogEntryProducer<DotNextEntry>.Empty, default, default, cancellationToken).ConfigureAwait(false);
         return new Term(result.Term);
@@ -188,10 +211,20 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
     public async ValueTask<(Term Term, bool IsInstalled)> OnSnapshotAsync(
         ReplicaId sender, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
     {
-        Result<HeartbeatResult> result = await InstallSnapshotAsync(
-            DotNextMemberId.FromReplica(sender), term.Value, new DotNextSnapshot(snapshot), snapshot.Index.Value, stateVersion: 0,
-            cancellationToken).ConfigureAwait(false);
-        return (new Term(result.Term), result.Value is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm);
+        bool isAccepted = false;
+        _group.Watch.Enter();
+        try
+        {
+            Result<HeartbeatResult> result = await InstallSnapshotAsync(
+                DotNextMemberId.FromReplica(sender), term.Value, new DotNextSnapshot(snapshot), snapshot.Index.Value, stateVersion: 0,
+                cancellationToken).ConfigureAwait(false);
+            isAccepted = result.Value is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm;
+            return (new Term(result.Term), isAccepted);
+        }
+        finally
+        {
+            _group.Watch.Exit(isAccepted);
+        }
     }
 
     /// <summary>Steps down as leader. Returns false if this replica was not the leader.</summary>
@@ -230,21 +263,55 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
             _ = kicked.AsTask().Exception;      // disposed concurrently, so no longer the leader
     }
 
-    /// <summary>Restarts a follower's election timer with the current timeout.</summary>
-    /// <remarks>DotNext restarts the timer when a replica leaves standby mode.</remarks>
-    public async Task RestartTimerAsync(CancellationToken cancellationToken)
+    /// <summary>Restarts a follower's election timer. Calls must not overlap.</summary>
+    /// <remarks>DotNext restarts the timer when a replica leaves standby mode, and keeps its timeout until it expires.</remarks>
+    /// <param name="timeout">Returns the new timer's timeout once the old one has stopped. Null means the current timeout.</param>
+    /// <param name="cancellationToken">Cancelled when the replica closes.</param>
+    public async Task RestartTimerAsync(Func<TimeSpan>? timeout, CancellationToken cancellationToken)
     {
-        if (await EnableStandbyModeAsync(cancellationToken).ConfigureAwait(false))
+        if (!await EnableStandbyModeAsync(cancellationToken).ConfigureAwait(false))
+            return;
+        if (timeout?.Invoke() is { } other)
+        {
+            lock (_timeoutGate)
+                _displacedTimeout = Interlocked.Exchange(ref Fields.ElectionTimeout(this), (int)other.TotalMilliseconds);
+        }
+
+        try
+        {
             await RevertToNormalModeAsync(cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_timeoutGate)
+            {
+                if (_displacedTimeout is { } real)
+                    Volatile.Write(ref Fields.ElectionTimeout(this), real);
+                _displacedTimeout = null;
+            }
+        }
     }
 
     // DotNext does not manage the commit index, so it is always given 0.
-    private ValueTask<Result<ReplicationStatus>> TakeAsync(
+    private async ValueTask<Result<ReplicationStatus>> TakeAsync(
         ReplicaId sender, Term term, ILogEntryProducer<DotNextEntry> entries, LogIndex previous, Term previousTerm,
-        CancellationToken cancellationToken) =>
-        AppendEntriesAsync(
-            DotNextMemberId.FromReplica(sender), term.Value, entries, previous.Value, previousTerm.Value, commitIndex: 0, stateVersion: 0,
-            cancellationToken);
+        CancellationToken cancellationToken)
+    {
+        bool isAccepted = false;
+        _group.Watch.Enter();
+        try
+        {
+            Result<ReplicationStatus> result = await AppendEntriesAsync(
+                DotNextMemberId.FromReplica(sender), term.Value, entries, previous.Value, previousTerm.Value, commitIndex: 0,
+                stateVersion: 0, cancellationToken).ConfigureAwait(false);
+            isAccepted = result.Term <= term.Value;
+            return result;
+        }
+        finally
+        {
+            _group.Watch.Exit(isAccepted);
+        }
+    }
 
     private void OnLeaderChanged(RaftCluster<DotNextMember> cluster, DotNextMember? leader)
     {

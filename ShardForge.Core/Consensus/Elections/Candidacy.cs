@@ -208,6 +208,30 @@ internal sealed class Candidacy(RaftGroup group)
             EndCampaignLocked();
     }
 
+    /// <summary>Runs a restart of DotNext's timer on the thread pool, after those that were requested before.</summary>
+    public void ChangeTimer(Func<Task> change)
+    {
+        lock (_gate)
+            TimerRestarted = ChangeAsync(TimerRestarted);
+
+        async Task ChangeAsync(Task before)
+        {
+            await before.ConfigureAwait(false);
+            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            try
+            {
+                await change().ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
+            {
+                // The replica is closing.
+            }
+        }
+    }
+
+    /// <summary>Whether DotNext's timer has been started. A restart before that would leave a second timer running forever.</summary>
+    public bool HasTimer => Volatile.Read(ref _hasElectionTimer);
+
     /// <summary>Starts an election now, to succeed the leader of <paramref name="term"/>.</summary>
     private void TakeOver(Term term)
     {
@@ -217,14 +241,7 @@ internal sealed class Candidacy(RaftGroup group)
             if (_promise.Term > term)
                 return;
             BeginCampaignLocked(ElectionReason.LeadershipTransfer);
-            TimerRestarted = TakeOverAsync(TimerRestarted);
-        }
-
-        async Task TakeOverAsync(Task before)
-        {
-            await before.ConfigureAwait(false);
-            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-            await RestartTimerAsync().ConfigureAwait(false);
+            ChangeTimer(RestartTimerAsync);
         }
     }
 
@@ -235,31 +252,15 @@ internal sealed class Candidacy(RaftGroup group)
     private void RestartTimerLocked()
     {
         _isTimerStale = false;
-        TimerRestarted = WaitAsync(TimerRestarted);
 
-        async Task WaitAsync(Task before)
-        {
-            await before.ConfigureAwait(false);
-            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-            // A leader or candidate has no such timer, and a restart would make it step down.
-            if (group.Election.IsFollowing)
-                await RestartTimerAsync().ConfigureAwait(false);
-        }
+        // A leader or candidate has no such timer, and a restart would make it step down.
+        ChangeTimer(() => group.Election.IsFollowing ? RestartTimerAsync() : Task.CompletedTask);
     }
 
-    private async Task RestartTimerAsync()
+    private Task RestartTimerAsync()
     {
-        // A restart before the first start would leave a second timer running forever.
-        if (!Volatile.Read(ref _hasElectionTimer))
-            return;
-        try
-        {
-            await group.Election.RestartTimerAsync(group.Stopping).ConfigureAwait(false);
-        }
-        catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
-        {
-            // The replica is closing.
-        }
+        group.Watch.End();
+        return HasTimer ? group.Election.RestartTimerAsync(timeout: null, group.Stopping) : Task.CompletedTask;
     }
 
     /// <summary>Starts a campaign: elections are retried quickly until there is a leader, or for a limited time.</summary>

@@ -91,22 +91,32 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
             group.Node.ElectionTimeoutMin * Math.Min(1.25 * group.Options.HeartbeatFraction, 0.5));
 
     /// <summary>
-    /// Starts a periodic replication round, for the state that heartbeats do not cover. If the index held by all members has changed, the
-    /// round contacts every follower, so that the followers of an idle group can compact their logs.
+    /// Starts a periodic replication round, for the state that heartbeats do not cover. If the index held by all members has changed, every
+    /// follower is told, so that the followers of an idle group can compact their logs.
     /// </summary>
+    /// <remarks>DotNext runs a round on the thread pool, so there is none while all followers answer and have all entries.</remarks>
     public void RunPeriodicRound()
     {
         if (group.Leader.Current is not { } leadership)
             return;
         (Term, LogIndex) held = (leadership.Term, group.Leader.HeldByAll());
-        if (held == _toldHeldByAll)
+        bool isNews = held != _toldHeldByAll;
+        _toldHeldByAll = held;
+        if (!group.Members.View.Remote.All(peer => IsLevel(leadership.Of(peer.Ordinal))))
         {
-            group.Election.RequestRound();
-            return;
+            if (isNews)
+                _ = group.Leader.ConfirmAsync(leadership.Term, CancellationToken.None).AsTask();       // never faults
+            else
+                group.Election.RequestRound();
+        }
+        else if (isNews && !group.Members.View.IsAlone)
+        {
+            foreach (RaftPeer peer in group.Members.View.Remote)
+                leadership.Of(peer.Ordinal).RepeatCommit();
+            group.Node.Shipping.Add(group.Sender);
         }
 
-        _toldHeldByAll = held;
-        _ = group.Leader.ConfirmAsync(leadership.Term, CancellationToken.None).AsTask();       // never faults
+        bool IsLevel(Follower follower) => follower.IsReplicating && follower.Matched == _log.LastIndex && HasJustAnswered(follower);
     }
 
     /// <summary>Schedules a commit notification, which is sent unless an append carries the new commit index first.</summary>

@@ -127,6 +127,7 @@ internal sealed class Votes(RaftGroup group)
     private async Task<bool> AdmitAsync(CancellationToken cancellationToken)
     {
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);       // leaves the lock
+        group.Watch.OnTimerExpired();
         return await group.Admission.WaitAsync(group.Candidacy.OnAsksForVotes(), cancellationToken).ConfigureAwait(false);
     }
 

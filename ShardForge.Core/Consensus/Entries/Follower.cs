@@ -92,6 +92,13 @@ internal sealed class Follower
         }
     }
 
+    /// <inheritdoc cref="FollowerProgress.RepeatCommit"/>
+    public void RepeatCommit()
+    {
+        lock (_gate)
+            _progress.RepeatCommit();
+    }
+
     /// <inheritdoc cref="FollowerProgress.TryNext"/>
     public bool TryNext(LogIndex last, LogIndex commit, out LogIndex next)
     {

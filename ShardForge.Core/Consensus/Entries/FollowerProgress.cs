@@ -79,6 +79,9 @@ internal sealed class FollowerProgress
             Leave(FollowerState.Probing);
     }
 
+    /// <summary>Has the commit index sent again, for the sake of the index held by all, which travels with it.</summary>
+    public void RepeatCommit() => _sentCommit = default;
+
     /// <summary>Decides whether to send now, and from which index.</summary>
     /// <param name="last">The last index of the leader's log.</param>
     /// <param name="commit">The leader's commit index.</param>

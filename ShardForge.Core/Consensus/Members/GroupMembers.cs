@@ -103,6 +103,7 @@ internal sealed class GroupMembers
             _turn.Release();
         }
 
+        _group.Node.ReviewBeat();
         _group.Feed.Publish();
         _group.Receiver.OnDurable();            // with fewer members, more entries may now be on a majority
     }

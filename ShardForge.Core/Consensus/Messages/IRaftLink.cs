@@ -14,6 +14,11 @@ internal interface IRaftLink
     /// <summary>Whether the node is known to be unreachable, so that a request to it would fail at once.</summary>
     bool IsDown(string nodeId) => false;
 
+    /// <summary>Called after the node has queued its heartbeats, so that the link's own pings can share their messages.</summary>
+    void OnBeat()
+    {
+    }
+
     /// <summary>Sends a request and waits for the response, which the caller must dispose.</summary>
     /// <param name="nodeId">The target node.</param>
     /// <param name="message">The request. The link takes ownership, even if the call fails.</param>

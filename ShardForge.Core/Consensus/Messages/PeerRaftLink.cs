@@ -16,6 +16,8 @@ internal sealed class PeerRaftLink(PeerNetwork network) : IRaftLink
 
     public bool IsDown(string nodeId) => _network.IsDown(nodeId);
 
+    public void OnBeat() => _network.TickEarly();
+
     public ValueTask<PeerBuffer> RequestAsync(
         string nodeId, PeerBuffer message, bool bulk, TimeSpan limit, CancellationToken cancellationToken) =>
         bulk

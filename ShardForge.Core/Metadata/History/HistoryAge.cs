@@ -6,7 +6,8 @@ namespace ShardForge.Metadata.History;
 /// <remarks>
 /// Suppose that the cluster stops at 18:00 and restarts at 08:00. At 08:04, a 10-minute window reaches back to 17:54, so a change feed
 /// consumer loses none of its time to the outage. Downtime shows as a gap between the oracle's persisted windows, because a running node
-/// requests a timestamp every ten seconds. Each metadata replica knows the gaps in the part of the log that it has replayed.
+/// requests a timestamp every ten seconds. Each metadata replica knows the gaps in the part of the log that it has replayed. A single idle
+/// node requests none, and notes in memory that it runs. After its restart that time counts as downtime, which only keeps more history.
 /// <para>The oracle's lock guards this class.</para>
 /// </remarks>
 internal sealed class HistoryAge
@@ -20,15 +21,16 @@ internal sealed class HistoryAge
     private const int GapsMax = 64;
 
     private readonly Queue<(long Begin, long End)> _gaps = new();
+    private long _runningAt;
 
     /// <summary>Records a gap if the oracle's newly persisted window is far after the previous one.</summary>
-    public void NoteWindow(Timestamp before, Timestamp after)
+    public void NoteWindow(Timestamp before, Timestamp after) => NoteGap(before, after, TimestampOracle.WindowMilliseconds);
+
+    /// <summary>Records that the cluster is running at <paramref name="now"/>, although no window may reach that far.</summary>
+    public void NoteRunning(Timestamp window, Timestamp now)
     {
-        if (before.IsZero || after.Milliseconds - before.Milliseconds < GapMillisecondsMin)
-            return;
-        if (_gaps.Count == GapsMax)
-            _gaps.Dequeue();
-        _gaps.Enqueue((before.Milliseconds, after.Milliseconds - TimestampOracle.WindowMilliseconds));
+        NoteGap(window, now, aheadMilliseconds: 0);
+        _runningAt = now.Milliseconds;
     }
 
     /// <summary>The timestamp that lies <paramref name="span"/> of running time before <paramref name="now"/>.</summary>
@@ -45,5 +47,15 @@ internal sealed class HistoryAge
         }
 
         return new((ulong)Math.Max(0, at - left) << Timestamp.CounterBits);
+    }
+
+    private void NoteGap(Timestamp window, Timestamp next, int aheadMilliseconds)
+    {
+        long begin = Math.Max(window.Milliseconds, _runningAt);
+        if (window.IsZero || next.Milliseconds - begin < GapMillisecondsMin)
+            return;
+        if (_gaps.Count == GapsMax)
+            _gaps.Dequeue();
+        _gaps.Enqueue((begin, next.Milliseconds - aheadMilliseconds));
     }
 }

@@ -32,7 +32,7 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
             ClusterState state = known.State;
             if (IsFed || options.Link is null)
             {
-                await known.WaitForNewerStateAsync(state.Version, s_waitMax).ConfigureAwait(false);
+                await known.NextRoundAsync(state.Version, s_waitMax).ConfigureAwait(false);
                 continue;
             }
 

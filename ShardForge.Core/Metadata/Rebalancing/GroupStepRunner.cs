@@ -58,7 +58,10 @@ internal sealed class GroupStepRunner(
                 Look(ShardId.Metadata, state.MetadataGroup, null);
                 foreach (ShardInfo shard in state.Shards)
                     Look(shard.Shard, shard.Group, shard);
-                await known.WaitForNewerStateAsync(state.Version, s_lookInterval).ConfigureAwait(false);
+
+                // A single node has nothing to do that the state does not announce.
+                TimeSpan pause = state.HasSeveralNodes || _running.Count > 0 ? s_lookInterval : s_recheckInterval;
+                await known.NextRoundAsync(state.Version, pause).ConfigureAwait(false);
             }
         }
         finally

@@ -64,7 +64,7 @@ internal sealed class PlacementLoop(
                 _deadSince.Clear();
             }
 
-            await known.WaitForNewerStateAsync(seen.Version, s_planInterval).ConfigureAwait(false);
+            await known.NextRoundAsync(seen.Version, s_planInterval).ConfigureAwait(false);
         }
     }
 

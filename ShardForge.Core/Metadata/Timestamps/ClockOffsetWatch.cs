@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Metadata.Timestamps;
 
 /// <summary>
@@ -5,7 +7,12 @@ namespace ShardForge.Metadata.Timestamps;
 /// recovers.
 /// </summary>
 /// <remarks>A single loop measures the offset. Any thread may read <see cref="Offset"/>.</remarks>
-internal sealed class ClockOffsetWatch(MetadataOptions options, TimestampClient timestamps, CancellationToken stop)
+/// <param name="options">The node's options.</param>
+/// <param name="timestamps">The node's source of timestamps.</param>
+/// <param name="soleOracle">Returns the oracle of a single node, which tells its time without writing a window (R181).</param>
+/// <param name="stop">Cancelled when the node stops.</param>
+internal sealed class ClockOffsetWatch(
+    MetadataOptions options, TimestampClient timestamps, Func<TimestampOracle?> soleOracle, CancellationToken stop)
 {
     private static readonly TimeSpan s_interval = TimeSpan.FromSeconds(5);
 
@@ -23,7 +30,8 @@ internal sealed class ClockOffsetWatch(MetadataOptions options, TimestampClient 
         {
             try
             {
-                Timestamp now = await timestamps.NextAsync(stop).ConfigureAwait(false);
+                Timestamp now = (options.TimeProvider == TimeProvider.System ? soleOracle()?.NoteRunning() : null)
+                    ?? await timestamps.NextAsync(stop).ConfigureAwait(false);
                 Volatile.Write(ref _offsetTicks, (now.Time - options.TimeProvider.GetUtcNow()).Ticks);
             }
             catch (Exception error)
@@ -38,7 +46,7 @@ internal sealed class ClockOffsetWatch(MetadataOptions options, TimestampClient 
             else if (wasOff && !isOff)
                 MetadataLog.ClockIsRight(options.Logger, options.NodeId);
             wasOff = isOff;
-            await Task.Delay(s_interval, stop).ConfigureAwait(false);
+            await LoopTime.NextRoundAsync(s_interval, stop).ConfigureAwait(false);
         }
     }
 }

@@ -79,6 +79,20 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
             _ = Extend(term, 1);
     }
 
+    /// <summary>Records that the cluster is running although nobody asks for timestamps, so that this time ages history (R181).</summary>
+    /// <returns>The cluster's time, which is not issued and orders nothing, or null if this replica does not serve.</returns>
+    public Timestamp? NoteRunning()
+    {
+        lock (_gate)
+        {
+            if (!_group.TryGetServingTerm(out Term term) || term != _term || _windowEnd == 0)
+                return null;
+            Timestamp now = new(Math.Max(_last, (ulong)_clock.Milliseconds() << Timestamp.CounterBits));
+            _history.NoteRunning(_group.PersistedWindow, now);
+            return now;
+        }
+    }
+
     /// <summary>Records that another node leads the metadata group.</summary>
     public void NoteOtherLeader()
     {

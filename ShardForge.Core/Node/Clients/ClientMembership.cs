@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Network;
@@ -89,7 +90,7 @@ internal sealed class ClientMembership : IPeerRequestHandler
                 // The metadata group has no leader, which the status reports. The next round tries again.
             }
 
-            await woken.WaitAsync(s_round, _core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_round, woken, _core.Stopping).ConfigureAwait(false);
         }
     }
 

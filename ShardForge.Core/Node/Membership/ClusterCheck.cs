@@ -1,4 +1,5 @@
 using System.Net;
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formation;
 using ShardForge.Metadata.Members;
@@ -91,7 +92,7 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
                     _members[answer.Address] = answer.View!.NodeId;
                 _named = _named with { Heard = [.. _members.Keys] };
                 Judge(survey, state, linked, isConfirmed: true);
-                await Task.Delay(s_pause, core.Stopping).ConfigureAwait(false);
+                await LoopTime.NextRoundAsync(s_pause, core.Stopping).ConfigureAwait(false);
 
                 // Its peers refuse the links of a node that was removed or replaced, but still tell it the state that says so.
                 if (!core.IsClient && state.HasSeveralNodes && !core.Network.ConnectedNodes.Any(node => state.FindNode(node) is not null))

@@ -29,7 +29,7 @@ internal sealed class HomeBalancer(NodeCore core, OpenReplicas replicas, NodeMon
     {
         while (!core.Stopping.IsCancellationRequested)
         {
-            await Task.Delay(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             try
             {
                 if (replicas.FindGroup(ShardId.Metadata) is { Status.IsLeader: true } && core.Metadata.State.Nodes.Count > 1)

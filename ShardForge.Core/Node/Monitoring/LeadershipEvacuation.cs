@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
@@ -69,7 +70,7 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
                 core.Tasks.NoteFailure(TaskName, error);
             }
 
-            await woken.WaitAsync(s_interval, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_interval, woken, core.Stopping).ConfigureAwait(false);
         }
     }
 

@@ -83,7 +83,7 @@ internal sealed class NodeMonitor
     {
         for (long round = 0; !_core.Stopping.IsCancellationRequested; round++)
         {
-            await Task.Delay(s_round, _core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_round, _core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             try
             {
                 _core.Stopping.ThrowIfCancellationRequested();
@@ -94,7 +94,11 @@ internal sealed class NodeMonitor
                 if (round % RoundsPerLoadSample == 0)
                     _load.Sample();
                 if (round % RoundsPerCertificateLoad == 0)
+                {
+                    await ThreadPoolYield.OffLoop();        // the application's functions may provide the certificates
                     Own.LoadCertificates();
+                }
+
                 await Task.WhenAll(_services.TellAsync(_core.Metadata.State), Peers.PollAsync(_core.Metadata.State)).ConfigureAwait(false);
                 Upgrade.Review(_core.Metadata.State);
                 await _links.ProbeAsync(_core.Metadata.State).ConfigureAwait(false);

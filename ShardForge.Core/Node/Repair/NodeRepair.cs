@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Node.Disks;
 using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
@@ -127,7 +128,7 @@ internal sealed class NodeRepair(
                     core.Tasks.NoteFailure(name, error);
                 }
 
-                await woken.WaitAsync(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await LoopTime.NextRoundAsync(s_round, woken, core.Stopping).ConfigureAwait(false);
             }
         }
     }

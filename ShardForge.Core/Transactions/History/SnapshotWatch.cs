@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
 
 namespace ShardForge.Transactions.History;
 
@@ -34,7 +35,7 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
             if (problem is not null && !_isTold)
                 LogStandsStill(logger, $"{problem} {Remedy}");
             _isTold = problem is not null;
-            await Task.Delay(s_pause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(s_pause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 

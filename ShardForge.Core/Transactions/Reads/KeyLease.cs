@@ -82,7 +82,7 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
     private async Task RenewAsync()
     {
         RoundTripCounter.Leave();
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        await ThreadPoolYield.Briefly();
         try
         {
             long revocations = Interlocked.Read(ref _revocations), askedAt = Stopwatch.GetTimestamp();

@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
@@ -45,12 +46,22 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     public async Task RunAsync()
     {
         CancellationToken stopping = _client.Context.Stopping;
+
+        // Each rise of the history limit changes the shard, so a round follows it, and finds the notes that have become due.
+        ShardChanges changes = service.WatchSystemTables();
         while (!stopping.IsCancellationRequested)
         {
-            await _woken.Task.WaitAsync(4 * service.Round, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(4 * service.Round, _woken.Task, stopping).ConfigureAwait(false);
             try
             {
-                await RunRoundAsync(stopping).ConfigureAwait(false);
+                if (!changes.IsSettled(out ShardPosition? position) || _woken.Task.IsCompleted || _client.Context.IsAnyDiskFull())
+                {
+                    changes.Settle(null);
+                    await ThreadPoolYield.OffLoop();
+                    await RunRoundAsync(stopping).ConfigureAwait(false);
+                    changes.Settle(position);
+                }
+
                 _client.Context.Tasks.NoteSuccess(TaskName);
             }
             catch (Exception error)

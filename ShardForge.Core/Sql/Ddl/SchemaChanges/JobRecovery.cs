@@ -1,4 +1,6 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -14,6 +16,7 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
     private const int SilentRoundsMax = 6;
 
     private readonly CancellationToken _stopping = service.Client.Context.Stopping;
+    private readonly ShardChanges _changes = service.WatchSystemTables();
     private Dictionary<JobRow, int> _seen = [];
 
     public async Task RunAsync()
@@ -22,9 +25,11 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
         {
             try
             {
-                await Task.Delay(service.Round, _stopping).ConfigureAwait(false);
-                List<JobRow> jobs = !service.LeadsCatalogShard ? []
+                await LoopTime.NextRoundAsync(service.Round, _stopping).ConfigureAwait(false);
+                List<JobRow> jobs = _changes.IsSettled(out ShardPosition? position) || !service.LeadsCatalogShard ? []
                     : await JobRows.ReadAllAsync(service.Client, _stopping).ToListAsync(_stopping).ConfigureAwait(false);
+                if (jobs.Count == 0)
+                    _changes.Settle(position);
                 _seen = jobs.ToDictionary(static job => job, job => _seen.GetValueOrDefault(job) + 1);
                 foreach (JobRow job in jobs.Where(job => _seen[job] > SilentRoundsMax))
                 {

@@ -52,6 +52,9 @@ internal sealed class SchemaChangeService
     /// <summary>Whether this node runs the cluster's cleanup work, because it leads the catalog's shard.</summary>
     public bool LeadsCatalogShard => Client.Context.IsLocal(CatalogRows.VersionKey);
 
+    /// <summary>Creates the watch with which a job that reads the system tables skips its rounds while those do not change.</summary>
+    public ShardChanges WatchSystemTables() => new(Client.Context, CatalogRows.VersionKey);
+
     /// <summary>Deletes a job, and queues the ranges that it has not published for deletion.</summary>
     /// <returns>False if it had ended already.</returns>
     public async Task<bool> EndJobAsync(Guid job)

@@ -47,13 +47,22 @@ internal sealed class TemporarySchemas(SqlEngine engine)
     }
 
     /// <summary>Drops the schemas whose leases have ended. A failed drop is retried in the next round.</summary>
-    public Task DropAbandonedAsync() => TryAsync(async () =>
+    /// <returns>True if there are no temporary schemas at all.</returns>
+    public async Task<bool> DropAbandonedAsync()
     {
-        CatalogImage cluster = await engine.Catalogs.Versions.ReadLatestAsync(engine.Client, Stopping).ConfigureAwait(false);
-        foreach (DatabaseEntry database in cluster.Databases.All.Where(each =>
-            DatabaseTables.HasRows(cluster, each.Id, ObjectTables.Temporary)))
-            await engine.For(database).TemporarySchemas.DropAbandonedAsync(engine.Catalogs.Of(cluster, database.Id)).ConfigureAwait(false);
-    });
+        bool hasAny = false;
+        return await TryAsync(async () =>
+        {
+            CatalogImage cluster = await engine.Catalogs.Versions.ReadLatestAsync(engine.Client, Stopping).ConfigureAwait(false);
+            foreach (DatabaseEntry database in cluster.Databases.All.Where(each =>
+                DatabaseTables.HasRows(cluster, each.Id, ObjectTables.Temporary)))
+            {
+                hasAny = true;
+                await engine.For(database).TemporarySchemas.DropAbandonedAsync(engine.Catalogs.Of(cluster, database.Id))
+                    .ConfigureAwait(false);
+            }
+        }).ConfigureAwait(false) && !hasAny;
+    }
 
     private async Task DropAbandonedAsync(CatalogImage catalog)
     {

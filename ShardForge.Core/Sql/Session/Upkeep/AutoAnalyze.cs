@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
@@ -49,7 +50,7 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
         Task analyzing = Task.CompletedTask;
         for (long round = 0; !_context.Stopping.IsCancellationRequested; round++)
         {
-            await Task.Delay(Round, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await LoopTime.NextRoundAsync(Round, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (_context.Stopping.IsCancellationRequested)
                 break;
             await engine.Monitor.Cluster.ShareChangesAsync().ConfigureAwait(false);

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Session.Slots;
 using ShardForge.Transactions;
@@ -16,6 +17,7 @@ internal sealed class LeaseSweep(SqlEngine engine)
     public const string TaskName = "lease expiry";
 
     private readonly StoreClient _client = engine.Client;
+    private readonly ShardChanges _changes = engine.SchemaChanges.WatchSystemTables();
     private readonly CancellationToken _stopping = engine.Client.Context.Stopping;
     private readonly SlotUpkeep _slots = new(engine);
 
@@ -30,7 +32,7 @@ internal sealed class LeaseSweep(SqlEngine engine)
         {
             try
             {
-                await Task.Delay(engine.Leases.Round, _stopping).ConfigureAwait(false);
+                await LoopTime.NextRoundAsync(engine.Leases.Round, _stopping).ConfigureAwait(false);
                 await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
                 if (engine.SchemaChanges.LeadsCatalogShard)
                     await SweepAsync().ConfigureAwait(false);
@@ -50,6 +52,10 @@ internal sealed class LeaseSweep(SqlEngine engine)
 
     private async Task SweepAsync()
     {
+        if (_keepingSlots.IsCompleted)
+            _keepingSlots = _slots.RunAsync();
+        if (_changes.IsSettled(out ShardPosition? position))
+            return;
         List<LeaseRow> leases = await LeaseRows.ReadAllAsync(_client, _stopping).ConfigureAwait(false);
         bool hasEnded = _seen is null || _seen.Keys.ExceptBy(leases.Select(static row => row.Id), static row => row.Id).Any();
         _seen = leases.ToDictionary(static row => row, row => (_seen?.GetValueOrDefault(row) ?? 0) + 1);
@@ -64,8 +70,12 @@ internal sealed class LeaseSweep(SqlEngine engine)
 
         // Dropping a schema may wait for locks, so it runs in the background while leases keep expiring.
         if (_dropping.IsCompleted)
-            _dropping = engine.TemporarySchemas.DropAbandonedAsync();
-        if (_keepingSlots.IsCompleted)
-            _keepingSlots = _slots.RunAsync();
+            _dropping = DropAsync(leases.Count == 0 ? position : null);
+    }
+
+    private async Task DropAsync(ShardPosition? withoutLeases)
+    {
+        if (await engine.TemporarySchemas.DropAbandonedAsync().ConfigureAwait(false))
+            _changes.Settle(withoutLeases);
     }
 }

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -19,6 +20,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 
     private readonly SchemaChangeService _service = engine.SchemaChanges;
     private readonly TransactionContext _context = engine.Client.Context;
+    private readonly ShardChanges _changes = engine.SchemaChanges.WatchSystemTables();
     private readonly HashSet<(DatabaseId, long)> _reported = [];
 
     // The backoff after a failed rebuild, by index: its length in rounds, and the rounds left. It doubles with each failure.
@@ -31,9 +33,11 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         {
             try
             {
-                await Task.Delay(_service.Round, _context.Stopping).ConfigureAwait(false);
-                (Table, TableIndex)[] outdated =
-                    _service.LeadsCatalogShard ? FindAll(await ReadCatalogAsync(engine).ConfigureAwait(false)) : [];
+                await LoopTime.NextRoundAsync(_service.Round, _context.Stopping).ConfigureAwait(false);
+                (Table, TableIndex)[] outdated = _changes.IsSettled(out ShardPosition? position) || !_service.LeadsCatalogShard ? []
+                    : FindAll(await ReadCatalogAsync(engine).ConfigureAwait(false));
+                if (outdated.Length == 0)
+                    _changes.Settle(position);
                 foreach ((Table table, TableIndex index) in outdated)
                     await HandleAsync(table, index).ConfigureAwait(false);
                 if (!outdated.Any(each => _pauses.ContainsKey((each.Item1.Catalog!.Database, each.Item2.Oid))))
