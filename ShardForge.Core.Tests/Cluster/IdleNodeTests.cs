@@ -1,3 +1,4 @@
+using System.Data.Common;
 using System.Diagnostics;
 using ShardForge.Metadata.History;
 using ShardForge.Transactions;
@@ -15,7 +16,7 @@ public sealed class IdleNodeTests
     public async Task A_single_idle_node_stops_writing_and_serves_afterwards()
     {
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        await db.Sql.ExecuteAsync("create table t (id int primary key); insert into t values (1)");
+        await ExecuteAsync("create table t (id int primary key); insert into t values (1)");
 
         // The slowest job that could write has a round every ten seconds.
         long begun = Stopwatch.GetTimestamp(), since = begun;
@@ -26,7 +27,13 @@ public sealed class IdleNodeTests
                 (flushes, since) = (now, Stopwatch.GetTimestamp());
         }
 
-        Assert.That(await db.Sql.ExecuteAsync("insert into t values (2)"), Is.EqualTo(1));
+        Assert.That(await ExecuteAsync("insert into t values (2)"), Is.EqualTo(1));
+
+        async Task<int> ExecuteAsync(string text)
+        {
+            await using DbCommand command = db.Sql.CreateCommand(text);
+            return await command.ExecuteNonQueryAsync();
+        }
     }
 
     [Test]

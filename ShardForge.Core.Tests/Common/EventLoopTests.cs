@@ -149,15 +149,70 @@ public sealed class EventLoopTests
             Is.EqualTo(looks));
     }
 
-    [TestCase(19, 0, 400, 100, 8, true)]
-    [TestCase(19, 0, 400, 100, 2, false)]
-    [TestCase(19, 0, 40, 10, 2, true)]
-    [TestCase(19, 0, 400, 400, 8, false)]
-    [TestCase(10, 0, 400, 100, 8, false)]
-    [TestCase(5, 8, 40, 10, 2, true)]
-    public void The_loop_pauses_only_if_more_threads_would_help(int busyMs, int blocks, int messages, int rounds, int cpus, bool pauses) =>
+    [Test]
+    public async Task A_connection_that_moves_between_loops_loses_no_message()
+    {
+        Assume.That(Epoll.IsSupported && Environment.ProcessorCount > 1);
+        using Link moving = await Link.OpenAsync(), staying = await Link.OpenAsync();
+        using CancellationTokenSource limit = new(s_limit);
+        TimeSpan window = LoopLoad.Window;
+        LoopLoad full = new(window, window, window, Blocks: 0, Messages: 40, Rounds: 10);
+
+        // A new loop or an idle one takes the connection, and gives it back once the load is over.
+        while (moving.Stream.Loop == EventLoop.Main)
+            await EchoWhileAsync(() => EventLoop.Main!.Balance(full, [moving.Stream, staying.Stream]));
+        while (moving.Stream.Loop != EventLoop.Main)
+            await EchoWhileAsync(() => moving.Stream.Loop!.Balance(full with { Busy = default }, []));
+        await EchoWhileAsync(static () => { });
+
+        async Task EchoWhileAsync(Action move)
+        {
+            Task<int> reading = moving.EchoAsync();
+            move();
+            Assert.That(await reading.WaitAsync(limit.Token), Is.EqualTo(1));
+            await Task.Delay(5, limit.Token);
+        }
+    }
+
+    [Test]
+    public async Task A_waiter_of_the_loop_resumes_there_when_another_thread_completes_it()
+    {
+        Assume.That(Epoll.IsSupported);
+        using Link link = await Link.OpenAsync();
+        await Task.Run(async () =>
+        {
+            // Other tests may pause the loop for a while, and a promise may be completed before it is awaited.
+            for (bool hasResumedThere = false; !hasResumedThere;)
+            {
+                while (link.IsOffLoop)
+                    await link.EchoAsync().ConfigureAwait(false);
+                Promise<bool> promise = new(TaskCreationOptions.RunContinuationsAsynchronously);
+                _ = Task.Delay(2).ContinueWith(_ => promise.TrySetResult(true), TaskScheduler.Default);
+                await promise.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+                hasResumedThere = EventLoop.IsOwnThread;
+            }
+
+            await ThreadPoolYield.OffLoop();
+        }).WaitAsync(s_limit);
+    }
+
+    [TestCase(19, 400, 100, 8, true)]
+    [TestCase(19, 400, 100, 2, false)]
+    [TestCase(19, 40, 10, 2, true)]
+    [TestCase(19, 400, 400, 8, false)]
+    [TestCase(10, 400, 100, 8, false)]
+    public void A_loop_wants_another_only_if_more_threads_would_help(int busyMs, int messages, int rounds, int cpus, bool wants) =>
         Assert.That(
-            LoopLoad.IsTooHigh(LoopLoad.Window, (TimeSpan.FromMilliseconds(busyMs), blocks), messages, rounds, cpus), Is.EqualTo(pauses));
+            new LoopLoad(LoopLoad.Window, TimeSpan.FromMilliseconds(busyMs), default, 0, messages, rounds).WantsAnotherLoop(cpus),
+            Is.EqualTo(wants));
+
+    [TestCase(19, 0, true, false, TestName = "Busy_clients_stay_off_the_thread_pool")]
+    [TestCase(8, 0, false, false, TestName = "A_loop_that_waits_for_a_CPU_stays_off_the_thread_pool")]
+    [TestCase(19, 0, false, true, TestName = "Nodes_whose_requests_fill_a_CPU_get_the_thread_pool")]
+    [TestCase(5, 8, true, true, TestName = "Reads_that_block_get_the_thread_pool")]
+    public void The_loop_pauses_only_if_more_loops_cannot_help(int cpuMs, int blocks, bool hasClients, bool pauses) => Assert.That(
+        new LoopLoad(LoopLoad.Window, LoopLoad.Window, TimeSpan.FromMilliseconds(cpuMs), blocks, 40, 10).WantsThreadPool(8, hasClients),
+        Is.EqualTo(pauses));
 
     private sealed class Link(Socket client, Socket accepted) : IDisposable
     {
@@ -165,7 +220,7 @@ public sealed class EventLoopTests
 
         public Socket Socket { get; } = accepted;
 
-        public PolledStream Stream { get; } = new(accepted);
+        public PolledStream Stream { get; } = new(accepted, isClient: true);
 
         public bool IsOffLoop => Epoll.IsSupported && EventLoop.Current is null;
 

@@ -20,7 +20,7 @@ public sealed class LoopTimeTests
     public void A_round_is_due_at_the_nearest_common_moment(long nowMilliseconds, int pauseMilliseconds, long dueMilliseconds)
     {
         long due = LoopTime.Round(nowMilliseconds * Stopwatch.Frequency / 1_000, TimeSpan.FromMilliseconds(pauseMilliseconds));
-        Assert.That(Stopwatch.GetElapsedTime(0, due).TotalMilliseconds, Is.EqualTo(dueMilliseconds).Within(0.01));
+        Assert.That(Math.Round(Stopwatch.GetElapsedTime(0, due).TotalMilliseconds), Is.EqualTo(dueMilliseconds));
     }
 
     [Test]

@@ -6,7 +6,8 @@ namespace ShardForge.Common;
 /// <summary>Linux's edge-triggered wait for readable sockets, which another thread can interrupt. One thread waits at a time.</summary>
 internal sealed partial class Epoll : IDisposable
 {
-    private const int EventsMax = 256, CloseOnExec = 0x80000, NonBlocking = 0x800, AddOperation = 1, OfThread = 1;
+    private const int EventsMax = 256, CloseOnExec = 0x80000, NonBlocking = 0x800, OfThread = 1;
+    private const int AddOperation = 1, RemoveOperation = 2;
     private const uint Readable = 0x1, Failed = 0x8, HungUp = 0x10, PeerClosed = 0x2000, EdgeTriggered = 1u << 31;
 
     // An event is | flags 4 | id 8 |. Only x64 has no padding between the two.
@@ -47,8 +48,10 @@ internal sealed partial class Epoll : IDisposable
         Span<byte> wanted = stackalloc byte[16];
         MemoryMarshal.Write(wanted, Readable | PeerClosed | EdgeTriggered);
         MemoryMarshal.Write(wanted[s_idAt..], id);
-        return Control(_epoll, AddOperation, socket, wanted) == 0;
+        return TryControl(AddOperation, socket, wanted);
     }
+
+    public void Remove(SafeHandle socket) => TryControl(RemoveOperation, socket, stackalloc byte[16]);
 
     /// <returns>The number of events for <see cref="EventAt"/>, which may be zero even after a wait.</returns>
     public int Wait(int milliseconds) => Math.Max(0, Wait(_epoll, _events, EventsMax, milliseconds));
@@ -76,6 +79,19 @@ internal sealed partial class Epoll : IDisposable
     {
         _interrupts.Dispose();
         _epoll.Dispose();
+    }
+
+    private bool TryControl(int operation, SafeHandle socket, ReadOnlySpan<byte> wanted)
+    {
+        try
+        {
+            return Control(_epoll, operation, socket, wanted) == 0;
+        }
+        catch (ObjectDisposedException)
+        {
+            // The socket was closed, which removes it from every epoll.
+            return false;
+        }
     }
 
     [LibraryImport("libc", EntryPoint = "epoll_create1")]

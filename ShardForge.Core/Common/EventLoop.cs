@@ -1,27 +1,26 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
-using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
-/// <summary>A thread that waits for the process's incoming sockets, and itself runs the short work that their messages cause.</summary>
+/// <summary>A thread that waits for sockets and timers, and itself runs the short work that they cause.</summary>
 /// <remarks>
 /// <code>
-/// a round:   wait for sockets ─► run their readers ─► run what those have queued ─► wake the log, write to each peer once
+/// a round:   wait ─► run the readers and the timers ─► run what those have queued ─► wake the log, write to each peer once
 /// </code>
-/// The runtime's sockets pass each message through a polling thread and the thread pool, whose workers then spin. That costs several
-/// context switches, and more CPU than a short statement.
-/// <para>The loop is only a cheaper place for work that could run on the thread pool, and work moves there in three cases. A round that
-/// takes too long gives its queue away. A watchdog replaces a thread that is stuck in one work item, so blocking is safe. And while one
-/// thread is too few (<see cref="LoopLoad"/>), the loop is paused and only waits for sockets. Time spent waiting for a CPU counts only
-/// in the last case, because a single preemption is not worth the hand-offs.</para>
-/// <para>A waiter resumes on the loop only if it began to wait there, so the application's code stays on its own threads. A wait for a
-/// shared task needs <see cref="ThreadPoolYield.After"/> for that. All nodes of a process share the loop, which ends with their last
-/// socket. Thread-safe.</para>
+/// The runtime's sockets and timers pass each event through a thread of their own and the thread pool, whose workers then spin. That costs
+/// several context switches, and more CPU than a short statement.
+/// <para>All nodes of a process share the <see cref="Main"/> loop. While that is full, clients' connections move to further loops, up to
+/// one for each CPU (<see cref="LoopLoad"/>).</para>
+/// <para>A loop is only a cheaper place for work that could run on the thread pool, and work moves there in three cases. A round that
+/// takes too long gives its queue away. A watchdog replaces a thread that is stuck in one work item, so blocking is safe. And a loop that
+/// further loops cannot relieve is paused, and only waits for sockets and timers.</para>
+/// <para>A waiter resumes on a loop only if it began to wait there, so the application's code stays on its own threads. A wait for a
+/// shared task needs <see cref="ThreadPoolYield.After"/> for that. A loop ends with its last socket and node. Thread-safe.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Its threads dispose what it owns when they end.")]
-internal sealed class EventLoop
+internal sealed partial class EventLoop
 {
     // After this many rounds with only one socket, the loop polls briefly for that client's next request.
     private const int LoneRoundsMin = 8;
@@ -32,8 +31,9 @@ internal sealed class EventLoop
     private static readonly TimeSpan s_busyWindow = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan s_roundMax = TimeSpan.FromMilliseconds(5), s_pause = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan s_takeoverGapMin = TimeSpan.FromMilliseconds(50), s_starvedRoundMax = TimeSpan.FromMilliseconds(50);
-    private static readonly Lock s_gate = new();
-    private static volatile EventLoop? s_running;
+
+    // The CPU time after which a round gives its queue away, so that the heartbeats behind it are not late.
+    private static readonly TimeSpan s_roundCpuMax = TimeSpan.FromMilliseconds(20);
 
     [ThreadStatic]
     private static Runner? s_runner;
@@ -50,23 +50,14 @@ internal sealed class EventLoop
     private bool _isWaiting, _isInterrupted, _isBusy, _isUnused, _hasEnded;
     private long _steps, _pausedAt, _takenOverAt, _wakesAt, _lastTimer;
     private long _alarmSetAt;   // zero while the watchdog's alarm is off
-    private long _lastId;       // this and the count are guarded by the static lock
-    private int _userCount;
 
     private EventLoop(Epoll epoll, KernelTimer alarm) => (_epoll, _alarm) = (epoll, alarm);
-
-    /// <summary>The loop that runs the timers of the process's nodes, or null if there is none.</summary>
-    public static EventLoop? Main => s_running;
 
     /// <summary>The loop that the calling thread runs, or null if there is none or it is paused.</summary>
     public static EventLoop? Current => s_runner is { Loop: { _isPaused: false } loop } runner && loop._runner == runner ? loop : null;
 
     /// <summary>Whether the calling thread runs a loop, even a paused one, or did so until it was replaced.</summary>
     public static bool IsOwnThread => s_runner is not null;
-
-    // A running thread would keep a collectible load context (a plug-in) alive.
-    private static bool IsWanted => Epoll.IsSupported && !LoadContext.IsCollectible
-        && !(AppContext.TryGetSwitch("ShardForge.DisableEventLoop", out bool isDisabled) && isDisabled);
 
     /// <summary>Queues work on the calling thread's loop, or else on the preferred one, or else on the thread pool.</summary>
     public static void Queue(IThreadPoolWorkItem work, EventLoop? preferred = null)
@@ -77,6 +68,13 @@ internal sealed class EventLoop
 
     /// <inheritdoc cref="Queue(IThreadPoolWorkItem, EventLoop)"/>
     public static void Queue(Action work) => Queue(new ActionItem(work));
+
+    /// <summary>Queues work on this loop, from any thread. It runs on the thread pool if the loop is paused or has ended.</summary>
+    public void Resume(IThreadPoolWorkItem work)
+    {
+        if (!TryQueue(work))
+            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+    }
 
     /// <summary>Wakes a sleeper at the end of the round. Returns false if the calling thread runs no loop.</summary>
     public static bool TryDefer(DeferredWakes.IWakeable sleeper)
@@ -92,44 +90,6 @@ internal sealed class EventLoop
         }
 
         return true;
-    }
-
-    /// <summary>Tells a stream whenever its socket becomes readable, until it is removed.</summary>
-    /// <returns>Null if there is no loop on this platform, or the process lacks the threads or file descriptors.</returns>
-    public static EventLoop? TryAdd(PolledStream stream, SafeHandle socket, out long id)
-    {
-        id = 0;
-        lock (s_gate)
-        {
-            if (!IsWanted || (s_running ??= TryStart()) is not { } loop)
-                return null;
-            loop._userCount++;
-            loop._streams[id = ++loop._lastId] = stream;
-            bool isAdded = false;
-            try
-            {
-                isAdded = loop._epoll.TryAdd(socket, id);
-                return isAdded ? loop : null;
-            }
-            finally
-            {
-                if (!isAdded)
-                    loop.Remove(id);
-            }
-        }
-    }
-
-    /// <summary>Keeps the loop running for a node's timers, until the result is disposed.</summary>
-    /// <returns>Null in the same cases as <see cref="TryAdd"/>.</returns>
-    public static IDisposable? TryHold()
-    {
-        lock (s_gate)
-        {
-            if (!IsWanted || (s_running ??= TryStart()) is not { } loop)
-                return null;
-            loop._userCount++;
-            return new Hold(loop);
-        }
     }
 
     /// <summary>Adds a timer. Returns false if the loop is ending.</summary>
@@ -154,24 +114,6 @@ internal sealed class EventLoop
     {
         lock (_gate)
             _timers.Remove(timer);
-    }
-
-    public void Remove(long id)
-    {
-        if (_streams.TryRemove(id, out _))
-            Release();
-    }
-
-    private void Release()
-    {
-        lock (s_gate)
-        {
-            if (--_userCount > 0)
-                return;
-            s_running = null;
-        }
-
-        Stop();
     }
 
     private static EventLoop? TryStart()
@@ -325,13 +267,6 @@ internal sealed class EventLoop
         }
     }
 
-    private sealed class Hold(EventLoop loop) : IDisposable
-    {
-        private EventLoop? _loop = loop;
-
-        public void Dispose() => Interlocked.Exchange(ref _loop, null)?.Release();
-    }
-
     private sealed class ActionItem(Action work) : IThreadPoolWorkItem
     {
         public void Execute() => work();
@@ -340,7 +275,8 @@ internal sealed class EventLoop
     /// <summary>One thread's time as the loop. It ends when the loop does, or after the work item during which it was replaced.</summary>
     private sealed class Runner(EventLoop loop)
     {
-        private TimeSpan _busy;
+        private readonly HashSet<PolledStream> _active = [];       // in this window
+        private TimeSpan _busy, _cpu;
         private (TimeSpan Cpu, long Blocks)? _halfway;
         private long _windowAt, _loneId, _blocks, _countedSince;
         private int _messages, _rounds, _loneRounds, _eventCount, _countedRounds;
@@ -369,13 +305,13 @@ internal sealed class EventLoop
             }
         }
 
-        // The usage costs a system call, so it is read only once a round has lasted half its time.
+        // The usage costs a system call, so it is read only once a round has lasted for a while.
         private bool IsLate(TimeSpan passed)
         {
             if (passed < s_roundMax / 2)
                 return false;
             (TimeSpan Cpu, long Blocks) now = Epoll.ReadThreadUsage(), before = _halfway ??= now;
-            return now.Cpu - before.Cpu > s_roundMax / 2 || now.Blocks > before.Blocks || passed > s_starvedRoundMax;
+            return now.Cpu - before.Cpu > s_roundCpuMax || now.Blocks > before.Blocks || passed > s_starvedRoundMax;
         }
 
         private (IThreadPoolWorkItem? Work, DeferredWakes.IWakeable? Sleeper)? TakeNext(bool isLate)
@@ -427,7 +363,7 @@ internal sealed class EventLoop
             if (_eventCount == 0)
                 _eventCount = loop._epoll.Wait(isIdle ? milliseconds : 0);
             TellStreams();
-            bool isTooMuch = IsLoadTooHigh();
+            bool isTooMuch = ReviewLoad();
             lock (loop._gate)
             {
                 if (isTooMuch)
@@ -463,6 +399,7 @@ internal sealed class EventLoop
                 if (!loop._streams.TryGetValue(id, out PolledStream? stream))
                     continue;
                 stream.OnReadable(hasEnded);
+                _active.Add(stream);
                 (_loneRounds, _loneId) = (id == _loneId ? Math.Min(_loneRounds + 1, LoneRoundsMin) : 0, id);
                 _messages++;
             }
@@ -470,16 +407,29 @@ internal sealed class EventLoop
             _rounds += _messages > before ? 1 : 0;
         }
 
-        private bool IsLoadTooHigh()
+        /// <summary>Moves connections at the end of a window. Returns whether the loop has to be paused.</summary>
+        private bool ReviewLoad()
         {
             TimeSpan passed = Stopwatch.GetElapsedTime(_windowAt);
             if (passed < LoopLoad.Window)
                 return false;
-            long blocks = Epoll.ReadThreadUsage().Blocks;
-            bool isTooHigh = _windowAt != 0 && !loop._isPaused
-                && LoopLoad.IsTooHigh(passed, (_busy, blocks - _blocks), _messages, _rounds, Environment.ProcessorCount);
-            (_busy, _blocks, _windowAt, _messages, _rounds) = (default, blocks, Stopwatch.GetTimestamp(), 0, 0);
-            return isTooHigh;
+            (TimeSpan cpu, long blocks) = Epoll.ReadThreadUsage();
+            LoopLoad load = new(passed, _busy, cpu - _cpu, blocks - _blocks, _messages, _rounds);
+            bool counts = _windowAt != 0 && !loop._isPaused;
+            bool wantsPool = counts && load.WantsThreadPool(Environment.ProcessorCount, _active.Any(static stream => stream.IsClient));
+            try
+            {
+                if (counts)
+                    loop.Balance(load, _active);
+            }
+            catch (OutOfMemoryException)
+            {
+                // The next window tries again.
+            }
+
+            (_busy, _cpu, _blocks, _windowAt, _messages, _rounds) = (default, cpu, blocks, Stopwatch.GetTimestamp(), 0, 0);
+            _active.Clear();
+            return wantsPool;
         }
     }
 }

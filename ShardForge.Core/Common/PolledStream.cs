@@ -8,20 +8,28 @@ namespace ShardForge.Common;
 internal sealed class PolledStream : NetworkStream
 {
     private readonly WorkSignal _readable = new();
-    private readonly EventLoop? _loop;
-    private readonly long _id;
     private volatile bool _hasEnded;
     private bool _mayHaveBytes = true;
 
-    public PolledStream(Socket socket)
+    /// <param name="socket">The accepted socket.</param>
+    /// <param name="isClient">Whether it is a client's, which may move to another loop. A node's link stays on the main one.</param>
+    public PolledStream(Socket socket, bool isClient = false)
         : base(socket, ownsSocket: true)
     {
-        _loop = EventLoop.TryAdd(this, socket.SafeHandle, out _id);
-        if (_loop is not null)
+        IsClient = isClient;
+        IsPolled = EventLoop.TryAdd(this);
+        if (IsPolled)
             socket.Blocking = false;
     }
 
-    public bool IsPolled => _loop is not null;
+    public bool IsClient { get; }
+
+    public bool IsPolled { get; }
+
+    /// <summary>The loop that waits for the socket. The loops set this and <see cref="Id"/>, under their static lock.</summary>
+    public EventLoop? Loop { get; set; }
+
+    public long Id { get; set; }
 
     /// <summary>Called when bytes have arrived, or the connection has ended.</summary>
     public void OnReadable(bool hasEnded)
@@ -40,10 +48,10 @@ internal sealed class PolledStream : NetworkStream
     protected override void Dispose(bool disposing)
     {
         base.Dispose(disposing);
-        if (!disposing || _loop is null)
+        if (!disposing || !IsPolled)
             return;
         OnReadable(hasEnded: true);
-        _loop.Remove(_id);
+        EventLoop.Remove(this);
     }
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]

@@ -16,7 +16,7 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
     { RunContinuationsAsynchronously = continuations.HasFlag(TaskCreationOptions.RunContinuationsAsynchronously) };
     private CancellationTokenRegistration _registration;
     private int _isCompleted;
-    private volatile bool _waitsOnLoop;
+    private volatile EventLoop? _waitsOn;
     private T? _result;
 
     /// <summary>Sets the result. Returns false if the promise was already completed.</summary>
@@ -24,10 +24,10 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) != 0)
             return false;
-        if (_waitsOnLoop && _core.RunContinuationsAsynchronously && EventLoop.Current is not null)
+        if (_waitsOn is { } loop && _core.RunContinuationsAsynchronously)
         {
             (_result, _core.RunContinuationsAsynchronously) = (value, false);
-            EventLoop.Queue(this);
+            loop.Resume(this);
         }
         else
         {
@@ -66,7 +66,7 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
 
     void IValueTaskSource<T>.OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
     {
-        _waitsOnLoop = EventLoop.Current is not null;
+        _waitsOn = EventLoop.Current;
         _core.OnCompleted(continuation, state, token, flags);
     }
 

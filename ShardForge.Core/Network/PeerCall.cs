@@ -13,7 +13,7 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkIt
     private ManualResetValueTaskSourceCore<PeerBuffer> _core = new() { RunContinuationsAsynchronously = true };
     private readonly PeerCalls _table;
     private CancellationTokenRegistration _registration;
-    private volatile bool _waitsOnLoop;
+    private volatile EventLoop? _waitsOn;
     private PeerBuffer? _answer;
 
     public PeerCall(PeerCalls table, long deadline)
@@ -46,10 +46,10 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkIt
 
     public void Complete(PeerBuffer answer)
     {
-        if (_waitsOnLoop)
+        if (_waitsOn is { } loop)
         {
             (_answer, _core.RunContinuationsAsynchronously) = (answer, false);
-            EventLoop.Queue(this);
+            loop.Resume(this);
         }
         else
         {
@@ -70,7 +70,7 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkIt
     void IValueTaskSource<PeerBuffer>.OnCompleted(
         Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
     {
-        _waitsOnLoop = EventLoop.Current is not null;
+        _waitsOn = EventLoop.Current;
         _core.OnCompleted(continuation, state, token, flags);
     }
 

@@ -69,8 +69,10 @@ internal static class TcpDialer
         Socket socket = new(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
         try
         {
-            await (isForLoop ? ConnectByPollingAsync(socket, address, cancellationToken) : socket.ConnectAsync(address, cancellationToken))
-                .ConfigureAwait(false);
+            if (isForLoop)
+                await ConnectByPollingAsync(socket, address, cancellationToken).ConfigureAwait(false);
+            else
+                await socket.ConnectAsync(address, cancellationToken).ConfigureAwait(false);
 
             // A connection to a free local port can connect to itself (TCP self-connect) if the OS picks that port as the source. Keeping
             // it would block the peer's port.

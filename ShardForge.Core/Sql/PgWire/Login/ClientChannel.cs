@@ -26,7 +26,7 @@ internal sealed class ClientChannel : IDisposable
         }
 
         IsLocal = socket.RemoteEndPoint is not IPEndPoint address || IPAddress.IsLoopback(address.Address);
-        PolledStream stream = new(socket);
+        PolledStream stream = new(socket, isClient: true);
         (_stream, IsPolled) = (stream, stream.IsPolled);
         Reader = new MessageReader(_stream);
         Writer = new MessageWriter(_stream);
