@@ -131,7 +131,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
         int looks = 0;
         while (true)
         {
-            await Task.Delay(wasConnected ? s_joinBackoff.Longest : s_joinBackoff.After(++looks), stop).ConfigureAwait(false);
+            await LoopTime.NextRoundAsync(wasConnected ? s_joinBackoff.Longest : s_joinBackoff.After(++looks), stop).ConfigureAwait(false);
             ClusterState state = known.State;
             string[] others = [.. state.NodesExcept(options.NodeId).Select(static node => node.NodeId)];
             if (others.Length == 0 || others.Any(link.IsConnected))
