@@ -231,7 +231,8 @@ internal sealed class CatalogObjects
         };
         ColumnEntry?[] columns = [.. index.Columns.Select(static part => part.ColumnId).Concat(index.Included).Select(owner.FindColumn)];
         entry.LazyColumns = new(() => [.. index.ColumnNamesIn(table).Select((name, i) => new ColumnEntry(entry, i + 1, name,
-            columns[i]?.Type ?? TypeOfKey(table, index.Columns[i]), columns[i]?.Modifier ?? TypeModifier.None,
+            columns[i]?.Type ?? TypeOfKey(table, index.Columns[i]),
+            (columns[i] ?? owner.FindColumn(index.Columns[i].ShownColumnIn(table)))?.Modifier ?? TypeModifier.None,
             IsNotNull: false))], LazyThreadSafetyMode.PublicationOnly);
         return entry;
     }
@@ -242,7 +243,8 @@ internal sealed class CatalogObjects
         {
             yield return new ConstraintEntry(index.Oid, index.Name, entry,
                 index.Index!.IsDeclaredPrimary ? 'p' : index.Index.IsExclusion ? 'x' : 'u',
-                new Lazy<IReadOnlyList<int>>([.. index.Index.Columns.Select(part => entry.FindColumn(part.ColumnId)?.Number ?? 0)]))
+                new Lazy<IReadOnlyList<int>>(
+                    [.. index.Index.Columns.Select(part => entry.FindColumn(part.ShownColumnIn(table))?.Number ?? 0)]))
             { Index = index };
         }
 

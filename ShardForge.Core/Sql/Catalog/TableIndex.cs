@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 
 namespace ShardForge.Sql.Catalog;
 
@@ -113,6 +114,13 @@ internal sealed record TableIndex
     /// <summary>The texts of the key expressions and of the predicate.</summary>
     public IEnumerable<string> Expressions => Columns.Select(static column => column.Expression).Append(Condition).OfType<string>();
 
+    /// <summary>The ids of the key columns and INCLUDE columns as <c>pg_catalog</c> shows them, with 0 for an expression.</summary>
+    public IEnumerable<int> ShownColumnsIn(Table table) => Columns.Select(column => column.ShownColumnIn(table)).Concat(Included);
+
+    /// <summary>The texts of the keys that <c>pg_catalog</c> shows as expressions.</summary>
+    public IEnumerable<string> ShownExpressionsIn(Table table) =>
+        Columns.Where(column => column.ShownColumnIn(table) == 0).Select(static column => column.Expression).OfType<string>();
+
     /// <summary>Returns a storage parameter that is a number, or its default.</summary>
     public double NumberOption(string name, double otherwise) =>
         Options.FirstOrDefault(option => option.StartsWith(name + "=", StringComparison.Ordinal)) is { } found
@@ -159,6 +167,12 @@ internal readonly record struct IndexColumn(int ColumnId, bool IsDescending, boo
     /// <see cref="Expression"/>.
     /// </summary>
     public uint Collation { get; init; }
+
+    /// <summary>Returns the id of the column that <c>pg_catalog</c> shows for this key, or 0 if it shows an expression.</summary>
+    /// <remarks><c>name collate "de-x-icu"</c> is stored as an expression, but is a plain column in PostgreSQL.</remarks>
+    public int ShownColumnIn(Table table) =>
+        Expression is not null && StoredSpelling.Read(Expression) is CollateExpression { Operand: ColumnReference column }
+        && table.FindColumn(column.Name) is >= 0 and int ordinal ? table.Columns[ordinal].Id : ColumnId;
 
     /// <summary>
     /// The operator class, or null for the default. In a B-tree, <c>text_pattern_ops</c> sorts as the default does.

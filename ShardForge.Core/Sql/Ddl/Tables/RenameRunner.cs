@@ -84,6 +84,8 @@ internal sealed class RenameRunner(DdlContext context)
             return false;
         if (!context.Catalog.HasSchema(changed.Schema))
             throw new SqlException(SqlState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
+        if (action is SetSchema && changed.Schema == view.Schema)
+            return true;
         RequireFree(changed.Schema, changed.Name);
         context.Change.Put(changed);
         return true;
@@ -116,8 +118,16 @@ internal sealed class RenameRunner(DdlContext context)
             return false;
         if (!context.Catalog.HasSchema(changed.Schema))
             throw new SqlException(SqlState.UndefinedSchema, $"schema \"{changed.Schema}\" does not exist");
-        if (changed.Schema != sequence.Schema && sequence.OwnerTable != 0)
-            throw new SqlException(SqlState.FeatureNotSupported, "cannot move an owned sequence into another schema");
+        if (action is SetSchema && sequence.OwnerTable != 0)
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "cannot move an owned sequence into another schema")
+            {
+                Detail = $"Sequence \"{sequence.Name}\" is linked to table \"{context.Catalog.GetTable(sequence.OwnerTable).Name}\".",
+            };
+        }
+
+        if (action is SetSchema && changed.Schema == sequence.Schema)
+            return true;
         RequireFree(changed.Schema, changed.Name);
         context.Change.Put(changed);
         return true;

@@ -23,7 +23,7 @@ internal static class InformationFunctions
         AddThroughDomain(catalog, "_pg_truetypmod(any, any) int4", "atttypmod", "typtypmod");
         Add(catalog, "_pg_index_position(oid, int2) int4", static (arguments, server, _) =>
             server.Objects.TryGetRelation(OidOf(arguments[0]), out RelationEntry? relation) && relation.Index is { } index
-            && index.Columns.Select(static part => part.ColumnId).Concat(index.Included).ToList()
+            && index.ShownColumnsIn(relation.Table!).ToList()
                 .FindIndex(id => (relation.Owner!.FindColumn(id)?.Number ?? 0) == arguments[1].Integer) is >= 0 and int at
                 ? Cell.Number(at + 1) : SqlValue.Null);
     }

@@ -118,7 +118,7 @@ internal static class ObjectRelations
             ["indnullsnotdistinct"] = static index => Flag(index.Index!.IsNullsNotDistinct),
             ["indpred"] = static index => Text(index.Index!.Condition),
             ["indexprs"] = static index => Text(
-                string.Join(", ", index.Index!.Columns.Select(static part => part.Expression).OfType<string>()) is [_, ..] list
+                string.Join(", ", index.Index!.ShownExpressionsIn(index.Table!)) is [_, ..] list
                     ? $"{DefinitionText.List}({list})" : null),
             ["indisprimary"] = static index => Flag(index.Index!.IsDeclaredPrimary),
             ["indimmediate"] = static index => Flag(index.Index!.Timing == ConstraintTiming.Immediate),
@@ -130,8 +130,7 @@ internal static class ObjectRelations
             ["indisready"] = static index => Flag(!index.Index!.Marks.HasFlag(IndexMarks.NotReady)),
             ["indislive"] = static _ => Flag(true),
             ["indkey"] = static index => Vector(SqlTypes.Int2,
-                index.Index!.Columns.Select(static part => part.ColumnId).Concat(index.Index.Included)
-                    .Select(id => Number(index.Owner!.FindColumn(id)?.Number ?? 0))),
+                index.Index!.ShownColumnsIn(index.Table!).Select(id => Number(index.Owner!.FindColumn(id)?.Number ?? 0))),
             ["indclass"] = static index => Vector(SqlTypes.Oid, OperatorClassRelations.OidsOf(index).Select(static oid => Number(oid))),
             ["indoption"] = static index => Vector(SqlTypes.Int2,
                 index.Index!.Columns.Select(static part => Number((part.IsDescending ? 1 : 0) + (part.IsNullsFirst ? 2 : 0)))),

@@ -63,8 +63,9 @@ internal static class PartDependencies
     {
         if (relation is not { Index: { } index, Owner: { } table })
             return [];
+        string[] expressions = [.. index.ShownExpressionsIn(relation.Table!).Append(index.Condition).OfType<string>()];
         IEnumerable<int> computed = table.Columns
-            .Where(column => index.Expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)))
+            .Where(column => expressions.Any(text => ExpressionColumns.Mentions(text, column.Name)))
             .Select(static column => column.Number);
         if (table.Constraints.FirstOrDefault(each => each.ForeignKey is null && each.Index?.Oid == relation.Oid) is { } constraint)
         {
@@ -73,7 +74,7 @@ internal static class PartDependencies
         }
 
         // An index without a plain column depends on the whole table too.
-        return OnColumns(RelationClass, relation.Oid, table, index.Columns.Select(static part => part.ColumnId).Concat(index.Included)
+        return OnColumns(RelationClass, relation.Oid, table, index.ShownColumnsIn(relation.Table!)
             .Select(table.FindColumn).OfType<ColumnEntry>().Select(static column => column.Number).DefaultIfEmpty().Concat(computed), 'a');
     }
 
