@@ -45,6 +45,13 @@ public sealed class LargeValueTests(int nodes, int replicas)
         "select md5(a.body), b.id from t a, lateral (select id from t where n > a.n order by n limit 2) b where a.id < 3 order by a.id, 2",
         "begin; update t set body = big(-id) where id < 30; do $$ declare r t; begin for r in select * from t order by n limit 29 loop "
             + "delete from t where id < 30; assert r.body = big(-r.id); end loop; end $$; rollback",
+        "select substr(body, n + 1, 9), left(body, -59990), right(body, id % 7), starts_with(body, 'w3') from t order by id",
+        "set work_mem = 64; select left(body, 7), right(body, 3) from t order by substr(body, 5, 4), right(body, 9), id",
+        "select min(left(b, 5)), max(substr(b, n, 3)) from (select body b, n from t offset 0) s where b ^@ 'w6'",
+        "select (select count(*) from t b where b.body = left(a.body, 2)), substr(body, 1, 1 / n) from t a where id < 3 order by n",
+        "select case when n = 300 then md5(body) when n < 2 or body like 'w6%' then left(body, 4) end from t order by id",
+        "create table heads as select id, left(body, 4) from (select * from t) s; select * from heads order by id",
+        "update t set n = t.n + 0 * length(left(s.body, 3)) from (select * from t) s where s.id = t.id + 1 and s.body ^@ 'w3'",
         "create index on t (n)", "create unique index on t (md5(body))", "analyze t",
         "select id from t where md5(body) = md5(big(600))", "select length(body) from t where n between 899 and 902 order by n",
         "create index words on t using gin (to_tsvector('simple', left(body, 20)))",
@@ -181,6 +188,45 @@ public sealed class LargeValueTests(int nodes, int replicas)
             ("delete from t where file is null returning id", "2")])
         {
             Assert.That(await db.RunAsync(query), Is.EqualTo(answer), query);
+        }
+    }
+
+    [Test]
+    public async Task A_range_reads_only_its_chunks_and_an_unused_value_is_not_read()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        ShardForgeCluster db = cluster[nodes - 1];
+        await db.RunAsync("""
+            alter table t add file bytea; create view v as select * from t; create table log (id int, part bytea);
+            create function noisy(i int) returns int language plpgsql as $$ begin return i; end $$;
+            insert into t values (1, 3, repeat('ä€😀', 25000), repeat('0123456789', 25000)::bytea)
+            """);
+
+        // Each value has four chunks, and loses the third.
+        ClientTransaction damage = await db.Node.Sql.Client.BeginTransactionAsync(options: null, CancellationToken.None);
+        foreach (byte[][] chunks in (await ChunksAsync(db)).Chunk(4))
+            damage.PutOwned(chunks[2], value: null);
+        await damage.CommitAsync(CancellationToken.None);
+
+        foreach ((string query, string answer) in ((string, string)[])[
+            ("select encode(substring(file from 65535 for 4), 'escape') from t where id = 1", "4567"),
+            ("select encode(substr(file, length(file) - n + 1), 'escape'), get_byte(file, n), get_bit(file, 8) from v", "789|51|1"),
+            ("select length(substr(file, i * 60000, 9)) from t, generate_series(4, 4) i", "9"),
+            ("select left(body, 2), right(body, 2), substr(body, 3, 2), body ^@ 'ä€', bit_length(body) from t", "ä€|€😀|😀ä|t|1800000"),
+            ("select id from v where get_byte(file, 249999) = 57 order by left(body, 5)", "1"),
+            ("select max(get_byte(file, 1)), min(pg_column_size(file)) from (select * from v limit 5) s", "49|250004"),
+            ("select (select get_byte(file, 2) from t), length(substr(file, 300000, 5)), substr(file, null, 1) is null from t", "50|0|t"),
+            ("select case when n > 5 then md5(file) else 'no' end from t", "no"), ("select n = 3 or body like '%x' from t", "t"),
+            ("select coalesce(n, length(body)) from t", "3"),
+            ("select id from v for update", "1"), ("select noisy(id), get_byte(file, 0) from v", "1|48"),
+            ("insert into log select id, substr(file, 1, 2) from v returning length(part)", "2"),
+            ("update log set id = 2 from v where v.id = log.id returning get_byte(v.file, 3)", "51"),
+            ("delete from log using v where v.file is not null returning log.id", "2"),
+            ("select get_byte(file, 250000) from t", "2202E"), ("select substr(file, 1, -1) from t", "22011"),
+            ("select substr(file, 131072, 2) from t", "XX001"), ("delete from t where file is not null returning length(file)", "250000")])
+        {
+            Task<string> running = db.RunAsync(query);
+            Assert.That(await running.StateAsync() is not "done" and var state ? state : await running, Is.EqualTo(answer), query);
         }
     }
 

@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Binder.Subqueries;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -24,8 +25,8 @@ internal sealed class RowLayout
     /// <summary>Rises whenever a column gets a slot or another one, so that maps from slots to columns can be kept until then.</summary>
     public int Version { get; set; }
 
-    /// <summary>Tells by its slot whether a scan need not read a large value; see <c>LargeValueUse</c>.</summary>
-    public Func<int, bool>? StaysUnread { get; set; }
+    /// <summary>Tells which large values a scan need not read, or is null if it reads them all.</summary>
+    public ILargeValueUse? LargeValues { get; set; }
 
     public int Allocate() => Count++;
 

@@ -18,13 +18,16 @@ internal static class LargeValueRows
         await run.YieldIfDue();
         foreach (BoundExpression condition in filter)
         {
-            await run.LargeValues.LoadAsync(row, LargeValueUse.NeededBy([condition]).Contains).ConfigureAwait(false);
+            await LargeValueOperands.LoadAsync(condition, row, run).ConfigureAwait(false);
             if (!FilterNode.Holds([condition], row, run))
                 return null;
         }
 
-        return await run.LargeValues.LoadAsync(row, slot => decoder.Fills(slot) && decoder.StaysUnread?.Invoke(slot) != true)
+        await run.LargeValues.LoadAsync(row, slot => decoder.Fills(slot) && decoder.LargeValues?.StaysUnread(slot) != true)
             .ConfigureAwait(false);
+        foreach (StoredField field in decoder.Stored.Where(field => UnreadValue.Is(row[field.Slot])))
+            await ((LargeValueUse)decoder.LargeValues!).LoadRangesAsync(field.Slot, row, run).ConfigureAwait(false);
+        return row;
     }
 
     /// <summary>Finishes rows in their order, and no more of them at once than fill a batch.</summary>

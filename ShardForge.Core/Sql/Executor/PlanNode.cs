@@ -96,6 +96,12 @@ internal abstract class PlanNode
     /// </summary>
     public virtual IEnumerable<BoundExpression?>? Reads => null;
 
+    /// <summary>
+    /// Like <see cref="Reads"/>, but only for the values that scans have produced. An operator that writes or locks can tell that much,
+    /// because it decodes the rows of its own table itself.
+    /// </summary>
+    public virtual IEnumerable<BoundExpression?>? ReadsOfInput => Reads;
+
     /// <summary>The values that the operator stores in slots. Each is needed only if its slot is read.</summary>
     public virtual IEnumerable<(int Slot, BoundExpression Value)> Assignments => [];
 

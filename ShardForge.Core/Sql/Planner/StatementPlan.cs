@@ -86,7 +86,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>For a query that reads only tables: the ranges of their rows, which a node may lease (R96). Otherwise null.</summary>
     public KeyRange[]? LeasableRows { get; private set; }
 
-    /// <summary>Null unless this is a query that changes nothing, so that it can read a large value long after its row.</summary>
+    /// <summary>What the statement needs of large values, or null if it reads them all.</summary>
     public LargeValueUse? LargeValues { get; private set; }
 
     public SlotRange? Slots { get; private init; }
@@ -237,8 +237,8 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
                     && RoutineCall.Language.MayEndTransaction(each)),
             Estimates = plan.Estimates,
         };
-        if (planned is { Writes: false, ReadsWhileWriting: false })
-            plan.Layout.StaysUnread = (planned.LargeValues = new(query)).StaysUnread;
+        planned.LargeValues = new(query, onlyReads: planned is { Writes: false, ReadsWhileWriting: false });
+        plan.Layout.LargeValues = planned.LargeValues;
         planned.FastPaths = FastPathPlanner.Choose(planned, plan);
         if (planned.FastPaths.HasAny(FastPaths.TableLease))
         {

@@ -86,7 +86,7 @@ internal readonly struct SqlValue
         TsQuery { Root: { } root } => (64 * root.Size) + root.LexemeBytes,
         PathQuery query => 192 * query.Size,
         LabelQuery query => 96 * query.Size,
-        ILargeValue => 128,
+        ILargeValue large => 128 + large.LoadedBytes,
         _ => 16,
     };
 

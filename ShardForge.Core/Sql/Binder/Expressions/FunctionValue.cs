@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Embeddings;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder.Expressions;
@@ -40,7 +41,8 @@ internal sealed class FunctionValue : BoundExpression
 
     public ResolvedFunction Resolved => _resolved;
 
-    public bool HasBody(FunctionBody body) => _body == body;
+    /// <summary>Null unless the function needs only a range of a large first argument.</summary>
+    public PartialRead? PartialRead => _body.Target as PartialRead;
 
     /// <summary>Whether the call may use a text search object that is not built in. Folding and other nodes have no catalog.</summary>
     public bool ReadsTextSearchCatalog =>

@@ -59,6 +59,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     public override IReadOnlyList<PlanNode> Inputs => [Source];
 
+    public override IEnumerable<BoundExpression?>? ReadsOfInput => OnConflict?.Update is null ? Values : null;
+
     public override IEnumerable<PlanNode> Subplans => new[] { OnConflict?.Update?.ConditionSteps, OnConflict?.Update?.Steps }.OfType<PlanNode>();
 
     public bool IsSingleRow => Source is ValuesNode { Rows.Count: 1 };

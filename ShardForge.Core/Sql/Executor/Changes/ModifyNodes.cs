@@ -26,6 +26,8 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public override IReadOnlyList<PlanNode> Inputs => [found.Source];
 
+    public override IEnumerable<BoundExpression?>? ReadsOfInput => found.Reads?.Concat<BoundExpression?>(update.Values);
+
     public Table Table => update.Table;
 
     public bool IsSingleRow => found.IsLookup && update.Checks is null;
@@ -176,6 +178,8 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
     public static RowLockLevel Level => new(RowLockMode.Update, Writes: true);
 
     public override IReadOnlyList<PlanNode> Inputs => [found.Source];
+
+    public override IEnumerable<BoundExpression?>? ReadsOfInput => found.Reads;
 
     public Table Table => found.Target.Table;
 

@@ -67,6 +67,10 @@ internal sealed class RowRecheck(IReadOnlyList<RecheckStep> steps, IReadOnlyList
         .TakeWhile(static check => check.Queries is [] && PureExpressions.AreStable([check.Condition]))
         .Select(static check => check.Condition)];
 
+    /// <summary>The conditions, or null if subqueries run too.</summary>
+    public IEnumerable<BoundExpression>? Reads => steps.SelectMany(static step => step.Checks) is var checks && later.Count == 0
+        && checks.All(static check => check.Queries is []) ? checks.Select(static check => check.Condition) : null;
+
     public async ValueTask<bool> HoldsAsync(SqlValue[] row, StatementRun run)
     {
         foreach (RecheckStep step in steps)

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows.Locks;
@@ -28,6 +29,9 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     public bool IsLookup => source is TableScanNode { IsPureLookup: true } && Cursor is null;
 
     public bool AreLocked => recheck is null;
+
+    /// <inheritdoc cref="RowRecheck.Reads"/>
+    public IEnumerable<BoundExpression>? Reads => recheck?.Reads;
 
     /// <summary>Returns the same for rows of one partition, which <paramref name="rows"/> supplies.</summary>
     public TargetRows With(PlanNode rows, LockedTable partition) => new(rows, partition, recheck);

@@ -37,6 +37,8 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
 
     public override IReadOnlyList<PlanNode> Inputs => [input];
 
+    public override IEnumerable<BoundExpression?>? ReadsOfInput => recheck.Reads?.Append(limit).Append(offset);
+
     public Table Table => clauses[0].Target.Table;
 
     // What a blocked KEY SHARE does depends on the version that the statement has read, so it takes the general path.

@@ -170,7 +170,7 @@ internal sealed class TableScanNode : PlanNode
     private RowDecoder PointerDecoder => field ??= Decoder with { KeepsPointers = true };
 
     private RowDecoder DecoderOf(int[] places) =>
-        _table.Storage.CreateDecoder(places) with { XminSlot = _names.TransactionSlot, StaysUnread = _names.Columns[0].Layout.StaysUnread };
+        _table.Storage.CreateDecoder(places) with { XminSlot = _names.TransactionSlot, LargeValues = _names.Columns[0].Layout.LargeValues };
 
     public IndexLayout Layout => field ??= _table.Storage.LayoutOf(_range.Index);
 

@@ -60,7 +60,7 @@ internal sealed class InvertedScanNode(
     // Computed lazily, because the used columns are known only after the whole statement is planned.
     private RowDecoder Decoder => field ??= table.Storage.CreateDecoder(
         [.. names.Columns.Take(table.Columns.Count).Select(static column => column.FilledSlot)]) with
-    { XminSlot = names.TransactionSlot, StaysUnread = names.Columns[0].Layout.StaysUnread };
+    { XminSlot = names.TransactionSlot, LargeValues = names.Columns[0].Layout.LargeValues };
 
     public override string Describe() =>
         $"Inverted Index Scan using {index.Name} on {(names.Name == table.Name ? table.Name : $"{table.Name} {names.Name}")}";

@@ -102,6 +102,7 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
                 unread.Pointer.Write(output);
                 WriteNumbers(output, NumberOf(unread.Type), unread.RowKey.Length);
                 output.Write(unread.RowKey);
+                WriteRow(output, [.. unread.Parts.Select(static part => new SqlValue(part.First, part.Bytes))]);
                 break;
             case not null when value.Numeric.IsLarge:
                 WriteBytes(output, Tag.LargeNumeric, value.Numeric.DecimalPlaces, value.Numeric.Digits.ToByteArray());
@@ -171,7 +172,10 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
         Tag.Record => ReadRecord(ref rest),
         Tag.Range => ToRange(ReadRow(ref rest)),
         Tag.Unread => new UnreadValue(
-            LargeValue.Read((int)ReadNumber(ref rest), ReadBytes(ref rest)), (SqlType)ReadShared(ref rest)!, ReadBytes(ref rest).ToArray()),
+            LargeValue.Read((int)ReadNumber(ref rest), ReadBytes(ref rest)), (SqlType)ReadShared(ref rest)!, ReadBytes(ref rest).ToArray())
+        {
+            Parts = Array.ConvertAll(ReadRow(ref rest), static part => ((int)part.Integer, part.Bytes)),
+        },
         _ => ReadShared(ref rest)!,
     };
 

@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 using static ShardForge.Sql.Types.Cell;
 
@@ -24,14 +25,16 @@ internal static class ValueFunctions
         catalog.AddRows("pg_input_error_info(text, text) record",
             static _ => static (arguments, context) => [Describe(FindError(arguments[0], arguments[1].Text, context))],
             ("message", SqlTypes.Text), ("detail", SqlTypes.Text), ("hint", SqlTypes.Text), ("sql_error_code", SqlTypes.Text));
-        catalog.AddBound("pg_column_size(any) int4", static types => (arguments, _) =>
+        catalog.AddBound("pg_column_size(any) int4", static types => PartialRead.OfSize((arguments, _) =>
         {
             if (types[0].Length > 0)
                 return Number(types[0].Length);
+            if (arguments[0].Reference is ILargeValue large)
+                return Number(HeaderBytes + large.StoredBytes);
             ArrayBufferWriter<byte> bytes = new();
             StoredValue.Write(bytes, types[0], arguments[0]);
             return Number(HeaderBytes + bytes.WrittenCount);
-        }, Volatility.Stable);
+        }), Volatility.Stable);
     }
 
     private static SqlValue[] Describe(SqlException? error) =>

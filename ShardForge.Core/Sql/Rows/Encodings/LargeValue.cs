@@ -73,12 +73,37 @@ internal readonly record struct LargeValue(int ColumnId, int Length, UInt128 Has
     }
 }
 
-/// <summary>Stands in a decoded row for a large value that has not been read. Only null tests and lengths may see it.</summary>
+/// <summary>Stands in a decoded row for a large value that has not been read. Only null tests and partial reads may see it.</summary>
 internal sealed record UnreadValue(LargeValue Pointer, SqlType Type, byte[] RowKey) : ILargeValue
 {
+    /// <summary>The ranges of the stored bytes that have been read.</summary>
+    public (int First, byte[] Bytes)[] Parts { get; init; } = [];
+
     public int StoredBytes => Pointer.Length;
 
+    public int LoadedBytes => Parts.Sum(static part => part.Bytes.Length);
+
     public static bool Is(SqlValue value) => value.Reference is UnreadValue;
+
+    public bool Has(int first, int end) => first == end || FindPart(first, end) >= 0;
+
+    public ReadOnlySpan<byte> Slice(int first, int end)
+    {
+        if (first == end)
+            return [];
+        (int start, byte[] bytes) = Parts[FindPart(first, end)];
+        return bytes.AsSpan(first - start, end - first);
+    }
+
+    private int FindPart(int first, int end) =>
+        Array.FindIndex(Parts, part => part.First <= first && end <= part.First + part.Bytes.Length);
+}
+
+/// <summary>What a statement needs of the large values that its scans meet. The executor's <c>LargeValueUse</c> knows more.</summary>
+internal interface ILargeValueUse
+{
+    /// <summary>Whether no operator needs the whole of the value that a scan puts into a slot.</summary>
+    bool StaysUnread(int slot);
 }
 
 /// <summary>A large value of a row that is being encoded, with its stored form.</summary>

@@ -47,8 +47,8 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
     /// </summary>
     public bool KeepsPointers { get; init; }
 
-    /// <summary>Tells by its slot whether the scan passes a large value on as a pointer. Null if it reads them all.</summary>
-    public Func<int, bool>? StaysUnread { get; init; }
+    /// <summary>Tells which large values the scan passes on as pointers. Null if it reads them all.</summary>
+    public ILargeValueUse? LargeValues { get; init; }
 
     /// <summary>Whether one of the needed columns is stored apart from this row.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]

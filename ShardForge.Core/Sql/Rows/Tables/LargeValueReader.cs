@@ -42,29 +42,34 @@ internal readonly struct LargeValueReader
         {
             if (row[i].Reference is not UnreadValue unread || isWanted?.Invoke(i) == false)
                 continue;
-            byte[] bytes = await ReadBytesAsync(unread.RowKey, unread.Pointer).ConfigureAwait(false);
+            byte[] bytes = await ReadBytesAsync(unread, 0, unread.StoredBytes).ConfigureAwait(false);
             row[i] = unread.Type.Format is ByteaFormat ? SqlValue.From(bytes) : StoredValue.Read(bytes, unread.Type);
         }
 
         return row;
     }
 
+    /// <summary>Returns the unread value with a range of its bytes. Only the chunks of that range are read.</summary>
+    public async ValueTask<UnreadValue> LoadRangeAsync(UnreadValue unread, int first, int end) => unread.Has(first, end) ? unread
+        : unread with { Parts = [.. unread.Parts, (first, await ReadBytesAsync(unread, first, end).ConfigureAwait(false))] };
+
     /// <exception cref="CorruptionException">A chunk is missing.</exception>
     /// <exception cref="TransactionConflictException">The row was read without a snapshot or a lock, and has changed since.</exception>
-    private async ValueTask<byte[]> ReadBytesAsync(byte[] rowKey, LargeValue pointer)
+    private async ValueTask<byte[]> ReadBytesAsync(UnreadValue unread, int start, int end)
     {
-        byte[] bytes = GC.AllocateUninitializedArray<byte>(pointer.Length);
+        (LargeValue pointer, _, byte[] rowKey) = unread;
+        byte[] bytes = GC.AllocateUninitializedArray<byte>(end - start);
         if (_snapshot is not null)
-            return await TryFillAsync(bytes, rowKey, pointer, _snapshot.GetManyAsync).ConfigureAwait(false) ? bytes : throw Missing();
+            return await TryFillAsync(bytes, unread, start, _snapshot.GetManyAsync).ConfigureAwait(false) ? bytes : throw Missing();
 
         // The row is what a commit validates. It may be newer than the view, or hidden there by the transaction's own writes.
         StoreView view = ((StoreView)_store!).WithoutValidation(), committed = view.At(view.ReadAt, seesOwnWrites: false);
         StoreView first = _written > view.ReadAt ? view.At(_written) : view;
-        if (await TryFillAsync(bytes, rowKey, pointer, first.GetManyAsync).ConfigureAwait(false))
+        if (await TryFillAsync(bytes, unread, start, first.GetManyAsync).ConfigureAwait(false))
             return bytes;
         StoreView latest = await view.Owner.LatestAsync(_cancellation).ConfigureAwait(false);
-        if (await TryFillAsync(bytes, rowKey, pointer, latest.GetManyAsync).ConfigureAwait(false)
-            || await TryFillAsync(bytes, rowKey, pointer, committed.GetManyAsync).ConfigureAwait(false))
+        if (await TryFillAsync(bytes, unread, start, latest.GetManyAsync).ConfigureAwait(false)
+            || await TryFillAsync(bytes, unread, start, committed.GetManyAsync).ConfigureAwait(false))
         {
             return bytes;
         }
@@ -73,17 +78,19 @@ internal readonly struct LargeValueReader
             ? Missing() : new TransactionConflictException("A row has changed while its large value was read. Nothing was written.");
     }
 
-    private async ValueTask<bool> TryFillAsync(byte[] bytes, byte[] rowKey, LargeValue pointer, Source source)
+    private async ValueTask<bool> TryFillAsync(byte[] bytes, UnreadValue unread, int start, Source source)
     {
-        int at = 0;
-        foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(0, pointer.ChunkCount)
+        (LargeValue pointer, _, byte[] rowKey) = unread;
+        (int first, int end) = (start / LargeValue.ChunkBytes, start + bytes.Length);
+        int at = first * LargeValue.ChunkBytes;
+        foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(first, ((end - 1) / LargeValue.ChunkBytes) - first + 1)
             .Select(number => (ReadOnlyMemory<byte>)pointer.ChunkKeyOf(rowKey, number)).Chunk(ChunksAtOnce))
         {
             foreach (byte[]? chunk in await source(keys, _cancellation).ConfigureAwait(false))
             {
-                if (chunk?.Length != Math.Min(LargeValue.ChunkBytes, bytes.Length - at))
+                if (chunk?.Length != Math.Min(LargeValue.ChunkBytes, pointer.Length - at))
                     return false;
-                chunk.CopyTo(bytes, at);
+                chunk.AsSpan(Math.Max(start - at, 0)..Math.Min(end - at, chunk.Length)).CopyTo(bytes.AsSpan(Math.Max(at - start, 0)));
                 at += chunk.Length;
             }
         }

@@ -14,12 +14,9 @@ namespace ShardForge.Sql.Types.Functions;
 internal static class ByteFunctions
 {
     /// <summary>Counts the bytes of a text or a binary string. A large value need not be read for that.</summary>
-    public static FunctionBody OctetLength { get; } = static (arguments, _) => SqlValue.From((long)(arguments[0].Reference switch
-    {
-        byte[] bytes => bytes.Length,
-        string text => Encoding.UTF8.GetByteCount(text),
-        var unread => ((ILargeValue)unread!).StoredBytes,
-    }));
+    public static FunctionBody OctetLength { get; } = PartialRead.OfSize(static (arguments, _) => SqlValue.From(SizeOf(arguments[0])));
+
+    public static FunctionBody BitLength { get; } = PartialRead.OfSize(static (arguments, _) => SqlValue.From(8 * SizeOf(arguments[0])));
 
     public static void AddTo(FunctionCatalog catalog)
     {
@@ -62,15 +59,16 @@ internal static class ByteFunctions
             static (arguments, _) => SqlValue.From(Concat(arguments[0].Bytes, arguments[1].Bytes)));
         catalog.Add("length(bytea) int4", OctetLength);
         catalog.Add("octet_length(bytea) int4", OctetLength);
-        catalog.Add("bit_length(bytea) int4", static (arguments, _) => SqlValue.From(arguments[0].Bytes.Length * 8L));
+        catalog.Add("bit_length(bytea) int4", BitLength);
         catalog.Add("bit_count(bytea) int8",
             static (arguments, _) => SqlValue.From(arguments[0].Bytes.Sum(static each => (long)BitOperations.PopCount(each))));
         catalog.Add("position(bytea, bytea) int4",
             static (arguments, _) => SqlValue.From(Texts.IndexOf<byte>(arguments[0].Bytes, arguments[1].Bytes) + 1L));
         foreach (string name in new[] { "substr", "substring" })
         {
-            catalog.Add($"{name}(bytea, int4, int4?) bytea", static (arguments, _) => SqlValue.From(Slice(
-                arguments[0].Bytes, arguments[1].Integer, arguments.Length > 2 ? arguments[2].Integer : long.MaxValue)));
+            catalog.Add($"{name}(bytea, int4, int4?) bytea", PartialRead.OfBytes(
+                static (arguments, size) => Texts.Clip(size, arguments[1].Integer, arguments is [_, _, var n] ? n.Integer : long.MaxValue),
+                static (part, _) => SqlValue.From(part.ToArray())));
         }
 
         catalog.Add("overlay(bytea, bytea, int4, int4?) bytea", static (arguments, _) =>
@@ -100,6 +98,13 @@ internal static class ByteFunctions
             LikePattern.Escape(ToCharacters(arguments[0].Bytes), ToCharacters(arguments[1].Bytes)))));
     }
 
+    private static long SizeOf(SqlValue value) => value.Reference switch
+    {
+        byte[] bytes => bytes.Length,
+        string text => Encoding.UTF8.GetByteCount(text),
+        var unread => ((ILargeValue)unread!).StoredBytes,
+    };
+
     private static byte[] Concat(byte[] left, byte[] right)
     {
         Texts.CheckSize(((long)left.Length + right.Length) / 4);
@@ -122,19 +127,17 @@ internal static class ByteFunctions
 
     private static void AddPlaces(FunctionCatalog catalog)
     {
-        catalog.Add("get_byte(bytea, int4) int4", static (arguments, _) =>
-            SqlValue.From((long)arguments[0].Bytes[CheckIndex(arguments[1].Integer, arguments[0].Bytes.Length)]));
+        catalog.Add("get_byte(bytea, int4) int4", PartialRead.OfBytes(
+            static (arguments, size) => ByteAt(CheckIndex(arguments[1].Integer, size)), static (part, _) => SqlValue.From((long)part[0])));
         catalog.Add("set_byte(bytea, int4, int4) bytea", static (arguments, _) =>
         {
             byte[] bytes = [.. arguments[0].Bytes];
             bytes[CheckIndex(arguments[1].Integer, bytes.Length)] = (byte)arguments[2].Integer;
             return SqlValue.From(bytes);
         });
-        catalog.Add("get_bit(bytea, int8) int4", static (arguments, _) =>
-        {
-            long index = CheckIndex(arguments[1].Integer, arguments[0].Bytes.Length * 8L);
-            return SqlValue.From((arguments[0].Bytes[index / 8] >> (int)(index % 8)) & 1L);
-        });
+        catalog.Add("get_bit(bytea, int8) int4", PartialRead.OfBytes(
+            static (arguments, size) => ByteAt(CheckIndex(arguments[1].Integer, size * 8L) / 8),
+            static (part, arguments) => SqlValue.From((part[0] >> (int)(arguments[1].Integer % 8)) & 1L)));
         catalog.Add("set_bit(bytea, int8, int4) bytea", static (arguments, _) =>
         {
             byte[] bytes = [.. arguments[0].Bytes];
@@ -144,6 +147,8 @@ internal static class ByteFunctions
             return SqlValue.From(bytes);
         });
     }
+
+    private static (int First, int End) ByteAt(long index) => ((int)index, (int)index + 1);
 
     private static long CheckIndex(long index, long count) => index >= 0 && index < count
         ? index

@@ -85,14 +85,14 @@ internal static class TextFunctions
 
         catalog.Add("octet_length(text) int4", ByteFunctions.OctetLength);
         catalog.Add("octet_length(bpchar) int4", ByteFunctions.OctetLength);
-        AddCount(catalog, "bit_length(text) int4", static text => System.Text.Encoding.UTF8.GetByteCount(text) * 8);
+        catalog.Add("bit_length(text) int4", ByteFunctions.BitLength);
         FunctionBody position = static (arguments, _) => SqlValue.From((long)Position(arguments[0].Text, arguments[1].Text));
         catalog.Add("strpos(text, text) int4", position);
         catalog.Add("position(text, text) int4", position);
-        catalog.Add("starts_with(text, text) bool",
-            static (arguments, _) => SqlValue.From(arguments[0].Text.StartsWith(arguments[1].Text, StringComparison.Ordinal)));
-        catalog.AddOperator("^@(text, text) bool",
-            static (arguments, _) => SqlValue.From(arguments[0].Text.StartsWith(arguments[1].Text, StringComparison.Ordinal)));
+        FunctionBody startsWith = PartialRead.OfText(static (arguments, size) => PartialRead.Head(arguments[1].Text.Length, size),
+            static (text, arguments) => SqlValue.From(text.StartsWith(arguments[1].Text, StringComparison.Ordinal)));
+        catalog.Add("starts_with(text, text) bool", startsWith);
+        catalog.AddOperator("^@(text, text) bool", startsWith);
     }
 
     private static int Position(string text, string part)
@@ -109,12 +109,15 @@ internal static class TextFunctions
         {
             catalog.Add($"{name}(text, int4) text",
                 static (arguments, _) => SqlValue.From(Substring(arguments[0].Text, arguments[1].Integer, long.MaxValue)));
-            catalog.Add($"{name}(text, int4, int4) text", static (arguments, _) =>
-                SqlValue.From(Substring(arguments[0].Text, arguments[1].Integer, arguments[2].Integer)));
+            catalog.Add($"{name}(text, int4, int4) text", PartialRead.OfText(
+                static (arguments, size) => PartialRead.Head(Math.Max(arguments[1].Integer - 1 + arguments[2].Integer, 0), size),
+                static (text, arguments) => SqlValue.From(Substring(text, arguments[1].Integer, arguments[2].Integer))));
         }
 
-        catalog.Add("left(text, int4) text", static (arguments, _) => SqlValue.From(Left(arguments[0].Text, arguments[1].Integer)));
-        catalog.Add("right(text, int4) text", static (arguments, _) => SqlValue.From(Right(arguments[0].Text, arguments[1].Integer)));
+        catalog.Add("left(text, int4) text", PartialRead.OfText(static (arguments, size) => PartialRead.Head(arguments[1].Integer, size),
+            static (text, arguments) => SqlValue.From(Left(text, arguments[1].Integer))));
+        catalog.Add("right(text, int4) text", PartialRead.OfText(static (arguments, size) => PartialRead.Tail(arguments[1].Integer, size),
+            static (text, arguments) => SqlValue.From(Right(text, arguments[1].Integer))));
         catalog.Add("split_part(text, text, int4) text", static (arguments, _) =>
             SqlValue.From(SplitPart(arguments[0].Text, arguments[1].Text, arguments[2].Integer)));
         catalog.Add("overlay(text, text, int4) text", static (arguments, _) =>
