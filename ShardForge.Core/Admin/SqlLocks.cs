@@ -1,6 +1,7 @@
 using System.Globalization;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Locks.Advisory;
@@ -20,20 +21,42 @@ internal sealed class SqlLocks
     private readonly Dictionary<long, Table> _byStorage = [];
     private readonly Dictionary<(DatabaseId, long), string> _names = [];
 
-    private SqlLocks(WaitForGraph? graph, IEnumerable<CatalogImage> catalogs)
+    // A catalog is decoded only when a lock needs a name from it, because most of many databases have no locks.
+    private readonly SortedDictionary<uint, Func<CatalogImage>> _unread;
+
+    private SqlLocks(WaitForGraph? graph, CatalogReader catalogs, CatalogImage? cluster)
     {
-        _graph = graph;
-        foreach (CatalogImage catalog in catalogs)
-        {
-            DatabaseId id = catalog.Database;
-            string database = id.IsDefault ? "" : $"{catalog.Databases.Find(id)!.Name}.";
-            foreach (Table table in catalog.Tables)
-                (_byStorage[table.StorageId], _names[(id, table.Id)]) = (table, $"{database}{table.Schema}.{table.Name}");
-            foreach (View view in catalog.Views)
-                _names[(id, view.Id)] = $"{database}{view.Schema}.{view.Name}";
-            foreach (Sequence sequence in catalog.Sequences)
-                _names[(id, sequence.Id)] = $"{database}{sequence.Schema}.{sequence.Name}";
-        }
+        (_graph, _unread) = (graph, []);
+        foreach (DatabaseEntry database in cluster?.Databases.All ?? [])
+            _unread[database.Id.Number] = () => catalogs.Visit(cluster!, database.Id);
+    }
+
+    private void ReadNames(DatabaseId id)
+    {
+        if (!_unread.Remove(id.Number, out Func<CatalogImage>? read))
+            return;
+        CatalogImage catalog = read();
+        string database = id.IsDefault ? "" : $"{catalog.Databases.Find(id)!.Name}.";
+        foreach (Table table in catalog.Tables)
+            (_byStorage[table.StorageId], _names[(id, table.Id)]) = (table, $"{database}{table.Schema}.{table.Name}");
+        foreach (View view in catalog.Views)
+            _names[(id, view.Id)] = $"{database}{view.Schema}.{view.Name}";
+        foreach (Sequence sequence in catalog.Sequences)
+            _names[(id, sequence.Id)] = $"{database}{sequence.Schema}.{sequence.Name}";
+    }
+
+    private string? FindName(TableLock table)
+    {
+        ReadNames(table.Database);
+        return _names.GetValueOrDefault((table.Database, table.Id));
+    }
+
+    // The holder of a row lock usually has a lock on the table too, whose database has been read by now.
+    private Table? FindTable(long storageId)
+    {
+        while (!_byStorage.ContainsKey(storageId) && _unread.Count > 0)
+            ReadNames(new DatabaseId(_unread.Keys.First()));
+        return _byStorage.GetValueOrDefault(storageId);
     }
 
     /// <summary>
@@ -45,7 +68,7 @@ internal sealed class SqlLocks
         limit.CancelAfter(s_readLimit);
         Task<WaitForGraph?> graph = TryAsync(engine.Locks.CollectAsync(limit.Token));
         CatalogImage? catalog = await TryAsync(engine.Catalogs.ReadLatestAsync(engine.Client, limit.Token).AsTask()).ConfigureAwait(false);
-        SqlLocks found = new(await graph.ConfigureAwait(false), catalog is null ? [] : engine.Catalogs.AllOf(catalog));
+        SqlLocks found = new(await graph.ConfigureAwait(false), engine.Catalogs, catalog);
         cancellationToken.ThrowIfCancellationRequested();
         return found;
 
@@ -79,6 +102,8 @@ internal sealed class SqlLocks
                 Node = session.Node,
             };
             LockOverview wanted = held with { IsWaiting = true, WaitsFor = _graph?.BlockersOf(session.ProcessId) ?? [] };
+            foreach (TableLock table in session.Tables)
+                ReadNames(table.Database);
             if (session.WantedTable is { } wantedTable)
                 yield return Describe(wanted, wantedTable);
             if (session.WantedRow is { } wantedRow)
@@ -108,8 +133,7 @@ internal sealed class SqlLocks
     {
         Kind = table.Kind == LockTargetKind.Relation ? LockKind.Table : LockKind.Catalog,
         Mode = $"{table.Mode}Lock",
-        Table = table.Kind is LockTargetKind.Relation or LockTargetKind.Definition
-            ? _names.GetValueOrDefault((table.Database, table.Id)) : null,
+        Table = table.Kind is LockTargetKind.Relation or LockTargetKind.Definition ? FindName(table) : null,
     };
 
     private static LockOverview Describe(LockOverview owner, AdvisoryLockEntry entry) => owner with
@@ -124,7 +148,7 @@ internal sealed class SqlLocks
     private LockOverview Describe(LockOverview owner, ListedRowLock row, Func<byte[], int> shardOf)
     {
         ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(row.Key);
-        Table? table = _byStorage.GetValueOrDefault(KeyEncoding.ReadInteger(ref bytes));
+        Table? table = FindTable(KeyEncoding.ReadInteger(ref bytes));
         long indexId = KeyEncoding.ReadInteger(ref bytes);
         return owner with
         {

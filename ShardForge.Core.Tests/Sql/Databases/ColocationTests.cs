@@ -98,10 +98,10 @@ public sealed class ColocationTests
     }
 
     [Test]
-    public async Task A_home_has_at_least_4096_slots()
+    public async Task A_home_is_one_shard_however_many_there_are()
     {
         await using ShardForgeCluster node = await OpenAsync(shards: 17);
-        Assert.That((await node.HomeAsync()).Home is var home && home.Last - home.First == 4_095, Is.True);
+        Assert.That((await node.HomeAsync()).Shards, Has.Count.EqualTo(1));
     }
 
     [Test]

@@ -65,7 +65,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
                 $"There was no database {name} at that moment. The default one is also called postgres. Nothing was restored."));
         }
 
-        _databases = options.IsPartOfSql ? [_source] : [.. catalogs.AllOf(_source)];
+        _databases = options.IsPartOfSql ? [_source] : [.. _source.Databases.All.Select(each => catalogs.Of(_source, each.Id))];
         _target = options.TargetDatabase ?? options.Database;
         _chosen = options.Tables.Count == 0 ? null : [.. options.Tables.Select(Find).DistinctBy(static table => table.Id)];
     }

@@ -13,8 +13,8 @@ namespace ShardForge.Sql.Rows;
 /// </remarks>
 internal sealed class Homes(TransactionContext context, bool colocates)
 {
-    /// <summary>The fewest slots of a home, which leaves it room to split.</summary>
-    public const int SlotsMin = 4_096;
+    // A home cannot be split into more shards than it has slots, so a narrower shard gets no new database while others are wider.
+    private const int RoomySlots = 256;
 
     /// <summary>Asked once by each node that opens. Only tests change it, to run their statements on spread tables.</summary>
     public static Func<bool> ColocatesByDefault { get; set; } = static () => true;
@@ -46,22 +46,31 @@ internal sealed class Homes(TransactionContext context, bool colocates)
         if (!(colocation ?? colocates))
             return SlotRange.All;
         ShardMap map = Map;
-        SlotRange ofCatalog = Widen(map.Find(SystemTables.Slot).Slots);
+        SlotRange ofCatalog = map.Shards.Prepend(map.Find(SystemTables.Slot)).First(shard => HasRoom(map, shard)).Slots;
         return database.IsBuiltIn ? ofCatalog : Choose(map, database.Number,
             catalog.Databases.All.Select(each => each.Id.IsDefault ? catalog.Cluster.Home ?? ofCatalog : each.Home).OfType<SlotRange>());
     }
 
-    /// <summary>Returns the slots of a shard that the fewest databases share.</summary>
+    /// <summary>Returns the slots of a shard that the fewest databases share, on the node that leads the fewest.</summary>
     /// <remarks>Databases that are created at the same time do not see each other, so their numbers break the tie.</remarks>
     private static SlotRange Choose(ShardMap map, uint number, IEnumerable<SlotRange> taken)
     {
-        KeyValuePair<SlotRange, int>[] counts = [.. taken.CountBy(static home => home)];
-        SlotRange[] best = [.. map.Shards.Select(static shard => Widen(shard.Slots)).Distinct()
-            .GroupBy(home => (counts.Where(each => each.Key.Overlaps(home)).Sum(static each => each.Value), map.FindAll(home).Count))
+        Dictionary<ShardId, int> ofShards = [];
+        Dictionary<string, int> ofLeaders = new(StringComparer.Ordinal);
+        foreach ((SlotRange home, int count) in taken.Where(static home => home != SlotRange.All).CountBy(static home => home))
+        {
+            ArraySegment<ShardRoute> shards = map.FindAll(home);
+            foreach (ShardRoute shard in shards)
+                ofShards[shard.Shard] = ofShards.GetValueOrDefault(shard.Shard) + count;
+            ofLeaders[shards[0].Nodes[0]] = ofLeaders.GetValueOrDefault(shards[0].Nodes[0]) + count;
+        }
+
+        // A route lists the shard's preferred leader first.
+        ShardRoute[] best = [.. map.Shards.Where(shard => HasRoom(map, shard))
+            .GroupBy(shard => (ofShards.GetValueOrDefault(shard.Shard), ofLeaders.GetValueOrDefault(shard.Nodes[0])))
             .MinBy(static equal => equal.Key)!];
-        return best[Slot.OfPartitionKey(BitConverter.GetBytes(number)).Value % best.Length];
+        return best[Slot.OfPartitionKey(BitConverter.GetBytes(number)).Value % best.Length].Slots;
     }
 
-    private static SlotRange Widen(SlotRange shard) =>
-        shard.Count >= SlotsMin ? shard : SlotRange.Part(shard.First / SlotsMin, Slot.Count / SlotsMin);
+    private static bool HasRoom(ShardMap map, ShardRoute shard) => shard.Slots.Count >= Math.Min(RoomySlots, Slot.Count / map.Shards.Count);
 }

@@ -72,7 +72,7 @@ internal static class MonitoringFunctions
             throw AccessErrors.Denied($"permission denied for database {found.Name}");
         }
 
-        return sizes => Total(server.OwnSession.Engine.Catalogs.Of(server.Catalog, found.Id), sizes);
+        return sizes => Total(server.OwnSession.Engine.Catalogs.Visit(server.Catalog, found.Id), sizes);
     }
 
     private static Func<RelationSizes, long>? OfTablespace(ServerView server, SqlValue space, bool isByName) =>

@@ -299,7 +299,7 @@ internal sealed class CatalogBuilder
         IsVirtual = row[17].Boolean,
     };
 
-    private static TableIndex ToIndex(SqlValue[] row)
+    public static TableIndex ToIndex(SqlValue[] row)
     {
         SqlValue[] numbers = row[5].Array.Elements;
         return new TableIndex

@@ -72,8 +72,11 @@ internal sealed class CatalogReader(CatalogVersions versions, DatabaseId databas
     /// <summary>Returns the catalog that a database has in the same version as the given catalog.</summary>
     public CatalogImage Of(CatalogImage catalog, DatabaseId other) => versions.Databases.Get(catalog.Cluster, other);
 
-    /// <summary>Returns the catalogs of all databases in the same version as the given catalog.</summary>
-    public IEnumerable<CatalogImage> AllOf(CatalogImage catalog) => catalog.Databases.All.Select(each => Of(catalog, each.Id));
+    /// <inheritdoc cref="DatabaseCatalogs.Visit"/>
+    public CatalogImage Visit(CatalogImage catalog, DatabaseId other) => versions.Databases.Visit(catalog.Cluster, other);
+
+    /// <summary>Visits the catalogs of all databases in the same version as the given catalog. Each enumeration decodes them.</summary>
+    public IEnumerable<CatalogImage> AllOf(CatalogImage catalog) => catalog.Databases.All.Select(each => Visit(catalog, each.Id));
 
     private async ValueTask<CatalogImage> NarrowAsync(ValueTask<CatalogImage> cluster) => Of(await cluster.ConfigureAwait(false), database);
 }

@@ -13,22 +13,29 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// </remarks>
 internal sealed class DatabaseCatalogs
 {
-    private const int DatabasesMax = 256;
+    private const int DatabasesMax = 1_024;
 
     private readonly ConcurrentDictionary<DatabaseId, CatalogImage> _last = new();
+
+    /// <summary>Raised when a database that was in use is found to be gone.</summary>
+    public event Action<DatabaseId>? Dropped;
 
     /// <exception cref="SqlException">3D000: that version has no such database.</exception>
     public CatalogImage Get(CatalogImage cluster, DatabaseId database) => database.IsDefault ? cluster
         : cluster.OfDatabases.GetOrAdd(database, static (id, from) =>
-        from.Catalogs.Build(from.Cluster, id), (Catalogs: this, Cluster: cluster));
+        from.Catalogs.Keep(from.Catalogs.Build(from.Cluster, id)), (Catalogs: this, Cluster: cluster));
+
+    /// <summary>Like <see cref="Get"/>, but keeps nothing in memory. It is for work that visits databases which nobody may use.</summary>
+    public CatalogImage Visit(CatalogImage cluster, DatabaseId database) =>
+        database.IsDefault ? cluster : cluster.OfDatabases.GetValueOrDefault(database) ?? Build(cluster, database);
 
     /// <summary>Forgets the databases that a committed version lacks.</summary>
     public void ForgetDropped(CatalogImage cluster)
     {
         foreach ((DatabaseId id, _) in _last)
         {
-            if (cluster.Databases.Find(id) is null)
-                _last.TryRemove(id, out _);
+            if (cluster.Databases.Find(id) is null && _last.TryRemove(id, out _))
+                Dropped?.Invoke(id);
         }
     }
 
@@ -55,8 +62,15 @@ internal sealed class DatabaseCatalogs
                 changes.Add(new SortedMapEntry(own, rows.TryGet(stored, out byte[]? value) ? value : null));
         }
 
-        if (known is null && _last.Count >= DatabasesMax)
+        return CatalogBuilder.Apply(built, changes, cluster);
+    }
+
+    private CatalogImage Keep(CatalogImage catalog)
+    {
+        if (catalog.Cluster == CatalogImage.Empty)
+            return catalog;
+        if (!_last.ContainsKey(catalog.Database) && _last.Count >= DatabasesMax)
             _last.TryRemove(_last.ToArray().OrderBy(static each => each.Value.Number).FirstOrDefault().Key, out _);
-        return _last[database] = CatalogBuilder.Apply(built, changes, cluster);
+        return _last[catalog.Database] = catalog;
     }
 }

@@ -94,8 +94,12 @@ internal static class DatabaseTables
     public static KeyRange RangeOf(DatabaseId database) => NamespaceKey.Prefix(KeyNamespace.Tables, PrefixOf(database));
 
     /// <summary>Whether a database has any row in a system table. This does not decode the database's catalog.</summary>
-    public static bool HasRows(CatalogImage cluster, DatabaseId database, Table table) => cluster.Contents.Rows.HasAny(
-        NamespaceKey.Prefix(KeyNamespace.Tables, [.. database.IsDefault ? [] : PrefixOf(database), .. table.Storage.TablePrefix]));
+    public static bool HasRows(CatalogImage cluster, DatabaseId database, Table table) =>
+        cluster.Contents.Rows.HasAny(RangeOf(database, table));
+
+    /// <summary>Decodes the rows that another database than the default one has in a system table, but not its catalog.</summary>
+    public static IEnumerable<SqlValue[]> RowsOf(CatalogImage cluster, DatabaseId database, Table table) => cluster.Contents.Rows
+        .In(RangeOf(database, table), reverse: false).Select(row => table.Storage.Read(FindOwnKey(database, row.Key)!, row.Value));
 
     /// <summary>Returns the rows of a catalog that belong to its database alone, under their own keys.</summary>
     public static IEnumerable<SortedMapEntry> OwnRowsOf(CatalogImage catalog) =>
@@ -111,6 +115,9 @@ internal static class DatabaseTables
             || (table >= ContentsId && table <= Settings.Id) || whole.StartsWith(s_sharedComments[0])
             || whole.StartsWith(s_sharedComments[1]);
     }
+
+    private static KeyRange RangeOf(DatabaseId database, Table table) =>
+        NamespaceKey.Prefix(KeyNamespace.Tables, [.. database.IsDefault ? [] : PrefixOf(database), .. table.Storage.TablePrefix]);
 
     private static long ReadTable(ref ReadOnlySpan<byte> key)
     {

@@ -1,6 +1,9 @@
+using System.Text;
 using Microsoft.Extensions.Logging;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
+using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
 using ShardForge.Sql.Types.TextSearch.Analysis;
 using ShardForge.Transactions;
@@ -21,7 +24,8 @@ internal static partial class MissingLanguages
             {
                 await Task.Delay(engine.SchemaChanges.Round, context.TimeProvider, context.Stopping).ConfigureAwait(false);
                 CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
-                foreach (string name in engine.Catalogs.AllOf(catalog).SelectMany(FindUsed).Distinct(StringComparer.Ordinal)
+                foreach (string name in catalog.Databases.All.Where(each => MayUseAny(catalog, each.Id))
+                    .SelectMany(each => FindUsed(engine.Catalogs.Visit(catalog, each.Id))).Distinct(StringComparer.Ordinal)
                     .Where(static name => Language.Find(name) is null))
                     LogMissing(logger, name);
 
@@ -36,6 +40,15 @@ internal static partial class MissingLanguages
         }
     }
 
+    // The stored rows tell, so that a node with many databases does not decode them all when it starts.
+    private static bool MayUseAny(CatalogImage cluster, DatabaseId database) => database.IsDefault
+        || DatabaseTables.HasRows(cluster, database, TextSearchTables.Objects)
+        || cluster.Contents.Rows.In(DatabaseTables.RangeOf(database), reverse: false)
+            .Any(static row => MentionsTextSearch(Encoding.Latin1.GetString(row.Value!)));
+
+    private static bool MentionsTextSearch(string text) =>
+        text.Contains("to_ts", StringComparison.OrdinalIgnoreCase) || text.Contains("regconfig", StringComparison.OrdinalIgnoreCase);
+
     /// <summary>
     /// Returns the languages of the user's configurations and dictionaries, and of the built-in ones that stored SQL names.
     /// </summary>
@@ -44,8 +57,7 @@ internal static partial class MissingLanguages
         TextSearchCatalog objects = catalog.Defined.TextSearch;
         string texts = string.Join('\n', catalog.Contents.Tables.Values.SelectMany(TextSearchDefinitions.TextsOf)
             .Concat(catalog.Views.Select(static view => view.Text)).Concat(catalog.Defined.Routines.Values.Select(static each => each.Body))
-            .Where(static text => text.Contains("to_ts", StringComparison.OrdinalIgnoreCase)
-                || text.Contains("regconfig", StringComparison.OrdinalIgnoreCase)));
+            .Where(MentionsTextSearch));
         return objects.All.Where(each => !each.IsBuiltIn || texts.Contains($"'{each.Name}'", StringComparison.OrdinalIgnoreCase)
                 || texts.Contains($"'pg_catalog.{each.Name}'", StringComparison.OrdinalIgnoreCase))
             .SelectMany(each => each is TextSearchConfiguration configuration ? configuration.Dictionaries.Select(objects.Find) : [each])

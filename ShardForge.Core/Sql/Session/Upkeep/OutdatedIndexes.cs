@@ -59,8 +59,9 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             : catalog.Links.With(CatalogMark.ComputedIndex).Union(catalog.Links.With(CatalogMark.InvertedIndex));
         IEnumerable<DatabaseId> databases = _upToDate is null ? catalog.Databases.All.Select(static each => each.Id)
             : CatalogDifference.OfKeys(_upToDate.Contents.Rows, catalog.Contents.Rows).Select(DatabaseTables.HolderOf).Distinct();
-        IEnumerable<Table> ofOthers = databases.Where(id => !id.IsDefault && DatabaseTables.HasRows(catalog, id, SystemTables.Indexes))
-            .Select(id => engine.Catalogs.Of(catalog, id))
+        IEnumerable<Table> ofOthers = databases.Where(id => !id.IsDefault
+                && DatabaseTables.RowsOf(catalog, id, SystemTables.Indexes).Any(static row => CatalogBuilder.ToIndex(row).IsComputed))
+            .Select(id => engine.Catalogs.Visit(catalog, id))
             .SelectMany(static other => other.Links.With(CatalogMark.ComputedIndex).Union(other.Links.With(CatalogMark.InvertedIndex))
                 .Select(other.GetTable));
         (Table, TableIndex)[] outdated =
