@@ -26,7 +26,7 @@ public sealed class MemoryBudgetTests
         NodeStatistics read = await ReadAsync(node);
         Assert.That(read.MemoryBudgetBytes, Is.Null);
         Assert.That(LimitsOf(read, Cache, Buffers, Statements, Transactions, IndexBuilds, Plans),
-            Is.EqualTo(new long?[] { 256 * MiB, 256 * MiB, 2 * GiB, null, null, null }));
+            Is.EqualTo(new long?[] { 256 * MiB, 256 * MiB, 2 * GiB, null, null, 256 * MiB }));
     }
 
     [TestCase(128)]

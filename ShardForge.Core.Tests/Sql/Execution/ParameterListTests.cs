@@ -74,7 +74,7 @@ public sealed class ParameterListTests
             command.Parameters.Add(new ShardForgeParameter { Value = i });
         Assert.That(await command.ExecuteScalarAsync(), Is.EqualTo(5));
 
-        TableScanNode scan = _node.Node.Sql.Statements.Get(text, parameterNames: null).FindPlan(0)!.Rows.Node.AndAllBelow()
+        TableScanNode scan = CachedPlans.Of(session, text).Rows.Node.AndAllBelow()
             .OfType<TableScanNode>().Single();
         Assert.That((scan.IsKeyLookup, scan.Reads.Count(static read => read is not null)), Is.EqualTo((true, 1)));
     }

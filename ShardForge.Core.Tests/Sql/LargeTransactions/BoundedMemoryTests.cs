@@ -76,7 +76,7 @@ public sealed class BoundedMemoryTests
         Assert.That(await session.RunAsync("select count(*) from t; select count(*) from other; table tree"),
             Does.StartWith($"{counts} 1|"));
 
-        StatementPlan plan = cluster[0].Node.Sql.Statements.Get(text, parameterNames: null).FindPlan(0)!;
+        StatementPlan plan = CachedPlans.Of(session, text);
         StoreView view = (StoreView)session.Session.Transaction.Store!.ViewFor(plan);
         view.NoteWritten([1], value: null);
         Assert.That(view.HasWritten([1]), Is.EqualTo(remembers));

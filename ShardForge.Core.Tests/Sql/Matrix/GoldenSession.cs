@@ -52,7 +52,7 @@ internal sealed class GoldenSession(ShardForgeConnection connection, Sending sen
     {
         try
         {
-            return connection.Session.Engine.Statements.Get(text, parameterNames: null);
+            return connection.Session.Parse(text, parameterNames: null, CancellationToken.None);
         }
         catch (SqlException)
         {
@@ -78,7 +78,7 @@ internal sealed class GoldenSession(ShardForgeConnection connection, Sending sen
         {
             TransactionStore store = new(transaction, session.Engine.Client);
             CatalogImage catalog = await session.Engine.Catalogs.ReadAsync(store, default);
-            StatementPlan plan = text.GetPlan(0, catalog, [], session.CreateContext(catalog), session.Settings.View.Key);
+            StatementPlan plan = text.GetPlan(0, catalog, [], session.CreateContext(catalog), session.Settings.View);
             using ScriptRun script = new(session, text, [], default);
             FastPathRunner.Keep(session, script, plan, store);
             return plan.FastPaths;

@@ -88,7 +88,7 @@ public sealed class RowsReadTests
         for (int i = 1; i < 1_000; i += 37)
         {
             await connection.RunAsync($"execute p ({i})");
-            plans.Add(connection.Session.Prepared.Find("p")!.Text.FindPlan(0)!.Rows);
+            plans.Add(connection.Session.Prepared.Find("p")!.Text.PlansFor(connection.Session.Settings.View).FindPlan(0)!.Rows);
         }
 
         Assert.That(plans, Has.Count.EqualTo(count));

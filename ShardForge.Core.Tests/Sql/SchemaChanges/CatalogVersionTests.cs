@@ -116,7 +116,7 @@ public sealed class CatalogVersionTests
             foreach (string statement in statements)
             {
                 await session.RunAsync(statement);
-                plans.Add(node.Node.Sql.Statements.Get(statement, parameterNames: null).FindPlan(0)!.Rows);
+                plans.Add(CachedPlans.Of(session, statement).Rows);
             }
 
             return plans;

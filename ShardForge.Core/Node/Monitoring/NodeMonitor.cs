@@ -234,7 +234,7 @@ internal sealed class NodeMonitor
             Part("statements", sql.WorkSpace!.Bytes, sql.WorkSpace.BytesMax),
             Part("transactions and locks", sql.Client.Context.Memory.Bytes, _core.Memory.TransactionBytes),
             Part("index builds", sql.Client.Context.IndexBuildMemory.Bytes, _core.Memory.IndexBuildBytes),
-            Part("plans", sql.Statements.Bytes, _core.Memory.PlanBytes),
+            Part("plans", sql.Statements.Bytes, sql.Statements.BytesMax),
             Part("write queues", _replicas.Shards.Sum(static replica => replica.ProposalBytes), limit: null),
             Part("log cache", _core.Directory.Log.CachedBytes, limit: null),
             Part("link queues", others.Sum(node => _core.Network.GetStatistics(node.NodeId)?.QueuedBytes ?? 0), limit: null),

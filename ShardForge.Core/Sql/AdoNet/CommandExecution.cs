@@ -82,7 +82,8 @@ internal sealed class CommandExecution : IDisposable
         bool hasNames = given.All.Any(static parameter => parameter.PlainName is [not (>= '0' and <= '9'), ..]);
         string[]? names = hasNames ? [.. given.All.Select(static parameter => parameter.PlainName)] : null;
         ScriptRun script = _session.Start(ClrValues.RequireValidUnicode(text), given.ToStatement(), names, isFirst, isLast, _cancel.Token);
-        recent.Keep(text, given, script.Text);
+        if (script.Templated is null)
+            recent.Keep(text, given, script.Text);
         return script;
     }
 

@@ -99,7 +99,7 @@ public sealed partial class ShardForgeConnection
         {
             using ShardForgeCommand command = CreateCommand();
             using CommandExecution texts = new(this, [(statement, command.Parameters)], timeoutSeconds: 0, batch: null, cancellationToken);
-            if (session.Engine.Statements.Get(statement, parameterNames: null, cancellationToken).Statements
+            if (session.Parse(statement, parameterNames: null, cancellationToken).Statements
                 is not [{ Statement: Copy copy }] || copy.IsFrom != isFrom)
                 throw new ArgumentException($"Expected one COPY {(isFrom ? "FROM STDIN" : "TO STDOUT")} statement.", nameof(statement));
             session.CopyChannel = new StreamCopyChannel(stream);

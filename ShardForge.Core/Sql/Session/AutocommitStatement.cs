@@ -38,7 +38,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         try
         {
             StoreClient client = session.Engine.Client;
-            _startsAtLastKnown = script is { ComputeParameters: null, Text.RowChange: { } change }
+            _startsAtLastKnown = script is { ComputeParameters: null, Plans.RowChange: { } change }
                 && change.NeedsNoTimestamp(session, script.Parameters) && session.Engine.RecentStart.IsValid(_lockClock);
             TransactionRetry retry = new(client, client.Context, _job is null ? session.Settings.View.Transactions : s_definitions)
             {

@@ -1,13 +1,14 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>What an execution needs a plan for. <paramref name="Settings"/> is the key of the session's settings.</summary>
+/// <summary>What an execution needs a plan for.</summary>
 internal readonly record struct PlanRequest(
-    CatalogImage Catalog, StatementParameter[] Parameters, EvaluationContext Evaluation, string Settings)
+    CatalogImage Catalog, StatementParameter[] Parameters, EvaluationContext Evaluation, SettingsView Settings)
 {
     /// <summary>Whether the parameters have only types, because the statement is described and not run.</summary>
     public bool HasNoValues { get; init; }
@@ -15,7 +16,7 @@ internal readonly record struct PlanRequest(
     public StatementValues? ReadValues() => HasNoValues ? null : StatementParameter.ToValues(Parameters, Evaluation);
 }
 
-/// <summary>The cached plans of one statement, the most recently used first. Thread-safe.</summary>
+/// <summary>The cached plans of one statement under one set of settings, the most recently used first. Thread-safe.</summary>
 /// <remarks>The list is replaced as a whole, so a lost race only costs planning again.</remarks>
 internal sealed class PlanVariants
 {
@@ -32,8 +33,8 @@ internal sealed class PlanVariants
         foreach (Variant variant in variants)
         {
             StatementPlan plan = variant.Plan;
-            if (variant.Settings != request.Settings || plan.Estimates.AreOutdated
-                || !PreparedText.HasTypes(variant.GivenTypes, request.Parameters) || !variant.IsValidFor(request))
+            if (plan.Estimates.AreOutdated || !PreparedText.HasTypes(variant.GivenTypes, request.Parameters)
+                || !variant.IsValidFor(request))
                 continue;
             if (plan.Assumptions.Length > 0 && (values ??= request.ReadValues()) is { } known && !plan.Fits(known))
                 continue;
@@ -48,15 +49,14 @@ internal sealed class PlanVariants
 
     public void Add(StatementPlan plan, in PlanRequest request, SqlType[] givenTypes, CatalogDependencies lookups) => _variants =
     [
-        new Variant(plan, givenTypes, request.Settings, lookups, request.Evaluation.SearchPath),
+        new Variant(plan, givenTypes, lookups, request.Evaluation.SearchPath),
         .. _variants.Where(each => each.Plan.Catalog == plan.Catalog && !each.Plan.Estimates.AreOutdated).Take(CountMax - 1),
     ];
 
     private static Variant[] MoveToFront(Variant[] variants, Variant old, Variant now) =>
         [now, .. Array.FindAll(variants, each => !ReferenceEquals(each, old))];
 
-    private sealed record Variant(
-        StatementPlan Plan, SqlType[] GivenTypes, string Settings, CatalogDependencies Lookups, IReadOnlyList<string> Path)
+    private sealed record Variant(StatementPlan Plan, SqlType[] GivenTypes, CatalogDependencies Lookups, IReadOnlyList<string> Path)
     {
         public bool IsValidFor(in PlanRequest request) => Plan.Catalog == request.Catalog
             || (Path.SequenceEqual(request.Evaluation.SearchPath, StringComparer.Ordinal)

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Planner;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Ambient;
@@ -27,7 +28,13 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     private TransactionRefresh.Call _call;
     private SessionSettings.State? _settingsBefore;
 
-    public PreparedText Text { get; } = text;
+    public PreparedText Text { get; private set; } = text;
+
+    /// <summary>Null unless the text and the parameters stand for a text with literals.</summary>
+    public TemplatedText? Templated { get; set; }
+
+    /// <summary>The text's plans for the session's current settings.</summary>
+    public TextPlans Plans => Text.PlansFor(session.Settings.View);
 
     public StatementParameter[] Parameters { get; private set; } = parameters;
 
@@ -76,6 +83,24 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     public void SetParameters(CatalogImage catalog, EvaluationContext evaluation) =>
         Parameters = ComputeParameters?.Invoke(catalog, evaluation) ?? Parameters;
 
+    /// <summary>Returns a statement's plan for the current parameters and settings.</summary>
+    public StatementPlan GetPlan(int index, CatalogImage catalog, EvaluationContext evaluation)
+    {
+        try
+        {
+            StatementPlan plan = Text.GetPlan(index, catalog, Parameters, evaluation, session.Settings.View);
+            if (Templated is null || TemplatedText.IsExact(plan))
+                return plan;
+        }
+        catch (SqlException) when (Templated is not null)
+        {
+            // The position of the error has to be one in the text that was sent.
+        }
+
+        (Text, Parameters, Templated) = (session.Parse(Templated.Sent, parameterNames: null, Cancellation), [], null);
+        return GetPlan(index, catalog, evaluation);
+    }
+
     /// <summary>Whether all statements have been started, so that only the commit remains.</summary>
     public bool IsAtEnd => _next == Text.Statements.Count;
 
@@ -120,6 +145,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
                     "current transaction is aborted, commands ignored until end of transaction block");
         }
 
+        if (IsAtEnd)
+            Plans.NoteRun();
         bool isAlone = transaction.Status == TransactionStatus.Idle && Text.Statements.Count == 1 && IsFirstOfBatch && IsLastOfBatch;
         if (!isAlone && statement is SetVariable or ResetVariable or SetTransaction or Listen or Unlisten or Notify)
             transaction.Begin(modes: null, isImplicit: true);
@@ -152,7 +179,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (IsTopLevel && index is not null)
             _call = session.Refresh.Enter();
         StatementMeasure? measure = IsTopLevel && index is not null
-            ? StatementMeasure.Begin(session, ShapeOf(index.Value), Parameters) : null;
+            ? StatementMeasure.Begin(session, Templated?.Shape ?? ShapeOf(index.Value), Templated is null ? Parameters : []) : null;
         try
         {
             StatementResult? result = null;
@@ -174,7 +201,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             // A rollback may undo SET ROLE, so the current user is captured first.
             EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;
             Exception explained = error is TransactionConflictException conflict && session.Transaction.Shared is not null
-                ? ConflictAdvice.OfStatement(session, conflict) : error;
+                ? ConflictAdvice.OfStatement(session, conflict) : Templated?.Locate(error, session) ?? error;
             Fail();
 
             // A node that stops cancels its background work, such as writing a lease. That is not a request of the user.

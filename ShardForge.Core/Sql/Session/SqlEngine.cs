@@ -32,7 +32,6 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     // Each node counts from a random offset, so that process ids are unlikely to collide between nodes.
     private readonly StrongBox<int> _lastProcessId = new((int)(client.Context.NextRandom() * ClusterClients.FirstProcessId));
-    private StatementCache _statements = null!;
 
     public WorkSpace? WorkSpace { get; init; }
 
@@ -46,7 +45,15 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public TemporarySchemas TemporarySchemas => new(this);
 
-    public required StatementCache Statements { get => _statements; init => _statements = value; }
+    public required StatementCache Statements
+    {
+        get;
+        init => Catalogs.Versions.Databases.Dropped += (field = value).Forget;
+    }
+
+    public InsertTemplates InsertTemplates { get; } = new();
+
+    public PeerBroadcast Peers => _broadcast;
 
     public StatisticsCache Statistics =>
         field ?? LazyInitializer.EnsureInitialized(ref field, () => new StatisticsCache(Client.Context.Tasks, Monitor.Changes));
@@ -75,9 +82,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
             return this;
         // The copy shares the statistics, so they have to exist by now.
         _ = Statistics;
-        SqlEngine engine = (SqlEngine)CopyFor(database, name, entry.LockSlot);
-        engine._statements = _statements.For(database);
-        return engine;
+        return (SqlEngine)CopyFor(database, name, entry.LockSlot);
     }
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>

@@ -172,6 +172,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <inheritdoc cref="SessionContexts.Last"/>
     public EvaluationContext Context => Contexts.Last;
 
+    /// <summary>Parses a text, or finds it in the node's cache.</summary>
+    /// <exception cref="SqlException">The text has a syntax error.</exception>
+    public PreparedText Parse(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken) =>
+        Engine.Statements.Get(text, parameterNames, Settings.View, cancellationToken);
+
     /// <summary>Parses a text and prepares to run it. No statement runs before the first <see cref="ScriptRun.NextAsync"/>.</summary>
     /// <exception cref="SqlException">The text has a syntax error. An open transaction is aborted.</exception>
     public ScriptRun Start(
@@ -183,8 +188,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             Settings.EndTransaction();
         try
         {
-            return new ScriptRun(this, Engine.Statements.Get(text, parameterNames, cancellationToken), parameters, cancellationToken)
+            TemplatedText? templated = parameters.Length == 0 ? Engine.InsertTemplates.Find(text, this, cancellationToken) : null;
+            return new ScriptRun(
+                this, templated?.Template ?? Parse(text, parameterNames, cancellationToken), templated?.Values ?? parameters,
+                cancellationToken)
             {
+                Templated = templated,
                 IsFirstOfBatch = isFirstOfBatch,
                 IsLastOfBatch = isLastOfBatch,
                 IsTopLevel = true,
@@ -216,7 +225,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     /// <summary>Predicts what a statement reads. One without a plan yet probably uses the same home as the one before it.</summary>
     public ReadIntent? IntentOf(ScriptRun script, int index) =>
-        script.Text.FindPlan(index) is { } plan ? plan.Intent : _lastSlots is { } slots ? new(slots, NeedsBarrier: false) : null;
+        script.Plans.FindPlan(index) is { } plan ? plan.Intent : _lastSlots is { } slots ? new(slots, NeedsBarrier: false) : null;
 
     /// <summary>Runs a statement in its own transaction (autocommit).</summary>
     public async ValueTask<StatementResult> RunAutocommitAsync(ScriptRun script, int index)
@@ -229,7 +238,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             script.Dispose();
         }
 
-        if (statement is Query { IsCall: true } && script.Text.FindPlan(index) is not { MayEndTransaction: false })
+        if (statement is Query { IsCall: true } && script.Plans.FindPlan(index) is not { MayEndTransaction: false })
         {
             script.KeepSettings();
             Transaction.Begin(modes: null, isImplicit: true);
@@ -244,7 +253,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// </summary>
     private async ValueTask<StatementResult> RunAutocommitQueryAsync(ScriptRun script, int index)
     {
-        if (script is { Text.KeyQuery: { } query, ComputeParameters: null }
+        if (script is { Plans.KeyQuery: { } query, ComputeParameters: null }
             && await query.TryRunAsync(this, script.Parameters, store: null, script.Cancellation).ConfigureAwait(false) is { } found)
         {
             return found;
@@ -276,7 +285,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         TransactionStore store = script.Text.Statements[index].Statement is LockTable
             ? await Transaction.OpenAsync(script.Cancellation).ConfigureAwait(false)
             : await Transaction.GetStoreAsync(beginsNow: true, script.Cancellation,
-                mayNeedNoTimestamp: script.Text is { RowChange: not null } or { KeyQuery: not null }, IntentOf(script, index))
+                mayNeedNoTimestamp: script.Plans is { RowChange: not null } or { KeyQuery: not null }, IntentOf(script, index))
                 .ConfigureAwait(false);
         script.Cancellation.ThrowIfCancellationRequested();
         if (script.ComputeParameters is not null
@@ -295,7 +304,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             return RunAsync(script, index, store, cancellationToken);
         }
 
-        return script is { ComputeParameters: null, Text.RowChange: { } change } && change.Fits(this, script.Parameters, store)
+        return script is { ComputeParameters: null, Plans.RowChange: { } change } && change.Fits(this, script.Parameters, store)
             ? change.RunAsync(this, script, store) : RunUntilCurrentAsync(script, index, store, cancellationToken);
     }
 
@@ -413,9 +422,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
                 .ConfigureAwait(false);
         }
 
-        StatementPlan plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
+        StatementPlan plan = script.GetPlan(index, catalog, evaluation);
         if (plan.Estimates.AffectPlan && await plan.Estimates.RefreshAsync(store, evaluation, cancellationToken).ConfigureAwait(false))
-            plan = script.Text.GetPlan(index, catalog, script.Parameters, evaluation, Settings.View.Key);
+            plan = script.GetPlan(index, catalog, evaluation);
         if (plan.ConstantError is { } error)
             throw error;
         if (plan.ReturnsTid && script.IsTopLevel)

@@ -1,191 +1,169 @@
-using System.Runtime.CompilerServices;
-using ShardForge.Sql.Binder;
-using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Ddl.Tables;
-using ShardForge.Sql.Planner;
-using ShardForge.Sql.Session.FastPath;
-using ShardForge.Sql.Session.Monitoring;
+using System.Collections.Concurrent;
+using System.IO.Hashing;
+using System.Runtime.InteropServices;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Syntax;
-using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session;
 
-/// <summary>A parsed SQL text, with the most recent plans of each of its statements.</summary>
-internal sealed class PreparedText(IReadOnlyList<ParsedStatement> statements, IReadOnlyDictionary<string, int>? parameterNames)
+/// <summary>The plan cache: keeps parsed SQL texts and their plans, so that a repeated text is neither parsed nor planned again.</summary>
+/// <remarks>
+/// An entry is the <see cref="TextPlans"/> of one text under one set of settings, so each tenant has its own. Texts that differ only in
+/// their constants have the same <em>form</em>. As in S3-FIFO (Yang et al. 2023), entries wait in queues, and a hit takes no lock:
+/// <code>
+/// fleeting   64 entries        a new text of a known form, which is probably never sent again
+/// recent     1,024 entries     any other new text, and repeated ones whose form has no place left
+/// kept       limited in bytes  repeated texts, up to 16 of a form
+/// </code>
+/// An entry that has run again when it reaches the head of its queue is promoted, and any other is evicted. Sets of hashes remember
+/// the evicted ones, so that a text counts as repeated even if tens of thousands have come in between.
+/// </remarks>
+/// <param name="budgetBytes">The share of the node's memory budget.</param>
+internal sealed class StatementCache(long budgetBytes)
 {
-    private readonly PlanVariants[] _plans = [.. statements.Select(static _ => new PlanVariants())];
-
-    private readonly StatementShape?[] _shapes = new StatementShape?[statements.Count];
-
-    public IReadOnlyList<ParsedStatement> Statements { get; } =
-        [.. statements.Select(static parsed => parsed with { Statement = TableFromQuery.Rewrite(parsed.Statement) })];
-
-    /// <summary>The highest n of any <c>$n</c>.</summary>
-    public int ParameterCount { get; } = statements.Select(static parsed => parsed.ParameterCount).DefaultIfEmpty().Max();
-
-    /// <summary>The number of each named parameter, or null if the parameters are positional.</summary>
-    public IReadOnlyDictionary<string, int>? ParameterNames { get; } = parameterNames;
-
-    /// <summary>
-    /// The fast path of a text that is one point read or short scan, or null if it has none or has not been executed yet.
-    /// </summary>
-    public KeyQuery? KeyQuery { get; set; }
-
-    /// <summary>The fast path of a text that changes one row, or null if it has none or has not been executed yet.</summary>
-    public RowChange? RowChange { get; set; }
-
-    /// <summary>Returns the text for another database, without the plans.</summary>
-    public PreparedText CopyUnplanned()
-    {
-        PreparedText copy = new(Statements, ParameterNames);
-        for (int i = 0; i < _shapes.Length; i++)
-            copy._shapes[i] = _shapes[i]?.Copy();
-        return copy;
-    }
-
-    public StatementShape ShapeOf(int index) => _shapes[index] ??= new StatementShape(Statements[index], ParameterNames);
-
-    /// <summary>
-    /// Returns a cached plan of a statement, or plans it again if none has these settings and parameter types, fits these values, and has
-    /// current statistics and catalog objects.
-    /// </summary>
-    public StatementPlan GetPlan(
-        int index, CatalogImage catalog, StatementParameter[] parameters, EvaluationContext evaluation, string settings) =>
-        GetPlan(index, new PlanRequest(catalog, parameters, evaluation, settings));
-
-    public StatementPlan GetPlan(int index, in PlanRequest request)
-    {
-        if (_plans[index].Find(request) is { } kept)
-            return kept;
-        SqlType[] types = Array.ConvertAll(request.Parameters, static parameter => parameter.Type);
-        CatalogDependencies lookups = new();
-        StatementPlan plan;
-        using (CatalogDependencies.Record(lookups))
-            plan = CreatePlan(index, request, new ParameterTable(types, ParameterNames) { AreUnchecked = true });
-        if (plan.IsReusable && !request.Evaluation.OnlyDescribes)
-            _plans[index].Add(plan, request, types, lookups);
-        return plan;
-    }
-
-    private StatementPlan CreatePlan(int index, in PlanRequest request, ParameterTable parameters)
-    {
-        CatalogImage catalog = request.Catalog;
-        try
-        {
-            return StatementPlan.Create(Statements[index].Statement, catalog, request.Evaluation, parameters, request.ReadValues());
-        }
-        catch (SqlException error) when (catalog.Snapshot is not null && error.SqlState == SqlState.UndefinedTable)
-        {
-            // The table may exist by now, so the client has to retry.
-            throw new SqlException(SqlState.SerializationFailure, "could not serialize access due to concurrent DDL")
-            {
-                Detail = $"A table that the transaction has read was changed, and in the schema of its snapshot {error.Message}.",
-            };
-        }
-    }
-
-    /// <summary>Returns a statement's most recent plan, which may be out of date.</summary>
-    public StatementPlan? FindPlan(int index) => _plans[index].Latest;
-
-    public static bool HasTypes(SqlType[] types, StatementParameter[] parameters)
-    {
-        if (types.Length != parameters.Length)
-            return false;
-        for (int i = 0; i < types.Length; i++)
-        {
-            if (types[i] != parameters[i].Type)
-                return false;
-        }
-
-        return true;
-    }
-}
-
-/// <summary>
-/// An LRU cache of parsed SQL texts and their plans (the plan cache), so that a repeated text is neither parsed nor planned again.
-/// </summary>
-/// <param name="bytesMax">The limit on the estimated memory of all texts.</param>
-internal sealed class StatementCache(long bytesMax)
-{
-    private const int TextsMax = 1_024;
-    private const int TextLengthMax = 16_384;
+    private const int TextLengthMax = 16_384, FleetingMax = 64, RecentMax = 1_024, KeptOfFormMax = 16, SeenMax = 32_768;
+    private const long DefaultBytesMax = 256 * 1024 * 1024;
 
     // A rough estimate of the syntax tree and the plan, which grow with the text.
     private const int TextOverheadBytes = 2_048, BytesPerCharacter = 64;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<TextKey, LinkedListNode<(TextKey Key, PreparedText Text)>> _texts = [];
-    private readonly LinkedList<(TextKey Key, PreparedText Text)> _lastUsed = new();
-    private readonly StrongBox<long> _bytes = new();
+    private readonly ConcurrentDictionary<TextKey, PreparedText> _texts = new();
+    private readonly Queue<Entry> _fleeting = new(), _recent = new(), _kept = new();
+    private readonly Dictionary<ulong, int> _keptOfForms = [];
+    private HashSet<ulong> _seen = [], _seenEarlier = [];
+    private long _bytes;
 
-    // The databases of tenants and of tests get the same texts, so each takes the syntax tree from the one that was added last.
-    private readonly Dictionary<TextKey, PreparedText> _ofAnyDatabase = [];
-    private DatabaseId _database;
+    /// <summary>The limit on <see cref="Bytes"/>.</summary>
+    public long BytesMax { get; } = Math.Min(budgetBytes, DefaultBytesMax);
 
     /// <summary>The estimated memory of the cached texts.</summary>
-    public long Bytes => Volatile.Read(ref _bytes.Value);
-
-    /// <summary>Returns the same cache for another database. Its texts are kept apart, so that they keep their own plans.</summary>
-    public StatementCache For(DatabaseId database)
-    {
-        StatementCache copy = (StatementCache)MemberwiseClone();
-        copy._database = database;
-        return copy;
-    }
+    public long Bytes => Volatile.Read(ref _bytes);
 
     /// <summary>
     /// The cache key. <paramref name="ParameterNames"/> joins the names in parameter order, and is empty for positional parameters.
     /// </summary>
-    private readonly record struct TextKey(string Text, string ParameterNames, DatabaseId Database)
+    internal readonly record struct TextKey(string Text, string ParameterNames);
+
+    private readonly record struct Entry(TextPlans Plans, ulong Form)
     {
-        public TextKey InAnyDatabase => this with { Database = default };
+        public TextKey Key => Plans.Text.Owner!.Value.Key;
+
+        public long Bytes => TextOverheadBytes + ((long)BytesPerCharacter * Key.Text.Length);
     }
 
     /// <exception cref="SqlException">The text has a syntax error.</exception>
-    public PreparedText Get(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken = default)
+    public PreparedText Get(
+        string text, IReadOnlyList<string>? parameterNames, SettingsView settings, CancellationToken cancellationToken = default)
     {
         if (text.Length > TextLengthMax)
-            return Parse(text, parameterNames, cancellationToken);
-        TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames), _database);
-        PreparedText? parsed;
-        lock (_gate)
-        {
-            if (_texts.TryGetValue(key, out LinkedListNode<(TextKey Key, PreparedText Text)>? found))
-            {
-                _lastUsed.Remove(found);
-                _lastUsed.AddFirst(found);
-                return found.Value.Text;
-            }
+            return Parse(text, parameterNames, key: null, cancellationToken);
+        TextKey key = new(text, parameterNames is null ? "" : string.Join('\n', parameterNames));
+        if (!_texts.TryGetValue(key, out PreparedText? prepared))
+            prepared = _texts.GetOrAdd(key, Parse(text, parameterNames, key, cancellationToken));
 
-            parsed = _ofAnyDatabase.GetValueOrDefault(key.InAnyDatabase);
-        }
-
-        PreparedText prepared = parsed?.CopyUnplanned() ?? Parse(text, parameterNames, cancellationToken);
-        lock (_gate)
-        {
-            if (_texts.TryAdd(key, null!))
-            {
-                _texts[key] = _lastUsed.AddFirst((key, prepared));
-                _bytes.Value += SizeOf(key);
-                _ofAnyDatabase[key.InAnyDatabase] = prepared;
-            }
-
-            while (_texts.Count > TextsMax || _bytes.Value > bytesMax)
-            {
-                (TextKey oldest, PreparedText evicted) = _lastUsed.Last!.Value;
-                _bytes.Value -= SizeOf(oldest);
-                _texts.Remove(oldest);
-                _lastUsed.RemoveLast();
-                if (_ofAnyDatabase.GetValueOrDefault(oldest.InAnyDatabase) == evicted)
-                    _ofAnyDatabase.Remove(oldest.InAnyDatabase);
-            }
-        }
-
+        // A text stays for as long as it has an entry.
+        prepared.PlansFor(settings);
         return prepared;
     }
 
-    private static PreparedText Parse(string text, IReadOnlyList<string>? parameterNames, CancellationToken cancellationToken)
+    /// <summary>Adds an entry to the cache and to its text. Returns it, or the one that another session has just added.</summary>
+    public TextPlans Add(TextPlans plans)
+    {
+        PreparedText text = plans.Text;
+        ulong settings = Hash(plans.Settings, seed: 0), form = settings;
+        for (int i = 0; i < text.Statements.Count; i++)
+            form = unchecked((form * 31) + (ulong)text.Statements[i].Fingerprint);
+        Entry entry = new(plans, form);
+        ulong hash = Hash(entry.Key.Text, settings);
+        lock (_gate)
+        {
+            if (text.Plans.TryGetValue(plans.Settings, out TextPlans? other))
+                return other;
+            for (_bytes += entry.Bytes; _bytes > BytesMax && _fleeting.Count + _recent.Count + _kept.Count > 0;)
+                Advance(_fleeting.Count > 0 ? _fleeting : _recent.Count > _kept.Count / 8 ? _recent : _kept);
+            text.Plans = text.Plans.Add(plans.Settings, plans);
+            _texts.TryAdd(entry.Key, text);
+            if (WasSeen(hash))
+                Promote(entry);
+            else
+                (WasSeen(form) ? _fleeting : _recent).Enqueue(entry);
+            while (_fleeting.Count > FleetingMax || _recent.Count > RecentMax)
+                Advance(_fleeting.Count > FleetingMax ? _fleeting : _recent);
+            return plans;
+        }
+    }
+
+    /// <summary>Evicts the plans of a database that was dropped, which would keep its catalog in memory.</summary>
+    public void Forget(DatabaseId database)
+    {
+        lock (_gate)
+        {
+            foreach (Queue<Entry> queue in (Queue<Entry>[])[_fleeting, _recent, _kept])
+            {
+                for (int left = queue.Count; left > 0; left--)
+                {
+                    if (queue.Peek().Plans.Database == database)
+                        Evict(Take(queue));
+                    else
+                        queue.Enqueue(queue.Dequeue());
+                }
+            }
+        }
+    }
+
+    // Unlike that of a string, this hash is the same in each process, so that a simulation repeats.
+    private static ulong Hash(string text, ulong seed) => XxHash3.HashToUInt64(MemoryMarshal.AsBytes(text.AsSpan()), unchecked((long)seed));
+
+    private bool WasSeen(ulong hash)
+    {
+        if (_seen.Count == SeenMax)
+        {
+            (_seen, _seenEarlier) = (_seenEarlier, _seen);
+            _seen.Clear();
+        }
+
+        return !_seen.Add(hash) || _seenEarlier.Contains(hash);
+    }
+
+    private void Advance(Queue<Entry> queue)
+    {
+        Entry entry = Take(queue);
+        if (entry.Plans.Runs < 2)
+        {
+            Evict(entry);
+            return;
+        }
+
+        entry.Plans.Runs = 1;
+        Promote(entry);
+    }
+
+    private Entry Take(Queue<Entry> queue)
+    {
+        Entry entry = queue.Dequeue();
+        if (queue == _kept && --_keptOfForms[entry.Form] == 0)
+            _keptOfForms.Remove(entry.Form);
+        return entry;
+    }
+
+    private void Promote(Entry entry)
+    {
+        int count = _keptOfForms.GetValueOrDefault(entry.Form);
+        (count < KeptOfFormMax ? _kept : _recent).Enqueue(entry);
+        _keptOfForms[entry.Form] = Math.Min(count + 1, KeptOfFormMax);
+    }
+
+    private void Evict(Entry entry)
+    {
+        PreparedText text = entry.Plans.Text;
+        _bytes -= entry.Bytes;
+        if ((text.Plans = text.Plans.Remove(entry.Plans.Settings)).IsEmpty)
+            _texts.TryRemove(KeyValuePair.Create(entry.Key, text));
+    }
+
+    private PreparedText Parse(string text, IReadOnlyList<string>? parameterNames, TextKey? key, CancellationToken cancellationToken)
     {
         Dictionary<string, int>? numbers = null;
         if (parameterNames is not null)
@@ -197,8 +175,9 @@ internal sealed class StatementCache(long bytesMax)
 
         using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
         return new(
-            SqlParser.Parse(text, numbers is null ? null : new HashSet<string>(numbers.Keys, StringComparer.OrdinalIgnoreCase)), numbers);
+            SqlParser.Parse(text, numbers is null ? null : new HashSet<string>(numbers.Keys, StringComparer.OrdinalIgnoreCase)), numbers)
+        {
+            Owner = key is null ? null : (this, key.Value),
+        };
     }
-
-    private static long SizeOf(TextKey key) => TextOverheadBytes + ((long)BytesPerCharacter * key.Text.Length);
 }

@@ -75,7 +75,7 @@ internal static class StatementDescriber
         StatementParameter[] parameters = [.. types.Select(static type => new StatementParameter(type, SqlValue.Null))];
         StatementPlan plan = Authorization.PlanToDescribe(session.CreateContext(catalog).WithCancellation(cancellationToken),
             evaluation =>
-                text.GetPlan(0, new PlanRequest(catalog, parameters, evaluation, session.Settings.View.Key) { HasNoValues = true }));
+                text.GetPlan(0, new PlanRequest(catalog, parameters, evaluation, session.Settings.View) { HasNoValues = true }));
         bool hasRows = plan.Rows.Columns.Count > 0 || !plan.IsChange;
         return new StatementDescription(plan.ParameterTypes, hasRows ? ResultRows.DescribeAsWritten(plan) : null);
     }

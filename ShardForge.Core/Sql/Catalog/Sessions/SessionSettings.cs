@@ -262,6 +262,15 @@ internal sealed class SessionSettings(DatabaseId database = default)
         Become(_lastingIdentity = DefaultIdentity = new SessionIdentity(role));
     }
 
+    /// <summary>Sets <c>in_hot_standby</c>, which the session itself cannot change.</summary>
+    public void ShowAsStandby(bool isStandby)
+    {
+        const string Name = "in_hot_standby";
+        string value = SettingParser.NameOf(isStandby);
+        if (_values[Name] != value || _defaults[Name] != value)
+            (Values, _defaults) = (_values.SetItem(Name, value), _defaults.SetItem(Name, value));
+    }
+
     /// <summary>Changes the session's identity. The caller must have checked that the session may assume the role.</summary>
     public void SetIdentity(Func<SessionIdentity, SessionIdentity> change, bool isLocal)
     {
@@ -316,6 +325,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
             $"{view.Key}|{Identity.CurrentUser.Oid}|{Identity.SessionUser.Oid}|{TemporarySchema}|{database.Number}"),
         TemporarySchema = TemporarySchema,
         Identity = Identity,
+        Database = database,
     };
 }
 
@@ -326,6 +336,8 @@ internal sealed record SettingsView(
         TimeSpan StatementTimeout) : IValueFormats
 {
     public SessionIdentity Identity { get; init; } = SessionIdentity.Administrator;
+
+    public DatabaseId Database { get; init; }
 
     /// <summary>How long a statement waits for a row, table or advisory lock. Zero means no limit.</summary>
     public TimeSpan LockTimeout { get; private init; }

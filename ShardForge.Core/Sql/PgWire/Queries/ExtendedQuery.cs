@@ -65,7 +65,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
         }
 
         body.CheckEnd();
-        PreparedText prepared = session.Engine.Statements.Get(text, parameterNames: null, cancellationToken);
+        PreparedText prepared = session.Parse(text, parameterNames: null, cancellationToken);
         return prepared.Statements.Count <= 1
             ? new PreparedStatement(name, text, prepared, types)
             : throw new SqlException(SqlState.SyntaxError, "cannot insert multiple commands into a prepared statement");

@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Planner.Routines;
 /// </summary>
 internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Plan)> Statements, BoundExpression? Result)
 {
-    private const int PlansMax = 1_024;
+    private const int PlansMax = 16_384;
 
     private static readonly ConditionalWeakTable<CatalogImage, ConcurrentDictionary<string, RoutinePlan>> s_plans = [];
 

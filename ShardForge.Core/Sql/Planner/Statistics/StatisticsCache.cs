@@ -19,11 +19,16 @@ internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges change
 {
     public const string TaskName = "index sampling";
 
-    private const int TablesMax = 2_048;
+    private const int TablesMax = 16_384;
+
+    // Each refresh in the current second raises the age from which an entry is due. So 16 tables in use are sampled once a second, and
+    // the 1,000 tables of many tenants every eight seconds.
+    private const long Second = 1_000_000, AgePerRefresh = Second / 16;
 
     private readonly ConcurrentDictionary<long, Entry> _entries = new();
     private readonly BackgroundTasks _tasks = tasks;
     private readonly TableChanges _changes = changes;
+    private long _second, _refreshCount;        // Races are harmless, because an approximate count is enough.
 
     /// <summary>The most memory for the token samples of all tables. Without a sample, every token counts as rare.</summary>
     public long TokenBytesMax { get; set; } = 16 * 1024 * 1024;
@@ -33,12 +38,18 @@ internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges change
         if (_entries.TryGetValue(table.StorageId, out Entry? entry))
             return entry;
         if (_entries.Count >= TablesMax)
-            _entries.Clear();
+        {
+            foreach (KeyValuePair<long, Entry> old in _entries.ToArray().OrderBy(static each => each.Value.ReadAt).Take(TablesMax / 4))
+                _entries.TryRemove(old);
+        }
+
         return _entries.GetOrAdd(table.StorageId, new Entry(this));
     }
 
     /// <summary>Makes the next plan that uses a table read its stored statistics again.</summary>
     public void Expire(long storageId) => _entries.GetValueOrDefault(storageId)?.Expire();
+
+    private long CountRefreshes(long now) => now / Second == _second ? _refreshCount : 0;
 
     internal sealed class Entry(StatisticsCache cache)
     {
@@ -52,9 +63,11 @@ internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges change
 
         public TableStatistics Current { get; private set; } = TableStatistics.Unknown;
 
-        public bool IsDue(long now) =>
-            Math.Abs(now - Volatile.Read(ref _readAt)) > Math.Clamp(Current.Rows * AgeMicrosecondsPerRow, AgeMicrosecondsMin,
-                AgeMicrosecondsMax);
+        public long ReadAt => Volatile.Read(ref _readAt);
+
+        public bool IsDue(long now) => Math.Abs(now - ReadAt) > Math.Clamp(
+            Math.Max(Current.Rows * AgeMicrosecondsPerRow, cache.CountRefreshes(now) * AgePerRefresh), AgeMicrosecondsMin,
+            AgeMicrosecondsMax);
 
         /// <summary>Makes refreshes sample the table's tokens too. If they are missing, the next refresh is due at once.</summary>
         public void WantTokens(Table table)
@@ -74,6 +87,9 @@ internal sealed class StatisticsCache(BackgroundTasks tasks, TableChanges change
 
         public async Task RefreshAsync(Table table, TableSampler.Scanner scan, long now, CancellationToken cancellationToken)
         {
+            if (ReadAt != 0)
+                (cache._refreshCount, cache._second) = (cache.CountRefreshes(now) + 1, now / Second);
+
             // Mark the entry as fresh first, so that other sessions keep using the old statistics in the meantime.
             Volatile.Write(ref _readAt, now);
             TableSampler sampler = new(table, scan, cancellationToken);

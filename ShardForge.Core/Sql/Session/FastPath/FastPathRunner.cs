@@ -19,21 +19,20 @@ namespace ShardForge.Sql.Session.FastPath;
 /// </remarks>
 internal static class FastPathRunner
 {
-    /// <summary>Keeps the fast path of a plan with the statement's text, where later executions in any session find it.</summary>
+    /// <summary>Keeps the fast path of a plan with the statement's text, where any session with the same settings finds it.</summary>
     public static void Keep(SqlSession session, ScriptRun script, StatementPlan plan, TransactionStore store)
     {
-        PreparedText text = script.Text;
-        if (text.Statements is not [{ AsOf: null }] || !store.HasCommittedCatalog)
+        if (script.Text.Statements is not [{ AsOf: null }] || !store.HasCommittedCatalog)
             return;
-        string settings = session.Settings.View.Key;
-        if (text.KeyQuery?.IsOf(plan) != true)
+        (TextPlans plans, string settings) = (script.Plans, session.Settings.View.Key);
+        if (plans.KeyQuery?.IsOf(plan) != true)
         {
-            text.KeyQuery = (plan.FastPaths & (FastPaths.PointRead | FastPaths.ShortScan)) == FastPaths.None ? null
+            plans.KeyQuery = (plan.FastPaths & (FastPaths.PointRead | FastPaths.ShortScan)) == FastPaths.None ? null
                 : new KeyQuery(plan, TypesOf(script.Parameters), settings);
         }
 
-        if (text.RowChange?.IsOf(plan) != true)
-            text.RowChange = FastPathPlanner.KnowsItsKeys(plan) ? new RowChange(plan, TypesOf(script.Parameters), settings) : null;
+        if (plans.RowChange?.IsOf(plan) != true)
+            plans.RowChange = FastPathPlanner.KnowsItsKeys(plan) ? new RowChange(plan, TypesOf(script.Parameters), settings) : null;
     }
 
     /// <summary>
@@ -43,8 +42,10 @@ internal static class FastPathRunner
     public static (ResultColumn[] Columns, List<SqlValue[]> Rows)? TryRunNow(
         SqlSession session, PreparedText text, IBorrowedParameters lender, List<SqlValue[]> room)
     {
-        if (text.KeyQuery is not { } query || lender.TryBorrow() is not { } parameters)
+        TextPlans plans = text.PlansFor(session.Settings.View);
+        if (plans.KeyQuery is not { } query || lender.TryBorrow() is not { } parameters)
             return null;
+        plans.NoteRun();
         if (StatementEntry.FindCounter(query.Counters, query.Scanned) is not { } counter || StatementMeasure.TimesAll(session))
             return TryRunTimed(session, query, text.ShapeOf(0), parameters, room) is { } timed ? (query.Columns, timed) : null;
         if (TryQuery(session, query, parameters, room) is not { } rows)
@@ -55,16 +56,16 @@ internal static class FastPathRunner
 
     /// <summary>Runs a query in the open transaction by its fast path, which may have to ask other nodes.</summary>
     public static ValueTask<StatementResult?> TryQueryAsync(SqlSession session, ScriptRun script) =>
-        script.Text.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
+        script.Plans.KeyQuery is { } query && FindStore(session) is { } store && store.HasCommittedCatalog
             ? query.TryRunAsync(session, script.Parameters, store, script.Cancellation) : default;
 
     /// <summary>Runs an autocommit query such as <c>select 1</c> under the catalog lease, without a timestamp.</summary>
     public static StatementResult? TryRunWithoutTables(SqlSession session, ScriptRun script, int index, TransactionOptions options)
     {
-        if (script.Text.FindPlan(index) is not { } plan || script.ComputeParameters is not null || !NeedsNoSnapshot(session, plan))
+        if (script.Plans.FindPlan(index) is not { } plan || script.ComputeParameters is not null || !NeedsNoSnapshot(session, plan))
             return null;
         EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
-        if (!ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View.Key), plan))
+        if (!ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View), plan))
             return null;
         StoreClient client = session.Engine.Client;
         script.Reading = client.BeginAtLastKnown(options, client.Context.TimeProvider.GetTimestamp());

@@ -12,14 +12,14 @@ internal static class LeasedSnapshot
     /// <summary>Finds the snapshot for a statement whose cached plan is the one that this session is going to run.</summary>
     public static (StatementPlan Plan, Timestamp Snapshot)? Find(SqlSession session, ScriptRun script, int index)
     {
-        if (script.Text.FindPlan(index) is not { } plan || script.ComputeParameters is not null
+        if (script.Plans.FindPlan(index) is not { } plan || script.ComputeParameters is not null
             || script.Text.Statements[index].AsOf is not null || Peek(session, plan) is not { IsZero: false } snapshot)
         {
             return null;
         }
 
         EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
-        return ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View.Key), plan)
+        return ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View), plan)
             ? (plan, Count(session, snapshot)) : null;
     }
 

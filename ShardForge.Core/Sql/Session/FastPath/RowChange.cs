@@ -142,7 +142,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
                 ownCount = locks.Count;
                 foreach ((PreparedText text, StatementParameter[] parameters) in following.Take(StatementsAheadMax))
                 {
-                    if (locks.Count >= KeysAheadMax || text.RowChange?.TryListLocks(session, parameters, locks) != true)
+                    if (locks.Count >= KeysAheadMax || Of(text, session)?.TryListLocks(session, parameters, locks) != true)
                         break;
                 }
             }
@@ -176,7 +176,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         {
             foreach ((PreparedText text, StatementParameter[] parameters) in statements.Take(StatementsAheadMax))
             {
-                if (text.RowChange is not { _change.NumbersToList: { } drawn } change || !change.TryLockTables(session, parameters, locks)
+                if (Of(text, session) is not { _change.NumbersToList: { } drawn } change
+                    || !change.TryLockTables(session, parameters, locks)
                     || !drawn.All(sequence => locks.TryAdd(new TableLock(sequence.Id, TableLockMode.RowExclusive))))
                 {
                     break;
@@ -192,6 +193,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
 
         return calls;
     }
+
+    private static RowChange? Of(PreparedText text, SqlSession session) => text.PlansFor(session.Settings.View).RowChange;
 
     private bool TryLockTables(SqlSession session, StatementParameter[] parameters, LocksAhead locks) =>
         _needsNoSnapshot && _change.IsSingleRow && plan.Catalog == locks.Store.Catalog && Fits(session, parameters)

@@ -39,9 +39,6 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
 
     private Normalized Normal => field ??= Normalize();
 
-    /// <summary>Returns a shape with what is computed so far, which can remember the entry of another database.</summary>
-    public StatementShape Copy() => (StatementShape)MemberwiseClone();
-
     /// <summary>Returns the role's entry if this text has used it last, or else null.</summary>
     public StatementEntry? FindEntry(Role user, DatabaseId database) =>
         _entry is { IsRemoved: false } entry && entry.UserOid == user.Oid && entry.Database == database ? entry : null;

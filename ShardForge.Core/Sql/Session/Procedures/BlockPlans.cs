@@ -13,7 +13,8 @@ namespace ShardForge.Sql.Session.Procedures;
 /// <summary>The plans of one program, for each role, set of settings and trigger that has run it. Thread-safe.</summary>
 internal sealed class BlockPlanCache
 {
-    private const int VariantsMax = 512;
+    // Tenants share a trigger's function, and have a variant for each table. Those of a temporary schema are useless after its session.
+    private const int VariantsMax = 8_192, VariantsWithTemporaryMax = 512;
 
     private ConcurrentDictionary<Key, BlockPlans>? _variants;
     private Tuple<Key, BlockPlans>? _last;
@@ -35,7 +36,8 @@ internal sealed class BlockPlanCache
 
         if (last is not null)
         {
-            if ((_variants ??= new(concurrencyLevel: 1, capacity: 4)).Count >= VariantsMax)
+            int countMax = settings?.TemporarySchema is null ? VariantsMax : VariantsWithTemporaryMax;
+            if ((_variants ??= new(concurrencyLevel: 1, capacity: 4)).Count >= countMax)
                 _variants.Clear();
             _variants.TryAdd(last.Item1, last.Item2);
         }

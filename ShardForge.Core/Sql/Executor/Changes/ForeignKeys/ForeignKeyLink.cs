@@ -18,7 +18,7 @@ namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 /// </summary>
 internal sealed class ForeignKeyLink
 {
-    private const int PlansMax = 256;
+    private const int PlansMax = 4_096;
 
     private readonly TableIndex _target;
     private readonly int[] _ordinals;
