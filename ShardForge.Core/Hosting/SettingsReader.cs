@@ -78,6 +78,8 @@ internal static class SettingsReader
         [nameof(PostgresListenerOptions.StopTimeout)] = static (options, value) => options with { StopTimeout = value.Time() },
         [nameof(PostgresListenerOptions.SuperuserReservedConnections)] = static (options, value) =>
             options with { SuperuserReservedConnections = value.Count() },
+        [nameof(PostgresListenerOptions.ReportFollowersAsStandby)] = static (options, value) =>
+            options with { ReportFollowersAsStandby = value.Flag() },
         [nameof(PostgresListenerOptions.RequireTls)] = static (options, value) => options with { RequireTls = value.Flag() },
         [nameof(PostgresListenerOptions.CertificateFile)] = static (options, value) =>
             options with { CertificateFile = value.IsNull ? null : value.Text() },

@@ -35,6 +35,9 @@ internal static class FeatureLevels
     /// <summary>Publications and replication slots (R170).</summary>
     public const int Publications = Release05;
 
+    /// <summary>Sessions that another node relays (R190). Only the node that runs such a session has to support this level.</summary>
+    public const int RelayedSessions = Release05;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release05;
 

@@ -71,6 +71,9 @@ internal enum PeerService : ushort
 
     /// <summary>The arrival and departure of client nodes.</summary>
     ClientNodes = 43,
+
+    /// <summary>The bytes of a PostgreSQL client whose session runs on its database's leader.</summary>
+    RelayedSessions = 50,
 }
 
 /// <summary>

@@ -1,7 +1,9 @@
 using System.Net;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
+using ShardForge.Network;
 using ShardForge.Sql.PgWire;
+using ShardForge.Sql.PgWire.Relaying;
 using ShardForge.Sql.Session;
 
 namespace ShardForge.Node;
@@ -12,6 +14,7 @@ internal sealed class NodeListeners
 {
     private readonly ListenerContext? _context;
     private PostgresListener? _configured;
+    private RelayHost _relayed;
 
     public NodeListeners(
         ShardForgeConfig config, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, (PrivateSocketDirectory, int)? socket)
@@ -23,6 +26,7 @@ internal sealed class NodeListeners
             HasPeers = config.ListenEndPoint is not null || config.Members.Count > 1 || config.Role.IsClient || config.ShareDirectory,
             Given = socket,
         };
+        ServeRelayed(engine);
     }
 
     public PrivateListener Private { get; }
@@ -39,6 +43,12 @@ internal sealed class NodeListeners
             _configured = PostgresListener.Start(_context);
     }
 
-    /// <summary>Stops both. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.</summary>
-    public Task StopAsync(bool isKill) => Task.WhenAll(_configured?.StopAsync(isKill) ?? Task.CompletedTask, Private.StopAsync(isKill));
+    /// <summary>Lets other nodes relay sessions to an engine. A client node's engine gets none, because it leads nothing.</summary>
+    [System.Diagnostics.CodeAnalysis.MemberNotNull(nameof(_relayed))]
+    public void ServeRelayed(SqlEngine engine) =>
+        engine.Peers.Register(PeerService.RelayedSessions, _relayed = new RelayHost(() => Private.CreateContext(engine)));
+
+    /// <summary>Stops all. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.</summary>
+    public Task StopAsync(bool isKill) =>
+        Task.WhenAll(_configured?.StopAsync(isKill) ?? Task.CompletedTask, Private.StopAsync(isKill), _relayed.StopAsync(isKill));
 }

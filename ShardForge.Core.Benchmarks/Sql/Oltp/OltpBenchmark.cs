@@ -6,7 +6,7 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 /// <summary>Runs OLTP workloads over the wire, alternately on ShardForge and on as many PostgreSQL servers as it has nodes.</summary>
 /// <remarks><code>
 /// oltp [--nodes=1,3] [--only=WORD,…] [--clients=8] [--warm=20] [--seconds=5] [--runs=3] [--warehouses=4] [--scale=0.1]
-///      [--command=PATH] [--beside=PATH] [--alone] [--start] [--busiest] [--spread] [--delay=MICROSECONDS] [--shards=N]
+///      [--command=PATH] [--beside=PATH] [--alone] [--start] [--busiest] [--spread] [--leader] [--delay=MICROSECONDS] [--shards=N]
 /// </code></remarks>
 internal sealed class OltpBenchmark(string[] args)
 {
@@ -43,6 +43,8 @@ internal sealed class OltpBenchmark(string[] args)
                 nodes, Option("command"), links, Option("shards") is { } shards ? [("ShardCount", shards)] : []);
             using SqlServers? theirs = Option("beside") is { } other ? await NodeProcesses.StartAsync(nodes, other, links)
                 : isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
+            if (Option("leader") is not null)
+                await ours.UseLeadersAsync();
             if (Option("spread") is not null)
             {
                 using Client owner = new(ours, number: 0);

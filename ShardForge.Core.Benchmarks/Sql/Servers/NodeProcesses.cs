@@ -11,7 +11,7 @@ internal sealed class NodeProcesses : SqlServers
 {
     public const string Argument = "serve";
 
-    private const string Ready = "Ready.";
+    private const string Ready = "Ready.", AskForLeader = "leader";
 
     private readonly string _folder;
     private readonly bool _keepsData;
@@ -20,6 +20,7 @@ internal sealed class NodeProcesses : SqlServers
     private readonly int _count;
     private readonly string? _command;
     private (string Name, string Value)[] _settings = [];
+    private string?[]? _leaderConnections;
 
     private NodeProcesses(int count, string? command, string? folder = null, DelayedLinks? links = null)
     {
@@ -106,9 +107,16 @@ internal sealed class NodeProcesses : SqlServers
         await ConsumerBenchmark.HostAsync(node);
         Console.WriteLine(Ready);
         while (await Task.Factory.StartNew(Console.ReadLine, default, TaskCreationOptions.LongRunning, TaskScheduler.Default) is { } line)
-            Console.WriteLine(await Keys.CallAsync(node, line));
+            Console.WriteLine(line == AskForLeader ? node.LeaderConnectionString : $"{await Keys.CallAsync(node, line)}");
         return 0;
     }
+
+    /// <summary>Makes later Npgsql clients use each node's <see cref="ShardForgeCluster.LeaderConnectionString"/>.</summary>
+    public async Task UseLeadersAsync() => _leaderConnections = await Task.WhenAll(_nodes.Select(static async node =>
+    {
+        await node.StandardInput.WriteLineAsync(AskForLeader);
+        return await node.StandardOutput.ReadLineAsync();
+    }));
 
     /// <summary>Has all nodes run <see cref="Keys.CallAsync"/>, and returns their results.</summary>
     public Task<long[]> AskAllAsync(string line) => Task.WhenAll(_nodes.Select(async node =>
@@ -149,6 +157,8 @@ internal sealed class NodeProcesses : SqlServers
         while (!line.StartsWith(Ready, StringComparison.Ordinal))
             line = await node.StandardOutput.ReadLineAsync() ?? throw new InvalidOperationException("The node has ended.");
     }
+
+    protected override string HostOf(int node) => _leaderConnections?[node] ?? base.HostOf(node);
 
     protected override void Stop()
     {

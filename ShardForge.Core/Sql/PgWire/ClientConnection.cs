@@ -6,6 +6,7 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.PgWire.Relaying;
 using ShardForge.Sql.PgWire.Streaming;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
@@ -26,7 +27,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationTokenSource _aborted = new();
 
-    /// <summary>The stream of a connection without a socket, as in the simulation.</summary>
+    /// <summary>The stream of a connection without a socket, as of a relayed session or in the simulation.</summary>
     public Stream? Stream { get; init; }
 
     public BusyPoll Poll { get; } = new(() => socket?.Poll(0, SelectMode.SelectRead) ?? true);
@@ -67,7 +68,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             using ClientChannel channel = socket is null ? new(Stream!) : new(socket);
             try
             {
-                if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, DatabaseLogin login))
+                if (await LogInAsync(channel, loggedIn).ConfigureAwait(false) is not (StartupRequest request, DatabaseLogin login))
                     return;
                 loggedIn();
                 await ServeAsync(channel, request, login).ConfigureAwait(false);
@@ -97,8 +98,9 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
         }
     }
 
-    /// <returns>The startup message and the authenticated role, or null if the client disconnected or only sent a CancelRequest.</returns>
-    private async Task<(StartupRequest, DatabaseLogin)?> LogInAsync(ClientChannel channel)
+    /// <returns>The startup message and the authenticated role, or null if there is nothing more to do: the client disconnected, only sent
+    /// a CancelRequest, or has had its session on another node.</returns>
+    private async Task<(StartupRequest, DatabaseLogin)?> LogInAsync(ClientChannel channel, Action loggedIn)
     {
         using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, Closing);
@@ -115,6 +117,14 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
 
         if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
             throw new SqlException(SqlState.CannotConnectNow, "the database system is starting up");
+        if (context.RelaysToLeader
+            && await SessionRelay.TryOpenAsync(context.Engine, request.Database, channel, either.Token).ConfigureAwait(false) is { } relay)
+        {
+            loggedIn();
+            await relay.RunAsync(Closing, Aborted).ConfigureAwait(false);
+            return null;
+        }
+
         return (request, await context.Login.AuthenticateAsync(request, channel, either.Token).ConfigureAwait(false));
     }
 

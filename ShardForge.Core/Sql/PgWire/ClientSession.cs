@@ -80,7 +80,11 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (type is 'd' or 'c' or 'f' || (_skipsToSync && type != 'S'))
                     continue;
                 if (_hasEndedBatch)
+                {
                     await _batch.BeginAsync().ConfigureAwait(false);
+                    ShowStandby();
+                }
+
                 _hasEndedBatch = _skipsToSync = false;
                 if (type is 'Q' or 'E' && EventLoop.Current is not null)
                 {
@@ -121,6 +125,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         session.Notices.Receiver = WriteNotice;
         session.Notices.Flush = FlushNoticesAsync;
         _writer.Settings = session.Settings;
+        ShowStandby();
         _reports.WriteChanges(_writer);
         _writer.Begin('K');
         _writer.WriteInt32(session.ProcessId);
@@ -190,11 +195,18 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         _skipsToSync = true;
     }
 
+    private void ShowStandby()
+    {
+        if (context.Options.ReportFollowersAsStandby)
+            session.Settings.ShowAsStandby(!DatabaseLeader.IsHere(session.Engine));
+    }
+
     private void WriteReady()
     {
         (_hasEndedBatch, _skipsToSync) = (true, false);
         session.Client!.BecomeIdle();
         WriteNotifications();
+        ShowStandby();
         _reports.WriteChanges(_writer);
         _writer.Begin('Z');
         _writer.WriteByte((byte)(session.Transaction.Status switch

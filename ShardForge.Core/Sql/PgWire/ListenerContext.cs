@@ -20,11 +20,20 @@ internal sealed partial class ListenerContext(
     /// <summary>Null unless this is the private listener.</summary>
     public NpgsqlCallers? Callers { get; init; }
 
+    /// <summary>Whether a session runs on its database's leader. Only for a listener whose clients are trusted.</summary>
+    public bool RelaysToLeader { get; init; }
+
     public SqlEngine Engine { get; } = engine;
 
     /// <summary>The context for new connections, which is another one once the engine has a successor.</summary>
     public ListenerContext Current => Engine.Successor is { } next
-        ? field ??= new(Options, next, waitUntilReady, logger) { ReadyLimit = ReadyLimit, Callers = Callers } : this;
+        ? field ??= new(Options, next, waitUntilReady, logger)
+        {
+            ReadyLimit = ReadyLimit,
+            Callers = Callers,
+            RelaysToLeader = RelaysToLeader,
+        }
+        : this;
 
     public TimeProvider TimeProvider { get; } = engine.Client.Context.TimeProvider;
 

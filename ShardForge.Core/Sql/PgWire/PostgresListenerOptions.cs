@@ -73,6 +73,13 @@ public sealed record PostgresListenerOptions
     public bool RequireTls { get; init; }
 
     /// <summary>
+    /// Whether a node that does not lead a client's database reports itself as a hot standby (<c>in_hot_standby</c> and
+    /// <c>pg_is_in_recovery()</c>). A client that lists all nodes then finds the leader with <c>Target Session Attributes</c>. Such a
+    /// node still takes writes. The default is false.
+    /// </summary>
+    public bool ReportFollowersAsStandby { get; init; }
+
+    /// <summary>
     /// The maximum number of concurrent clients (<c>max_connections</c>), from 1 to 100,000. Further clients are rejected with SQLSTATE
     /// 53300. The default is 1,000.
     /// </summary>

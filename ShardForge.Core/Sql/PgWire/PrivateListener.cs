@@ -25,10 +25,14 @@ internal sealed class PrivateListener(
     private const int ReadySeconds = 50, ClientTimeoutSeconds = 60;
     private const int PortAttemptsMax = 5;
 
+    // The socket for sessions at the leader has a number this far from the first one. A pool follows the leader within their lifetime.
+    private const int LeaderPortOffset = 20_000, LeaderLifetimeSeconds = 60;
+
     private readonly Lock _gate = new();
     private PrivateSocketDirectory? _own;
-    private PostgresListener? _listener;
-    private string? _connectionString, _inHome;
+    private PostgresListener? _listener, _leaderListener;
+    private string? _connectionString, _leaderConnectionString, _inHome;
+    private int _port;
     private bool _isStopped;
 
     /// <summary>Whether the node can be one of several.</summary>
@@ -59,19 +63,7 @@ internal sealed class PrivateListener(
                 throw new ObjectDisposedException("ShardForgeCluster");
             if (_connectionString is not null)
                 return _connectionString;
-            PostgresListenerOptions limits = configured ?? new PostgresListenerOptions();
-            PostgresListenerOptions options = new()
-            {
-                TrustLocal = true,
-                ConnectionsMax = limits.ConnectionsMax,
-                SuperuserReservedConnections = limits.SuperuserReservedConnections,
-                StopTimeout = limits.StopTimeout,
-            };
-            ListenerContext context = new(options, engine, waitUntilReady, logger)
-            {
-                ReadyLimit = TimeSpan.FromSeconds(ReadySeconds),
-                Callers = Callers,
-            };
+            ListenerContext context = CreateContext(engine, Callers);
             if (Given is var (directory, port))
                 return Listen(context, directory.GetOrCreate(), port);
             for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common;
@@ -92,9 +84,59 @@ internal sealed class PrivateListener(
         }
     }
 
+    /// <summary>Opens a second socket, whose sessions run on their database's leader.</summary>
+    /// <returns>The connection string.</returns>
+    public string StartForLeader()
+    {
+        lock (_gate)
+        {
+            Start();
+            for (int attempt = 1; _leaderConnectionString is null; attempt++)
+            {
+                int port = ((_port + (attempt * LeaderPortOffset)) % ushort.MaxValue) + 1;
+                try
+                {
+                    using (ExecutionContext.SuppressFlow())
+                    {
+                        _leaderListener = PostgresListener.Start(
+                            CreateContext(engine, relaysToLeader: true), PrivateSocketDirectory.PathOf(Callers.Host!, port));
+                    }
+
+                    _leaderConnectionString =
+                        $"{ConnectionStringOf(Callers.Host!, port, engine.DatabaseName)};Connection Lifetime={LeaderLifetimeSeconds}";
+                }
+                catch (ConfigurationException) when (attempt < PortAttemptsMax)
+                {
+                    // Another node has that number.
+                }
+            }
+
+            return _leaderConnectionString;
+        }
+    }
+
+    /// <summary>Creates the context for clients that need no password, with the limits of the configured listener.</summary>
+    public ListenerContext CreateContext(SqlEngine sql, NpgsqlCallers? callers = null, bool relaysToLeader = false)
+    {
+        PostgresListenerOptions limits = configured ?? new PostgresListenerOptions();
+        PostgresListenerOptions options = new()
+        {
+            TrustLocal = true,
+            ConnectionsMax = limits.ConnectionsMax,
+            SuperuserReservedConnections = limits.SuperuserReservedConnections,
+            StopTimeout = limits.StopTimeout,
+        };
+        return new(options, sql, waitUntilReady, logger)
+        {
+            ReadyLimit = TimeSpan.FromSeconds(ReadySeconds),
+            Callers = callers,
+            RelaysToLeader = relaysToLeader,
+        };
+    }
+
     private string Listen(ListenerContext context, string directory, int port)
     {
-        Callers.Host = directory;
+        (Callers.Host, _port) = (directory, port);
 
         // The connections must not inherit the ambient state of the request that happened to ask first.
         using (ExecutionContext.SuppressFlow())
@@ -107,8 +149,8 @@ internal sealed class PrivateListener(
     {
         lock (_gate)
             _isStopped = true;
-        if (_listener is not null)
-            await _listener.StopAsync(isKill).ConfigureAwait(false);
+        await Task.WhenAll(new[] { _listener, _leaderListener }.OfType<PostgresListener>().Select(each => each.StopAsync(isKill)))
+            .ConfigureAwait(false);
         Callers.Dispose();
         _own?.Dispose();
         PrivateSocketDirectory.TryDelete(Interlocked.Exchange(ref _inHome, null), recursive: false);

@@ -13,6 +13,8 @@ internal sealed class PeerBroadcast(PeerNetwork network, string nodeId, Func<Clu
 
     public ClusterState State => state();
 
+    public PeerNetwork Network => network;
+
     public Func<IReadOnlyList<NodeInfo>> FindClientNodes { get; init; } = static () => [];
 
     /// <summary>The other nodes that may have sessions, which are the storage nodes and the client nodes.</summary>

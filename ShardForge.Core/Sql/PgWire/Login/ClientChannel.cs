@@ -36,6 +36,9 @@ internal sealed class ClientChannel : IDisposable
     public ClientChannel(Stream stream) =>
         (_stream, IsLocal, Reader, Writer) = (stream, true, new MessageReader(stream), new MessageWriter(stream));
 
+    /// <summary>The stream below the reader and the writer.</summary>
+    public Stream Stream => _stream;
+
     public MessageReader Reader { get; private set; }
 
     public MessageWriter Writer { get; private set; }
