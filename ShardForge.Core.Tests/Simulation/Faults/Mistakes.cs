@@ -43,6 +43,9 @@ internal static class Mistakes
         (SimulatedDisk own, ShardForgeConfig settings) = (machine.Disk, machine.Settings);
         SimulatedDisk foreign = new(nemesis.Dice.Split()) { IsForeign = true };
         ShardForgeConfig alone = new() { NodeId = machine.Name };
+
+        // The others must have a majority without this node, which they do not while one of them is still filling a new disk.
+        await nemesis.QuietlyAsync(() => nemesis.World.UntilReadyAsync(nemesis.World.Members));
         await UseAsync("alone on another volume", foreign, alone);
         await UntilKeyIsStoredAsync(nemesis, machine, writes: true);
 
