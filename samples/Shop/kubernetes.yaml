@@ -54,13 +54,13 @@ spec:
     - name: by-the-controller
       expression: >-
         request.userInfo.username in ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
-    - name: of-a-ready-pod
+    - name: of-a-running-pod     # also if it is not ready, as when it has lost its majority for a moment
       expression: >-
-        !has(oldObject.metadata.deletionTimestamp) && has(oldObject.status.conditions)
-        && oldObject.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True')
+        !has(oldObject.metadata.deletionTimestamp) && has(oldObject.status.containerStatuses)
+        && oldObject.status.containerStatuses.exists(c, has(c.state.running))
   validations:
-    - expression: params.status.currentHealthy > params.status.desiredHealthy
-      message: Another storage node is not ready, so the cluster needs this one.
+    - expression: params.status.currentHealthy > params.status.desiredHealthy || params.status.desiredHealthy == 0
+      message: A storage node is not ready, so the cluster may need this one.
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -33,6 +33,9 @@ internal sealed class Kubelet(ControlPlane cluster, string programs, string fold
     /// <summary>The names of the pods whose containers are killed, and not started again until they are taken out.</summary>
     public ConcurrentDictionary<string, bool> Down { get; } = [];
 
+    /// <summary>The pods whose readiness probes count as failed, although they run.</summary>
+    public ConcurrentDictionary<string, bool> Unready { get; } = [];
+
     /// <summary>What no deployment should cause: a crash, a failed liveness probe, or a kill at the end of the grace period.</summary>
     public ConcurrentQueue<string> Faults { get; } = [];
 

@@ -98,6 +98,12 @@ public sealed class KubernetesTests
         await _cluster.KubectlAsync("delete", "pvc", "data-shop-0", "data-shop-1", "data-shop-2", "--wait=false");
         await ExpectRolloutToWaitAsync(() => _cluster.KubectlAsync("rollout", "restart", Storage));
 
+        // Without a third node, a short stall makes the other two unready. Their volumes are needed all the more.
+        _kubelet.Unready["shop-2"] = true;
+        await UntilReadyAsync("shop-2", isReady: false);
+        await ExpectRolloutToWaitAsync(() => _cluster.KubectlAsync("rollout", "restart", Storage));
+        _kubelet.Unready.Clear();
+
         // From here on, only readiness keeps the controller from destroying the next volume too early.
         await _cluster.KubectlAsync("delete", "pod", "shop-0");
         _kubelet.Down.Clear();

@@ -28,7 +28,7 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
 
     public async Task RunAsync(CancellationToken stop)
     {
-        await ReportAsync(isReady: false);
+        await ReportAsync(isRunning: false, isReady: false);
         while (!_isTerminating)
         {
             if (!IsDown)
@@ -45,6 +45,7 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
         using Sandbox container = await StartAsync();
         using CancellationTokenSource ended = CancellationTokenSource.CreateLinkedTokenSource(stop);
         _hasStarted = false;
+        await ReportAsync(isRunning: true, isReady: false);
         Task<string> probing = ProbeAsync(ended.Token);
         while (!_isTerminating && !IsDown && !probing.IsCompleted && !container.Exited.IsCompleted)
             await Task.Delay(s_look, stop);
@@ -55,7 +56,7 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
             fault = await StopAsync(container, stop);
         await container.KillAsync();
         kubelet.Write(Name, $"== {fault ?? "has ended"}");
-        await ReportAsync(isReady: false);
+        await ReportAsync(isRunning: false, isReady: false);
         if (fault is not null)
         {
             kubelet.Faults.Enqueue($"{Name} {fault}");
@@ -137,8 +138,8 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
         bool isReady = false;
         await foreach (bool passes in ResultsAsync("readinessProbe", ended))
         {
-            if (passes != isReady)
-                await ReportAsync(isReady = passes);
+            if ((passes && !kubelet.Unready.ContainsKey(Name)) != isReady)
+                await ReportAsync(isRunning: true, isReady = !isReady);
         }
     }
 
@@ -173,11 +174,13 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
         }
     }
 
-    private Task<HttpStatusCode> ReportAsync(bool isReady)
+    private Task<HttpStatusCode> ReportAsync(bool isRunning, bool isReady)
     {
         kubelet.Write(Name, isReady ? "== is ready" : "== is not ready");
         object ready = new { type = "Ready", status = isReady ? "True" : "False", lastTransitionTime = $"{DateTime.UtcNow:s}Z" };
-        object status = new { phase = "Running", podIP = $"10.{address}", conditions = (object[])[ready] };
+        object state = isRunning ? new { running = new { } } : new { waiting = new { reason = "CrashLoopBackOff" } };
+        object[] containerStatuses = [new { name = $"{_container["name"]}", image = $"{_container["image"]}", ready = isReady, state }];
+        object status = new { phase = "Running", podIP = $"10.{address}", conditions = (object[])[ready], containerStatuses };
         return kubelet.Cluster.SendAsync(HttpMethod.Patch, $"{Resource}/status", new { metadata = new { uid = _uid }, status },
             HttpStatusCode.NotFound, HttpStatusCode.Conflict);
     }
