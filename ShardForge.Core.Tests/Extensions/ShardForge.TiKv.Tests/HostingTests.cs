@@ -112,7 +112,7 @@ public sealed class HostingTests
     }
 
     [TestCase("MessageBytesMx", "1024", "is not a setting")]
-    [TestCase("MessageBytesMax", "4 MiB", "cannot be '4 MiB'")]
+    [TestCase("MessageBytesMax", "plenty", "cannot be 'plenty'")]
     [TestCase("MemoryBytesMax", "1024", "at least four times")]
     [TestCase("StreamCommandsMax", "0", "from 1 to")]
     [TestCase("AdvertisedUrl", "localhost:2379", "must be a URL")]
