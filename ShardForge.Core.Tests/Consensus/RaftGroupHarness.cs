@@ -76,7 +76,10 @@ internal abstract class RaftGroupHarness : IAsyncDisposable
         {
             (LogIndex index, Term term) = await ProposeAsync(text);
             CommittedEntry? there = null;
-            await WaitUntilAsync(() => (there = FindEntry(index)) is not null, $"an entry at index {index}");
+
+            // A later leader's log may end before the index, which nothing fills then. Its first entry shows that the command is lost.
+            await WaitUntilAsync(() => (there = FindEntry(index) ?? FindLaterTermBefore(index, term)) is not null,
+                $"an entry at index {index}");
             if (there!.Value.Term == term)
                 return index;
         }
@@ -122,6 +125,10 @@ internal abstract class RaftGroupHarness : IAsyncDisposable
 
     private CommittedEntry? FindEntry(LogIndex index) =>
         Enumerable.Range(0, Count).Select(replica => Machine(replica).EntryAt(index)).FirstOrDefault(static entry => entry is not null);
+
+    private CommittedEntry? FindLaterTermBefore(LogIndex index, Term term) => Enumerable.Range(0, Count)
+        .Select(replica => TryGroup(replica) is { } group ? Machine(replica).EntryAt(group.AppliedIndex) : null)
+        .FirstOrDefault(entry => entry?.Term > term && entry.Value.Index < index);
 
     private bool TryPropose(string text, out (LogIndex, Term) place)
     {
