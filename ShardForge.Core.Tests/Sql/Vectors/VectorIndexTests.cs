@@ -52,6 +52,27 @@ public sealed class VectorIndexTests
         await AssertConsistentAsync(node, entries: 50);
     }
 
+    [TestCase(2, 20_000, 10)]
+    [TestCase(24, 20_000, 10)]
+    [TestCase(24, 250, 1_000)]
+    public async Task Recall_holds_in_a_dense_cluster_among_scattered_vectors(int dimensions, int rows, int scatteredOneIn)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection session = await node.OpenAsync($"""
+            create extension vector; create table t (id int primary key, v vector({dimensions}));
+            create index on t using hnsw (v vector_l2_ops)
+            """);
+        foreach (int[] ids in Enumerable.Range(0, rows).Chunk(1_000))
+            await session.RunAsync($"insert into t values {string.Join(", ", ids.Select(id => $"({id}, '{Place(id % scatteredOneIn)}')"))}");
+        await node.Node.Sql.Vectors.Count(default, (await FindIndexAsync(node)).Table.Id, notes: 1_000);
+
+        await AssertRecallAsync(session, "t", "<->", _ => Place(1));
+        await AssertRecallAsync(session, "t", "<->", _ => Place(0));
+
+        string Place(int kind) => $"[{string.Join(',', Enumerable.Range(0, dimensions).Select(_ =>
+            (kind == 0 ? 1_000 * _random.NextSingle() : 50 + (_random.NextSingle() / 20)).ToString(CultureInfo.InvariantCulture)))}]";
+    }
+
     [Test]
     public async Task A_limit_gets_all_rows_that_pass_with_zero_vectors_and_nulls_last()
     {
@@ -218,13 +239,13 @@ public sealed class VectorIndexTests
         Assert.That(report.IndexEntries, Is.InRange(entries, entries + (2 * VectorUpkeep.NotesMin)));
     }
 
-    private async Task AssertRecallAsync(ShardForgeConnection session, string source, string symbol)
+    private async Task AssertRecallAsync(ShardForgeConnection session, string source, string symbol, Func<int, string>? draw = null)
     {
         const int Queries = 12;
         int hits = 0;
         for (int i = 0; i < Queries; i++)
         {
-            string query = Search(source, symbol, Draw(i % 3));
+            string query = Search(source, symbol, draw?.Invoke(i) ?? Draw(i % 3));
             double[] found = DistancesOf(await session.RunAsync(query)), best = DistancesOf(await ExactlyAsync(session, query));
             Assert.That(found, Has.Length.EqualTo(10).And.Ordered, query);
             hits += found.Count(each => each <= best[^1]);

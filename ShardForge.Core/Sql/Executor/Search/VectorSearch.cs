@@ -19,7 +19,7 @@ internal sealed class VectorSearch(VectorScanNode node, float[] point, Statement
 {
     // Fetching a row costs about as much as scanning eight, so a search gives way to the exact plan at that share of the rows.
     private const int FetchCost = 8, FetchesMin = 1_024, FetchesMax = 65_536, CandidateBytes = 160;
-    private const int RowsAtOnce = 128, HeldRowsMin = 96, HeldRowsMax = 512;
+    private const int RowsAtOnce = 128, HeldRowsMin = 96, HeldRowsMax = 512, VagueRowsMax = 2_048;
 
     // A query that reads notes counts as adding this share of them, so a few that are left over get moved too.
     private const int NoteShare = 8;
@@ -72,15 +72,25 @@ internal sealed class VectorSearch(VectorScanNode node, float[] point, Statement
                 double frontier = isLast && next == candidates.Length ? double.PositiveInfinity
                     : candidates[Math.Min(next, candidates.Length - 1)].Bound;
                 List<SqlValue[]> rows = [];
-                while (_held.TryPeek(out _, out double score) && (score <= frontier || _held.Count > heldMax))
+                bool maySettle = _held.Count > heldMax && !IsVague(frontier);
+                while (_held.TryPeek(out _, out double score) && (score <= frontier || (maySettle && _held.Count > heldMax)))
                     rows.Add(_held.Dequeue());
                 if (rows.Count > 0)
                     yield return rows;
+                if (_held.Count > VagueRowsMax)
+                    yield break;
             }
 
             if (isLast)
                 yield break;
         }
+    }
+
+    // The codes of a list whose centre is far away have greater errors than the rows differ by, so their order says nothing.
+    private bool IsVague(double frontier)
+    {
+        double[] scores = [.. _held.UnorderedItems.Select(static each => each.Priority).Order()];
+        return scores[0] - frontier > (scores[scores.Length / 2] - scores[0]) / 2 && scores[0] < scores[^1];
     }
 
     private bool IsOutdated(Candidate candidate) => _noted.TryGetValue(candidate.Member, out float score) && score != candidate.Bound;

@@ -71,6 +71,8 @@ internal static class VectorCode
     /// <summary>Estimates the scores of codes: their squared distances from a point, or their negative inner products with it.</summary>
     internal sealed class Estimator(float[] point, bool isOfProducts)
     {
+        private const float VagueDeviations = 6;
+
         // The point's offset from the centre is rounded to signed bytes, which adds far less error than the codes have.
         private readonly float[] _offset = new float[point.Length];
         private readonly byte[] _steps = new byte[point.Length];
@@ -89,6 +91,16 @@ internal static class VectorCode
             Quantize(_offset, _step > 0 ? 1 / _step : 0, middle: 128, top: byte.MaxValue, _offset, _steps);
             TensorPrimitives.Xor<byte>(_steps, 128, _steps);
             (_ofMiddle, _bits) = (MiddleOf(bits) * TensorPrimitives.Sum<float>(_offset), bits);
+        }
+
+        public float ScoreExactly(float[] other) => isOfProducts ? -VectorMath.Dot(point, other) : VectorMath.SquaredDistance(point, other);
+
+        /// <summary>Whether a code with this estimated score is so near that the error is a large part of its distance.</summary>
+        public bool IsVague(ReadOnlySpan<byte> code, float score)
+        {
+            ReadOnlySpan<float> header = MemoryMarshal.Cast<byte, float>(code[..HeaderBytes]);
+            float square = isOfProducts ? (_length * _length) + header[0] + (2 * (score - _ofCentre + header[1])) : score;
+            return square < VagueDeviations * 2 * header[3] * _length;
         }
 
         /// <summary>Returns the estimated score, lowered by some standard deviations.</summary>
