@@ -115,6 +115,8 @@ internal sealed class NodeCore
 
     public SoleFounder Founder { get; private set; } = null!;
 
+    public LogEndExchange LogEnds { get; private set; } = null!;
+
     public ClusterCheck Check { get; }
 
     public UnsupportedNodes Unsupported { get; } = new();
@@ -195,6 +197,8 @@ internal sealed class NodeCore
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         await OpenDirectoriesAsync().ConfigureAwait(false);
+        LogEnds = new LogEndExchange(this, policy);
+        LogEnds.Load();
         Resources = new StorageResources(Config.StorageResources)
         {
             DiskIsFull = Disks.ReportFull,

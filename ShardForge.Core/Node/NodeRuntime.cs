@@ -462,6 +462,7 @@ internal sealed class NodeRuntime
             Repair.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
             _list.RunAsync(),
+            _core.LogEnds.RunAsync(),
             Monitor.CatchUp.RunAsync(),
             _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
             _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),

@@ -1,3 +1,5 @@
+using System.Diagnostics;
+
 namespace ShardForge.Tests.Cluster.Deployment;
 
 /// <summary>A node starts without its volume, or on a new machine. Nothing is given up that the cluster still needs.</summary>
@@ -202,6 +204,31 @@ public sealed class ReplacementTests
         }
 
         Assert.That(copies.Log.With("StaleCopy"), Is.Empty);
+    }
+
+    [Test]
+    [Platform(Exclude = "Win", Reason = "It copies files that are open.")]
+    public async Task R38_A_snapshot_of_a_running_node_is_refused_by_a_node_that_has_restarted()
+    {
+        await using ServiceCopies copies = new();
+        Func<int, ShardForgeConfig> three = copies.Members(1, 2, 3), onCopy = copies.OnVolume("copy", three);
+        await copies.StartAsync(three, 1, 2, 3);
+        await copies.WriteAndVerifyAsync();
+        await TestData.UntilAsync(() =>
+        {
+            using Process copy = Process.Start("cp", ["-R", $"{copies.DirectoryOf(3)}/.", onCopy(3).DataDirectory!]);
+            copy.WaitForExit();
+            return copy.ExitCode == 0;
+        }, HealthWaits.Patience, "a copy during which no file was renamed");
+        await copies.WriteAndVerifyAsync();
+        await copies.StopAsync(1);
+        await copies.WriteAndVerifyAsync();
+        await copies.StopAsync(2, 3);
+
+        await copies.OpenAsync(three, 1);
+        await Assert.ThatAsync(() => copies.StartAsync(onCopy, 3), Throws.TypeOf<ConfigurationException>());
+        await copies.DeployAsync(three, 3);
+        await copies.WriteAndVerifyAsync();
     }
 
     private static Func<int, ShardForgeConfig> Impatient(Func<int, ShardForgeConfig> settings) =>

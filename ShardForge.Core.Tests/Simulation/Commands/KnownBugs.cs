@@ -2,6 +2,7 @@ using System.Reflection;
 using System.Runtime.CompilerServices;
 using ShardForge.Consensus.Elections;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Replication;
 using ShardForge.Replication.Writes;
@@ -26,6 +27,7 @@ internal static class KnownBugs
         ["DeadlockInOldQueue"] = [nameof(KeepEveryEdge), nameof(KeepOldEdges)],
         ["DeadlockWhileSettling"] = [nameof(HideSettling)],
         ["MutualPolling"] = [nameof(PollSameMember)],
+        ["ForgottenLogEnds"] = [nameof(ForgetLogEnd)],
     };
 
     private static readonly (string Name, object Rules, PropertyInfo Switch)[] s_switches =
@@ -109,6 +111,12 @@ internal static class KnownBugs
         if (await poll)
             s_polled.AddOrUpdate(follower, target);
         return await poll;
+    }
+
+    /// <summary>A node that restarts forgets how long the logs of its peers were, and accepts a snapshot of one (R38).</summary>
+    [Hook(typeof(MembershipPolicy), nameof(MembershipPolicy.Recall))]
+    public static void ForgetLogEnd(object policy, object run)
+    {
     }
 
     [UnsafeAccessor(UnsafeAccessorKind.Method)]

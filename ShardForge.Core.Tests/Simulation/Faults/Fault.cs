@@ -47,6 +47,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("replace", Lane.Operator, 2, Operator.ReplaceDiskAsync),
         new("no-volume", Lane.Operator, 1, Mistakes.StartWithoutVolumeAsync),
         new("old-copy", Lane.Operator, 1, Mistakes.StartOldCopyAsync),
+        new("restore", Lane.Operator, 1, Mistakes.RestoreAfterOutageAsync),
         new("swap", Lane.Operator, 1, Mistakes.SwapVolumesAsync),
         new("stranger", Lane.Operator, 1, Mistakes.StartStrangerAsync),
         new("old-settings", Lane.Operator, 1, Mistakes.StartWithOldSettingsAsync),

@@ -17,6 +17,28 @@ internal static class Mistakes
         await TryDiskAsync(nemesis, machine, "with an old copy of its volume", copy);
     });
 
+    /// <summary>After an outage, a snapshot starts beside nodes that were killed before the last writes, and makes a majority.</summary>
+    public static Task RestoreAfterOutageAsync(Nemesis nemesis) => MistakeAsync(nemesis, machine => nemesis.QuietlyAsync(async () =>
+    {
+        World world = nemesis.World;
+        await world.UntilHealthyAsync();
+        (SimulatedDisk own, SimulatedDisk copy) = (machine.Disk, machine.Disk.Copy());
+        Machine[] early = nemesis.Dice.Some(world.Members.FindAll(each => each != machine), (world.Members.Count - 1) / 2);
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"All nodes are killed, and {machine.Name} returns with a snapshot");
+        await Task.Delay(nemesis.Dice.Milliseconds(5_000, 6_000));
+        Dictionary<Machine, IDisposable> down = world.Members.ToDictionary(static each => each, static each => each.KeepDown());
+        Array.ForEach(early, static each => each.Kill());
+        await nemesis.LastAsync();
+        world.Members.ForEach(static each => each.Kill());
+        machine.Disk = copy;
+        foreach (Machine each in early.Append(machine))
+            down[each].Dispose();
+        await nemesis.LastAsync();
+        await Operator.RestartAsync(nemesis, machine, "with its own volume", () => machine.Disk = own);
+        foreach (Machine each in world.Members.Except(early.Append(machine)))
+            down[each].Dispose();
+    }, waitsForRepairs: true));
+
     public static Task SwapVolumesAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
     {
         Machine other = nemesis.Dice.Pick(nemesis.World.Members.FindAll(each => each != machine));

@@ -49,9 +49,11 @@ internal static class FormationErrors
                 + "replica on a running node."),
         FormationRefusal.RestoredCopy =>
             new("DataDirectory",
-                $"Node {nodeId} runs on an older copy of its data directory: {reason}. The copy lacks acknowledged writes, so the node "
-                + "does not take part, and nothing was erased. Start it with its current directory. If that is lost, move the copy away, "
-                + "start the node with an empty directory, and keep the copy until the node is ready."),
+                $"Node {nodeId} runs on an older copy of its data directory: {reason}. Another copy has run since, so the node does not "
+                + "take part, and nothing was erased. Start it with the directory that it used last. If that is lost, move this one away, "
+                + "start the node with an empty directory, and keep this one until the node is ready. If the other copy was a snapshot "
+                + "that was started by mistake, keep this directory: it may have writes that the cluster lacks, and `shardforge recover` "
+                + "can read them."),
         FormationRefusal.NodeRemoved => new("DataDirectory",
             $"Node {nodeId} was removed from the cluster: {reason}. Restarted with Join or StorageNodes, it starts as a new node, if every "
             + "shard has a replica on a running node."),

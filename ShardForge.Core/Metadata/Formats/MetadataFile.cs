@@ -72,8 +72,7 @@ internal static class MetadataFile
                 $"the content has {bytes.Length - HeaderBytes:N0} bytes, but the header says otherwise.");
     }
 
-    /// <summary>Replaces the file's content, and blocks until that is durable.</summary>
-    public static void Save(IFileSystem fileSystem, string path, ulong magic, ReadOnlySpan<byte> content)
+    private static byte[] Frame(string path, ulong magic, ReadOnlySpan<byte> content)
     {
         byte[] bytes = new byte[HeaderBytes + content.Length];
         BinaryPrimitives.WriteUInt64LittleEndian(bytes, magic);
@@ -82,7 +81,23 @@ internal static class MetadataFile
         content.CopyTo(bytes.AsSpan(HeaderBytes));
         BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(CrcAt), Checksum(bytes));
         Invariant.Check(Check(path, magic, bytes).Length == content.Length);
+        return bytes;
+    }
 
+    /// <summary>Replaces the content in place and without an fsync, for a file whose reader can do without it.</summary>
+    public static void Overwrite(IFileSystem fileSystem, string path, ulong magic, ReadOnlySpan<byte> content)
+    {
+        byte[] bytes = Frame(path, magic, content);
+        using IFile file = fileSystem.Open(path, fileSystem.FileExists(path) ? FileOpenMode.ReadWrite : FileOpenMode.CreateNew);
+        file.Write(bytes, 0);
+        if (file.Length > bytes.Length)
+            file.SetLength(bytes.Length);
+    }
+
+    /// <summary>Replaces the file's content, and blocks until that is durable.</summary>
+    public static void Save(IFileSystem fileSystem, string path, ulong magic, ReadOnlySpan<byte> content)
+    {
+        byte[] bytes = Frame(path, magic, content);
         string directory = Path.GetDirectoryName(path)!;
         string beside = path + ".new";
         DurableFile.Write(fileSystem, beside, bytes);

@@ -12,7 +12,7 @@ namespace ShardForge.Metadata.Members;
 /// </summary>
 /// <remarks>
 /// A non-member that names the same cluster may send formation and join requests, but only members get a lasting link. For each data
-/// directory, the latest run and the end of its log are remembered in memory. A run that starts with a shorter log is a restored copy, and
+/// directory, the latest run and the end of its log are remembered. A run that starts with a shorter log is a restored copy, and
 /// is refused. Acknowledgements carry the sender's log end, so a node that counts one knows how long that log must be. The metadata group
 /// durably stores the open counters, and the log ends at each segment roll.
 /// <para>The network needs the policy before the metadata service exists, so <paramref name="current"/> returns null until the node is a
@@ -69,6 +69,20 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     {
         if (_runs.TryGetValue(reach.Run, out ObservedRun? seen))
             seen.Raise((ulong)reach.End);
+    }
+
+    /// <summary>Returns the latest known run of a peer's directory, or null.</summary>
+    public PeerRun? FindRun(Guid instanceId)
+    {
+        lock (_gate)
+            return _seen.TryGetValue(instanceId, out ObservedRun? seen) ? new(instanceId, seen.OpenCounter, seen.Run, seen.LogEnd) : null;
+    }
+
+    /// <summary>Adds what this node knew of a peer's directory before its restart.</summary>
+    public void Recall(PeerRun run)
+    {
+        lock (_gate)
+            _runs[run.Run] = _seen[run.InstanceId] = new ObservedRun(run);
     }
 
     private HandshakeVerdict RefuseUnsupported(ClusterState? state, HandshakeHello remote)
@@ -136,7 +150,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 if (remote.OpenCounter == seen.OpenCounter && remote.Run != seen.Run)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                         $"run {remote.OpenCounter} of {remote.NodeId} was seen on another copy of its directory");
-                if (remote.OpenCounter == seen.OpenCounter && !Equals(remote.AdvertisedEndPoint, seen.Address))
+                if (remote.OpenCounter == seen.OpenCounter && !Equals(remote.AdvertisedEndPoint, seen.Address ??= remote.AdvertisedEndPoint))
                     return HandshakeVerdict.Refuse(RefusalCode.InstanceConflict,
                         $"{remote.NodeId} is open on two copies of its directory, at {seen.Address} and at {remote.AdvertisedEndPoint}");
                 if (remote.OpenCounter == seen.OpenCounter)
@@ -148,24 +162,28 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 _runs.TryRemove(seen.Run, out _);
             }
 
-            _runs[remote.Run] = _seen[remote.InstanceId] = new ObservedRun(remote);
+            _runs[remote.Run] = _seen[remote.InstanceId] =
+                new(new(remote.InstanceId, remote.OpenCounter, remote.Run, remote.LogEnd)) { Address = remote.AdvertisedEndPoint };
             return HandshakeVerdict.Accept;
         }
     }
 
     /// <summary>The latest known run of a data directory.</summary>
-    private sealed class ObservedRun(HandshakeHello hello)
+    private sealed class ObservedRun(PeerRun run)
     {
-        private ulong _logEnd = hello.LogEnd;       // only rises
+        private ulong _logEnd = run.LogEnd;       // only rises
 
-        public ulong OpenCounter { get; } = hello.OpenCounter;
+        public ulong OpenCounter { get; } = run.OpenCounter;
 
-        public ulong Run { get; } = hello.Run;
+        public ulong Run { get; } = run.Run;
 
-        public EndPoint? Address { get; } = hello.AdvertisedEndPoint;
+        public EndPoint? Address { get; set; }
 
         public ulong LogEnd => Volatile.Read(ref _logEnd);
 
         public void Raise(ulong end) => Atomic.Raise(ref _logEnd, end);
     }
 }
+
+/// <summary>A run of a peer's data directory, and the end that its log is known to have reached in that run.</summary>
+internal sealed record PeerRun(Guid InstanceId, ulong OpenCounter, ulong Run, ulong LogEnd);

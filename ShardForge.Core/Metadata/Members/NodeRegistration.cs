@@ -50,7 +50,7 @@ internal sealed class NodeRegistration(
     public async Task RunAsync()
     {
         await RegisterRunAsync().ConfigureAwait(false);
-        await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync(), RepeatReportsAsync()).ConfigureAwait(false);
+        await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync()).ConfigureAwait(false);
     }
 
     /// <summary>Raises the cluster's feature level, after which older builds are refused. Retries until the token is cancelled.</summary>
@@ -94,16 +94,6 @@ internal sealed class NodeRegistration(
         await known.WaitForAsync(state => state.NodesExcept(options.NodeId).Any(), stop).ConfigureAwait(false);
         if (await addresses.FindOwnAmongOthersAsync().ConfigureAwait(false) is { } found)
             await TryProposeAsync(Describe() with { Address = EndPointText.Format(found) }).ConfigureAwait(false);
-    }
-
-    /// <summary>Moves the stored log end well past a copy from before this start, whose log may grow each time it opens.</summary>
-    private async Task RepeatReportsAsync()
-    {
-        for (int seconds = 4; seconds <= 64 && options.OpenCounter > 1 && known.State.HasSeveralNodes; seconds *= 2)
-        {
-            await Task.Delay(TimeSpan.FromSeconds(seconds), stop).ConfigureAwait(false);
-            OnSegmentBegan();
-        }
     }
 
     private async Task ReportLogEndsAsync()
