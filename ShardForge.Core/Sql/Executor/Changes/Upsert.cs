@@ -60,6 +60,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
             _touchedAfter ??= staged.LastSequence;
         for (int next = 0; next < rows.Count;)
         {
+            run.Cancellation.ThrowIfCancellationRequested();
             await TryLockAsync(rows[next..]).ConfigureAwait(false);
             KeyToLock? blocked = null;
             while (next < rows.Count && (blocked = await TryWriteAsync(rows, next, written).ConfigureAwait(false)) is null)
@@ -207,7 +208,11 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     {
         byte[] key = conflict.RowKey;
         KeyToLock item = RowToLock(key, RowLockKeep.Always, LockWait.Wait);
-        if (!Keys.IsKnown(key) || (action.Update is not null && run.Transaction.Rows.LocksRowsOf(table) && !Locks.Find(key).Level.Writes))
+
+        // A row that this transaction has inserted without a lock, as under a hidden key, never gets one.
+        bool needsLock = action.Update is not null && run.Transaction.Rows.LocksRowsOf(table)
+            && !(Locks.Find(key).Level.Mode == RowLockMode.None && Writes.Contains(key));
+        if (!Keys.IsKnown(key) || (needsLock && !Locks.Find(key).Level.Writes))
             return item;
 
         // The index entry was read without a lock, so the row may have given up that value since.
