@@ -106,6 +106,8 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
         [
             (0, ["check", "--from", $"host=127.0.0.1 port={port} user=shardforge password='{Database.Password}' dbname={Source.Name}"]),
             (0, ["check", "--from", Source.ConnectionString.ToLowerInvariant().Replace("utc", "UTC")]),
+            (0, ["check", "--from", $"host=127.0.0.1,127.0.0.1 port={port},{port} user=shardforge password='{Database.Password}' "
+                + $"dbname={Source.Name} target_session_attrs=read-write keepalives=1"]),
             (2, ["check", "--from", $"{Source.Address}&password=wrong-c0rrect"]),
             (64, ["check", "--from", $"{Source.Address}&colour=red"]),
             (64, ["check", "--from", "Host=127.0.0.1;Password=a;c0rrect=b"]),

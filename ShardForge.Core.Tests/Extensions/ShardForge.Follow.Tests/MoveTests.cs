@@ -86,6 +86,32 @@ public sealed class MoveTests
         Assert.That(await old.RunAsync("""select count(distinct "Invoice") = max("Invoice") from "Orders" """), Is.EqualTo("t"));
     }
 
+    [Test]
+    public async Task The_follower_goes_to_another_node_while_its_own_is_paused([Values] bool isSource)
+    {
+        Database postgres = await Servers.CreateAsync(Postgres), cluster = await Servers.CreateAsync(Cluster);
+        Database other = cluster with { Hosts = cluster.Hosts.Split(',')[1] };
+        (Database from, Database to) = isSource ? (other, postgres) : (postgres, other);
+        await from.RunAsync("create table t (id int primary key)");
+        await using ToolProcess follower = isSource ? ToolProcess.Follow(cluster, to) : ToolProcess.Follow(from, cluster);
+        await follower.WaitForAsync("caught up");
+
+        await _nodes[0].SignalAsync("STOP");
+        try
+        {
+            await follower.WaitForAsync("has not answered");
+            await from.RunAsync("insert into t values (1)");
+            await Database.UntilAsync(async () => await to.RunAsync("select count(*) from t") == "1");
+        }
+        finally
+        {
+            await _nodes[0].SignalAsync("CONT");
+        }
+
+        await using ToolProcess finish = ToolProcess.Follow(from, to, "finish");
+        Assert.That(await finish.WaitForExitAsync(), Is.Zero, finish.Output);
+    }
+
     private async Task MoveInAndBackAsync(Database old, Database fresh, Func<Database, Writer> start)
     {
         // A row of this table that was applied twice would stay twice.

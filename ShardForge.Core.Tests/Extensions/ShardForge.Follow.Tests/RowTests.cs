@@ -111,6 +111,25 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
     }
 
     [Test]
+    public async Task A_migration_that_also_changes_rows_can_run_on_both_sides()
+    {
+        const string Rows = "update t set n = n * 100; insert into migrations (name) values ('second')", Ddl = "create index on t (n)";
+        await Source.RunAsync("""
+            create table t (id int primary key, n int); create table migrations (id serial primary key, name text);
+            create table other (id int primary key); insert into t values (1, 1); insert into migrations (name) values ('first')
+            """);
+        await Source.RunAsync(Rows);
+        await CatchUpAsync();
+        await Source.RunAsync(Ddl);
+        Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)), Does.Contain("lacks the index"));
+
+        await Target.RunAsync($"{Rows}; {Ddl}");
+        Assert.That(await CatchUpAsync(), Is.EqualTo("public.migrations public.t"));
+        await CatchUpAsync();
+        Assert.That(Log, Has.One.Contains("Comparing the rows"));
+    }
+
+    [Test]
     public async Task After_DDL_it_stops_names_the_difference_and_goes_on_once_that_is_mended()
     {
         await Source.RunAsync("""
@@ -127,6 +146,8 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
         (string Ddl, string Change, string Problem, string Copied)[] steps =
         [
             ("alter table t add column at timestamptz default now()", "", "lacks the column public.t.at", "public.t"),
+            ("alter table t add d int default 5; alter table t alter d drop default", "", "lacks the column public.t.d", "public.t"),
+            ("alter table other enable row level security", "", "table public.other was changed at the source", ""),
             ("alter table t rename a to c", "update t set c = 5", "no longer has the column public.t.a", "public.t"),
             ("alter table t alter c type bigint", "", "is bigint at the source, but integer", "public.t"),
             ("alter type mood add value 'new'", "update t set m = 'new'", "lacks the value new of the enum public.mood", ""),

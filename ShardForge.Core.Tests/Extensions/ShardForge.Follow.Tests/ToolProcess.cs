@@ -40,6 +40,12 @@ internal sealed class ToolProcess : IAsyncDisposable
         ["follow", .. arguments, "--pg-dump", Servers.PgDump],
         new() { ["SHARDFORGE_FROM"] = from.Address, ["SHARDFORGE_TO"] = to.Address });
 
+    public async Task SignalAsync(string signal)
+    {
+        using Process kill = Process.Start("sh", ["-c", $"kill -{signal} {_process.Id}"]);
+        await kill.WaitForExitAsync();
+    }
+
     public Task PressEnterAsync() => _process.StandardInput.WriteLineAsync();
 
     public async Task WaitForAsync(string text)

@@ -24,6 +24,9 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
 
     public string Owner => owner;
 
+    /// <summary>Cancelled with the operation, and when this attempt is given up.</summary>
+    public CancellationToken CancellationToken => cancellationToken;
+
     public string ReaderLabel => $"shardforge follow {owner} reader";
 
     public FollowState State { get => field ?? throw new InvalidOperationException("The attempt owns no state."); set; }
@@ -116,7 +119,7 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     public async Task StartAsync(Stage stage)
     {
         await FollowState.DropAsync(target);
-        State = await FollowState.CreateAsync(target, stage, owner);
+        State = await FollowState.CreateAsync(target, stage, owner, _targetSchema.Fingerprint);
         await SaveAsync([]);
     }
 
@@ -181,6 +184,48 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         }
 
         await RefreshViewsAsync();
+    }
+
+    /// <summary>Compares both sides as of the same commit, up to which it applies the changes.</summary>
+    /// <param name="releasesTarget">Whether the attempt's session ends before the rows are read, so that a follower can go on.</param>
+    public async Task<IReadOnlyList<TableComparison>> CompareAsync(bool releasesTarget)
+    {
+        // The stream ends at the first transaction that the snapshot lacks, and the mark makes sure that there is one.
+        await using SlotSnapshot snapshot = await Publisher.CreateSlotAsync(isTemporary: true, ReaderLabel, cancellationToken);
+        await Publisher.MarkAsync();
+        await using (ChangeStream stream = new(this, snapshot.Position, cancellationToken))
+            await WatchAsync(stream, stream.Completion);
+        await using Link exporter = await OpenReaderAsync(target.Endpoint, cancellationToken);
+        string copy = await exporter.ExportSnapshotAsync();
+        if ((await FollowState.ReadAsync(exporter))?.Owner != owner)
+            throw new RestartException();
+        if (releasesTarget)
+            await target.DisposeAsync();
+        return await RowComparison.RunAsync(this, options.Jobs, snapshot.Name, copy, cancellationToken);
+    }
+
+    /// <summary>After a migration of the target, copies the tables anew in which it has repeated what the stream had brought.</summary>
+    public async Task RepairAfterMigrationAsync()
+    {
+        if (State.Fingerprint == _targetSchema.Fingerprint)
+            return;
+        options.Log?.Invoke("The target's schema has changed. Comparing the rows, which a migration may have changed too.");
+        foreach (TableComparison different in (await CompareAsync(releasesTarget: false)).Where(static table => !table.IsEqual))
+            Tables.Find(table => table.Source.Name == different.Table)!.CopiedAt = null;
+        await target.ExecuteAsync(Begin);
+        await FollowState.WriteTablesAsync(target, Tables);
+        await (State = State with { Fingerprint = _targetSchema.Fingerprint }).CommitAsync(target);
+        await CopyAsync();
+        await Publisher.ReleaseSlotAsync(cancellationToken);
+    }
+
+    /// <summary>Sets the target's sequences, so that a migration can insert rows there, as into its own history table.</summary>
+    public async Task PrepareForMigrationAsync()
+    {
+        await target.ExecuteAsync(Begin);
+        await State.HoldAsync(target);
+        await target.TryAsync(Sequences.SetAsync);
+        await target.ExecuteAsync("commit");
     }
 
     /// <summary>Starts the stream at the present, for a target that is known to have the source's rows.</summary>

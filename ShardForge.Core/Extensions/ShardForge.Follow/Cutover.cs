@@ -41,6 +41,8 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         }
 
         await new Publisher(attempt.Source, state.Name).DropAsync(CancellationToken);
+        if (state.Stage == Stage.Finished)
+            operation.Say("The target was finished before. The source has no slot of this follower any more.");
         return true;
     }
 
@@ -68,7 +70,7 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
     {
         if (!await operation.PrepareAsync(attempt, yields: false))
             throw await FollowState.ReadAsync(attempt.Target) is { Stage: Stage.Finished } ? new RestartException() : Abandoned();
-        await using ChangeStream stream = new(attempt, end: null, CancellationToken);
+        await using ChangeStream stream = new(attempt, end: null, attempt.CancellationToken);
         Attempt? reverse = options.Reverse ? await PrepareReverseAsync(attempt) : null;
         await attempt.CatchUpAsync(stream);
         await attempt.WatchAsync(stream, _writersStopped ??= options.StopWriters?.Invoke(CancellationToken) ?? Task.CompletedTask);
@@ -100,7 +102,7 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
 
     private async Task<Attempt> PrepareReverseAsync(Attempt attempt)
     {
-        Attempt reverse = new(attempt.Target, attempt.Source, attempt.Owner, operation.Options, CancellationToken);
+        Attempt reverse = new(attempt.Target, attempt.Source, attempt.Owner, operation.Options, attempt.CancellationToken);
         Findings findings = new(operation.Options.AcceptDifferences);
         if (await FollowState.ReadAsync(attempt.Source) is { Stage: not Stage.Finished })
             findings.Problem("The old database follows another one itself.");

@@ -45,6 +45,9 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
 
     private const string Writers = "from pg_stat_activity where datname = current_database() and application_name";
 
+    /// <summary>The <see cref="DatabaseSchema.Fingerprint"/> of the target when only the follower had written its rows.</summary>
+    public required string Fingerprint { get; init; }
+
     /// <summary>The <c>application_name</c> of an attempt's sessions at the target.</summary>
     public static string LabelOf(string owner) => $"shardforge follow {owner} writer";
 
@@ -52,22 +55,26 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
     {
         if (!await target.ExistsAsync($"select from pg_namespace where nspname = '{Schema}'"))
             return null;
-        string?[] row = (await target.QueryAsync($"select name, stage, owner, lsn, applied_until from {Schema}.state"))[0];
-        return new(row[0]!, Enum.Parse<Stage>(row[1]!), row[2]!, ParseLsn(row[3]), row[4] is { } time ? DateTimeOffset.Parse(time) : null);
+        string?[] row = (await target.QueryAsync($"select name, stage, owner, lsn, applied_until, fingerprint from {Schema}.state"))[0];
+        return new(row[0]!, Enum.Parse<Stage>(row[1]!), row[2]!, ParseLsn(row[3]), row[4] is { } time ? DateTimeOffset.Parse(time) : null)
+        {
+            Fingerprint = row[5] ?? "",
+        };
     }
 
-    public static async Task<FollowState> CreateAsync(Link target, Stage stage, string owner)
+    public static async Task<FollowState> CreateAsync(Link target, Stage stage, string owner, string fingerprint)
     {
         string name = $"{Schema}_{Guid.NewGuid().ToString("N")[..12]}";
         await target.ExecuteAsync($"""
             create schema {Schema};
-            create table {Schema}.state (name text primary key, stage text not null, owner text not null, lsn text, applied_until text);
+            create table {Schema}.state (
+              name text primary key, stage text not null, owner text not null, lsn text, applied_until text, fingerprint text);
             create table {Schema}.tables (source text primary key, target text not null, file text not null, shape text not null, lsn text);
             create table {Schema}.objects (name text primary key, source text not null, target text);
             create table {Schema}.sequences (name text primary key, value text not null);
             insert into {Schema}.state values ('{name}', '{stage}', '{owner}')
             """);
-        return new(name, stage, owner, null, null);
+        return new(name, stage, owner, null, null) { Fingerprint = fingerprint };
     }
 
     public static Task DropAsync(Link target) => target.ExecuteAsync($"drop schema if exists {Schema} cascade");
@@ -125,8 +132,8 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
     public async Task CommitAsync(Link target)
     {
         int count = await target.ExecuteAsync(
-            $"update {Schema}.state set stage = $3, lsn = nullif($4, ''), applied_until = nullif($5, '') where name = $1 and owner = $2",
-            Name, Owner, $"{Stage}", $"{Position}", $"{AppliedUntil:O}");
+            $"update {Schema}.state set stage = $3, lsn = nullif($4, ''), applied_until = nullif($5, ''), fingerprint = $6 "
+            + "where name = $1 and owner = $2", Name, Owner, $"{Stage}", $"{Position}", $"{AppliedUntil:O}", Fingerprint);
         await target.ExecuteAsync(count == 1 ? "commit" : throw Displaced());
     }
 
@@ -134,8 +141,15 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
     public async Task CommitCopyAsync(Link target, Relation table, NpgsqlLogSequenceNumber position)
     {
         await target.ExecuteAsync($"update {Schema}.tables set lsn = $2 where source = $1", $"{table.Id}", $"{position}");
-        string? owner = await target.ScalarAsync($"select owner from {Schema}.state where name = $1 for share", Name);
-        await target.ExecuteAsync(owner == Owner ? "commit" : throw Displaced());
+        await HoldAsync(target);
+        await target.ExecuteAsync("commit");
+    }
+
+    /// <summary>Throws unless the attempt still owns the target, which it then does until the open transaction ends.</summary>
+    public async Task HoldAsync(Link target)
+    {
+        if (await target.ScalarAsync($"select owner from {Schema}.state where name = $1 for share", Name) != Owner)
+            throw Displaced();
     }
 
     private static RestartException Displaced() => new("Another command has taken the target over.");

@@ -129,37 +129,19 @@ public sealed class Follower
 
     private static async Task<IReadOnlyList<TableComparison>> CompareAsync(Operation operation, Attempt attempt)
     {
-        const string Export = "select pg_export_snapshot()", Begin = "begin isolation level repeatable read read only";
-        CancellationToken token = operation.CancellationToken;
-        await using Link exporter = await attempt.OpenReaderAsync(attempt.Target.Endpoint, token);
-        await exporter.ExecuteAsync(Begin);
         if (await FollowState.ReadAsync(attempt.Target) is not { Stage: Stage.Active or Stage.Reserved } state
             || !await new Publisher(attempt.Source, state.Name).ExistsAsync())
         {
             Findings findings = new(acceptsDifferences: false);
             await attempt.ReadSchemasAsync(findings);
             operation.Require(findings, "The rows cannot be compared, because the tables differ.");
-            await attempt.Source.ExecuteAsync(Begin);
-            return await RowComparison.RunAsync(
-                attempt, operation.Options.Jobs, (await attempt.Source.ScalarAsync(Export))!, (await exporter.ScalarAsync(Export))!, token);
+            return await RowComparison.RunAsync(attempt, operation.Options.Jobs, await attempt.Source.ExportSnapshotAsync(),
+                await attempt.Target.ExportSnapshotAsync(), attempt.CancellationToken);
         }
 
         await Cutover.RequireCopiedAsync(attempt.Target);
-        if (!await operation.PrepareAsync(attempt, yields: false))
-            throw new RestartException();
-
-        // The stream ends at the first transaction that the snapshot lacks, and the mark makes sure that there is one.
-        await using SlotSnapshot snapshot = await attempt.Publisher.CreateSlotAsync(isTemporary: true, attempt.ReaderLabel, token);
-        await attempt.Publisher.MarkAsync();
-        await using (ChangeStream stream = new(attempt, snapshot.Position, token))
-            await attempt.WatchAsync(stream, stream.Completion);
-        string copy = (await exporter.ScalarAsync(Export))!;
-        if ((await FollowState.ReadAsync(exporter))?.Owner != attempt.Owner)
-            throw new RestartException();
-
-        // A follower that waits for this command goes on once the owner has no session.
-        await attempt.Target.DisposeAsync();
-        return await RowComparison.RunAsync(attempt, operation.Options.Jobs, snapshot.Name, copy, token);
+        return await operation.PrepareAsync(attempt, yields: false) ? await attempt.CompareAsync(releasesTarget: true)
+            : throw new RestartException();
     }
 
     private static async Task<bool> FollowAsync(Operation operation, Attempt attempt, bool isEndless)
@@ -170,7 +152,7 @@ public sealed class Follower
             return false;
         }
 
-        await using ChangeStream stream = new(attempt, end: null, operation.CancellationToken);
+        await using ChangeStream stream = new(attempt, end: null, attempt.CancellationToken);
         await attempt.CatchUpAsync(stream);
         await attempt.Sequences.NoteAsync();
         operation.Say("The target has caught up.");

@@ -31,13 +31,13 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
     }
 
     /// <summary>Runs attempts with both databases.</summary>
-    public Task<T> RunAsync<T>(Func<Attempt, Task<T>> work) => RetryAsync(async owner =>
+    public Task<T> RunAsync<T>(Func<Attempt, Task<T>> work) => RetryAsync(async (owner, watchdog) =>
     {
         Endpoint endpoint = from ?? throw new InvalidOperationException("This operation needs the address of the source.");
-        await using Link target = await Attempt.OpenPlainAsync(to, FollowState.LabelOf(owner), cancellationToken);
-        await using Link source = await Attempt.OpenPlainAsync(endpoint, $"shardforge follow {owner} reader", cancellationToken);
+        await using Link target = await watchdog.OpenAsync(to, FollowState.LabelOf(owner));
+        await using Link source = await watchdog.OpenAsync(endpoint, $"shardforge follow {owner} reader");
         _hasConnected = true;
-        Attempt attempt = new(source, target, owner, options, cancellationToken);
+        Attempt attempt = new(source, target, owner, options, watchdog.CancellationToken);
         try
         {
             return await work(attempt);
@@ -54,9 +54,9 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
     });
 
     /// <summary>Runs attempts with only the target. They get its session and their name as an owner.</summary>
-    public Task<T> RunOnTargetAsync<T>(Func<Link, string, Task<T>> work) => RetryAsync(async owner =>
+    public Task<T> RunOnTargetAsync<T>(Func<Link, string, Task<T>> work) => RetryAsync(async (owner, watchdog) =>
     {
-        await using Link target = await Attempt.OpenPlainAsync(to, FollowState.LabelOf(owner), cancellationToken);
+        await using Link target = await watchdog.OpenAsync(to, FollowState.LabelOf(owner));
         _hasConnected = true;
         return await work(target, owner);
     });
@@ -88,6 +88,7 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
         await (state is null ? StartAsync(attempt) : ResumeAsync(attempt, state));
         await attempt.CopyAsync();
         await attempt.Publisher.ReleaseSlotAsync(cancellationToken);
+        await attempt.RepairAfterMigrationAsync();
         return true;
     }
 
@@ -141,6 +142,8 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
             await attempt.CheckResumeAsync(findings, table => IsBeyondRepair(table) || _recopy.Any(name => Names(name, table)));
         foreach (string name in _recopy.Where(name => !attempt.Tables.Exists(table => Names(name, table.Source))))
             findings.Problem($"There is no table {name} to copy anew.");
+        if (findings.HasProblems)
+            await attempt.PrepareForMigrationAsync();
         Require(findings, "The follower has stopped. Mend these differences, and run the same command again.");
         await DropUnusedReverseAsync(attempt);
         await save();
@@ -157,14 +160,14 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
         return count <= CopiesForMisfitsMax + 1 ? count > 1 : throw new FollowException($"{_misfit.Message} New copies did not help.");
     }
 
-    private async Task<T> RetryAsync<T>(Func<string, Task<T>> attempt)
+    private async Task<T> RetryAsync<T>(Func<string, Watchdog, Task<T>> attempt)
     {
         for (TimeSpan pause = s_retryFirst; ; pause = pause * 2 < s_retryMax ? pause * 2 : s_retryMax)
         {
             long begun = TimeProvider.System.GetTimestamp();
             try
             {
-                return await attempt($"{_id}-{++_attempts}");
+                return await Watchdog.RunAsync(watchdog => attempt($"{_id}-{++_attempts}", watchdog), cancellationToken);
             }
             catch (ServerException error) when (error.IsTransient && (_hasConnected || error.SqlState is "57P01" or "57P03"))
             {

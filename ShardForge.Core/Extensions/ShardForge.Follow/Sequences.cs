@@ -5,8 +5,8 @@ namespace ShardForge.Follow;
 
 /// <summary>Carries the values of sequences, which the stream does not have.</summary>
 /// <remarks>
-/// They are set only at the finish. <c>setval</c> is not transactional, so a follower that was paused could otherwise set a sequence
-/// back after the application has begun to use it. Until then their values are noted in the state, for a finish without the source.
+/// They are set only for a migration and at the finish, because <c>setval</c> is not transactional. Meanwhile their values are noted in
+/// the state, for a finish without the source.
 /// </remarks>
 internal sealed class Sequences(Link source, Link target, DatabaseSchema ours, DatabaseSchema theirs)
 {

@@ -33,6 +33,18 @@ internal sealed partial class Endpoint
         ["sslkey"] = "SSL Key",
         ["sslpassword"] = "SSL Password",
         ["sslrootcert"] = "Root Certificate",
+        ["sslnegotiation"] = "SSL Negotiation",
+        ["krbsrvname"] = "Kerberos Service Name",
+        ["target_session_attrs"] = "Target Session Attributes",
+        ["load_balance_hosts"] = null,
+        ["keepalives"] = null,
+        ["keepalives_idle"] = null,
+        ["keepalives_interval"] = null,
+        ["keepalives_count"] = null,
+        ["tcp_user_timeout"] = null,
+        ["sslcompression"] = null,
+        ["sslsni"] = null,
+        ["fallback_application_name"] = null,
         ["application_name"] = null,
         ["client_encoding"] = null,
     };
@@ -70,7 +82,14 @@ internal sealed partial class Endpoint
     {
         NpgsqlConnection connection = new(text);
         await connection.OpenAsync(cancellationToken);
-        return new Link(this, connection, cancellationToken);
+        if (_settings.TargetSessionAttributes is not ("primary" or "read-write")
+            || connection.PostgresParameters.GetValueOrDefault("in_hot_standby") != "on")
+        {
+            return new Link(this, connection, cancellationToken);
+        }
+
+        await connection.DisposeAsync();
+        throw new IOException("The server is a standby");
     });
 
     public Task<LogicalReplicationConnection> OpenReplicationAsync(string label, CancellationToken cancellationToken) =>
@@ -123,10 +142,18 @@ internal sealed partial class Endpoint
         }
 
         NpgsqlConnectionStringBuilder settings = [];
-        foreach ((string key, string value) in pairs)
+        string[] ports = pairs.FindLast(static pair => pair.Key == "port").Value?.Split(',') ?? [];
+        foreach ((string key, string value) in pairs.Where(pair => pair.Key != "port" || ports.Length == 1))
         {
             if (s_libpqKeys[key] is { } name)
                 settings[name] = key == "sslmode" ? value.Replace("-", "", StringComparison.Ordinal) : value;
+        }
+
+        if (ports.Length > 1)
+        {
+            settings.Host = settings.Host?.Split(',') is { } hosts && hosts.Length == ports.Length
+                ? string.Join(',', hosts.Zip(ports, static (host, port) => port.Length > 0 ? $"[{host}]:{port}" : host))
+                : throw new FormatException();
         }
 
         return settings;
@@ -145,6 +172,7 @@ internal sealed partial class Endpoint
         {
             ApplicationName = label,
             Options = $"{_settings.Options} {Settings}",
+            TargetSessionAttributes = null,
             Pooling = false,
             Multiplexing = false,
             Enlist = false,

@@ -60,6 +60,13 @@ internal sealed class Link(Endpoint endpoint, NpgsqlConnection connection, Cance
         return null;
     }
 
+    /// <summary>Begins a transaction, and returns the name of its snapshot.</summary>
+    public async Task<string> ExportSnapshotAsync()
+    {
+        await ExecuteAsync("begin isolation level repeatable read read only");
+        return (await ScalarAsync("select pg_export_snapshot()"))!;
+    }
+
     public Task BeginAtSnapshotAsync(string snapshot) =>
         ExecuteAsync($"begin isolation level repeatable read read only; set transaction snapshot {Literal(snapshot)}");
 

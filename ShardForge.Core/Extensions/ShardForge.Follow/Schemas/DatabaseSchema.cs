@@ -1,3 +1,5 @@
+using System.IO.Hashing;
+using System.Text;
 using ShardForge.Follow.Connections;
 
 namespace ShardForge.Follow.Schemas;
@@ -96,7 +98,8 @@ internal sealed class DatabaseSchema
         t as (select t.*, n.nspname || '.' || t.typname as label from pg_type t join pg_namespace n on n.oid = t.typnamespace
               where {IsOfUser} and t.typtype in ('e', 'd'))
         select name, md5(coalesce(definition, '')) from (
-          select 'table ' || label, pg_get_expr(relpartbound, oid) from c where relkind in ('r', 'p')
+          select 'table ' || label, concat(pg_get_expr(relpartbound, oid), relrowsecurity, relforcerowsecurity)
+            from c where relkind in ('r', 'p')
           union all select 'view ' || label, pg_get_viewdef(oid) from c where relkind in ('v', 'm')
           union all select 'index ' || c.nspname || '.' || x.relname, pg_get_indexdef(x.oid)
             from c join pg_index i on i.indrelid = c.oid join pg_class x on x.oid = i.indexrelid
@@ -125,6 +128,10 @@ internal sealed class DatabaseSchema
     public IEnumerable<Relation> All => _byName.Values;
 
     public Dictionary<string, string> Objects { get; } = [];
+
+    /// <summary>A hash that any migration changes.</summary>
+    public string Fingerprint => Convert.ToHexString(XxHash128.Hash(Encoding.UTF8.GetBytes(string.Join('\n', Objects
+        .Select(static entry => $"{entry}").Concat(Tables.Select(static table => table.Shape)).Order(StringComparer.Ordinal)))));
 
     /// <summary>Reads the catalogs. The session's search path must be empty, so that all names are qualified.</summary>
     public static async Task<DatabaseSchema> ReadAsync(Link link)

@@ -41,7 +41,8 @@ internal static class Prerequisites
         }
 
         foreach (string slot in await source.ListAsync(
-            "select slot_name from pg_replication_slots where slot_name ~ '^shardforge_follow' and not active"))
+            "select slot_name from pg_replication_slots where slot_name ~ '^shardforge_follow' and not active "
+            + "and database = current_database()"))
         {
             findings.Note($"Nobody reads the source's slot {slot}. If its target is gone, run: shardforge follow abandon --slot {slot}");
         }

@@ -42,6 +42,11 @@ internal static class SchemaDump
             {
                 findings.Note($"The target keeps its own object instead of: {head}");
             }
+            else if (refusal.Reason.StartsWith("22023: unrecognized parameter", StringComparison.Ordinal) && statement.Head[0] == "ALTER")
+            {
+                // Vendors' builds have options of their own for tables and columns.
+                findings.Note($"The target does without a storage option ({refusal.Reason}).");
+            }
             else if (failures > 0 && refusal.SqlState == PostgresErrorCodes.UndefinedTable)
             {
                 dependents++;

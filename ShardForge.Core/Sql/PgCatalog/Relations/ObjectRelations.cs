@@ -83,6 +83,7 @@ internal static class ObjectRelations
                 column.Column?.Settings.Options is [_, ..] options ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
             ["attnotnull"] = static column => Flag(column.IsNotNull),
             ["atthasdef"] = static column => Flag(column.Expression is not null),
+            ["atthasmissing"] = static column => Flag(column.Column?.Missing is not null && column.Relation.Index is null),
             ["attgenerated"] = static column => Text(column.Column?.Generated is null ? "" : column.Column.IsVirtual ? "v" : "s"),
             ["attidentity"] = static column => Text(column.Column?.Identity switch
             {
