@@ -92,6 +92,22 @@ public sealed class LeaderConnectionTests
         Assert.That(await AskAsync(next, "insert into jobs values (1) returning id"), Is.EqualTo(1));
     }
 
+    [Test]
+    public async Task A_statement_that_is_running_ends_when_the_node_of_its_client_is_killed()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        await LeadAsync(cluster, 1);
+        await using NpgsqlConnection doomed = await OpenAsync(cluster[0]), next = await OpenAsync(cluster[2]);
+        await AskAsync(doomed, "begin; insert into jobs values (1)");
+        Task sleeping = AskAsync(doomed, "select pg_sleep(3600)");
+        await SqlCalls.UntilAsync(async () => await AskAsync(next,
+            $"select state = 'active' from pg_stat_activity where pid = {doomed.ProcessID}") is true, "the statement to run");
+
+        await cluster.KillAsync(0);
+        Assert.CatchAsync<NpgsqlException>(() => sleeping);
+        Assert.That(await AskAsync(next, "insert into jobs values (1) returning id"), Is.EqualTo(1));
+    }
+
     [TestCase(true)]
     [TestCase(false)]
     public async Task Followers_report_themselves_as_standbys_only_on_request_and_still_take_writes(bool reports)

@@ -56,31 +56,34 @@ internal sealed class RelayHost(Func<ListenerContext> createContext) : IPeerRequ
 
     private bool TryOpen((string, long) key, ReadOnlySpan<byte> bytes, CancellationToken linkEnded)
     {
-        Relayed session = new(new RelayedStream());
-        session.Stream.Add(bytes);
+        RelayedStream stream = new();
+        stream.Add(bytes);
+        Relayed session;
         lock (_gate)
         {
-            if (_isStopped || !_sessions.TryAdd(key, session))
+            if (_isStopped || _sessions.ContainsKey(key))
                 return false;
             if (_running is null && createContext() is var context)
                 _running = (context, new PostgresListener(context));
-            _running!.Value.Listener.Serve(new ClientConnection(_running.Value.Context, socket: null) { Stream = session.Stream });
+            _sessions[key] = session = new(stream, new ClientConnection(_running!.Value.Context, socket: null) { Stream = stream });
+            _running.Value.Listener.Serve(session.Connection);
         }
 
         session.Link = linkEnded.UnsafeRegister(_ => Close(key), state: null);
         return true;
     }
 
-    // As after the loss of a socket, the session rolls back and releases its locks when it next reads or writes.
+    // The stream ends first, so that no error message follows. A statement that went on would keep its locks, and might commit much later.
     private void Close((string, long) key)
     {
         if (!_sessions.TryRemove(key, out Relayed? session))
             return;
         session.Link.Unregister();
         session.Stream.Dispose();
+        session.Connection.Abort();
     }
 
-    private sealed record Relayed(RelayedStream Stream)
+    private sealed record Relayed(RelayedStream Stream, ClientConnection Connection)
     {
         public CancellationTokenRegistration Link { get; set; }
     }
