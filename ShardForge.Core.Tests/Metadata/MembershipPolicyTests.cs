@@ -76,6 +76,14 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
+    public void R38_the_original_is_accepted_after_a_copy_that_was_never_registered([Values(1ul, 9ul)] ulong opens)
+    {
+        Assert.That(Check(Run(9, from: 800, to: 810) with { Run = 99 }), Is.EqualTo(RefusalCode.None));
+        Assert.That(Check(Run(opens, from: 900, to: 900)), Is.EqualTo(RefusalCode.None));
+        Assert.That(Check(Run(10, from: 810, to: 820)), Is.EqualTo(RefusalCode.StaleCopy));
+    }
+
+    [Test]
     public void R38_an_open_count_lower_than_the_registered_one_means_a_restored_copy() =>
         Assert.That(Check(Member() with { OpenCounter = 0 }), Is.EqualTo(RefusalCode.StaleCopy));
 

@@ -74,6 +74,9 @@ internal enum PeerService : ushort
 
     /// <summary>The bytes of a PostgreSQL client whose session runs on its database's leader.</summary>
     RelayedSessions = 50,
+
+    /// <summary>The end of a node's log, which its peers remember.</summary>
+    LogEnds = 51,
 }
 
 /// <summary>

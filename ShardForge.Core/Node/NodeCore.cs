@@ -199,6 +199,7 @@ internal sealed class NodeCore
         await OpenDirectoriesAsync().ConfigureAwait(false);
         LogEnds = new LogEndExchange(this, policy);
         LogEnds.Load();
+        Network.Register(PeerService.LogEnds, LogEnds);
         Resources = new StorageResources(Config.StorageResources)
         {
             DiskIsFull = Disks.ReportFull,

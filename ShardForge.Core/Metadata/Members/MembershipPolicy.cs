@@ -61,7 +61,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
 
         HandshakeVerdict verdict = CheckMember(state, remote);
-        return verdict.IsAccepted ? Remember(remote) : verdict;
+        return verdict.IsAccepted ? Remember(remote, state.FindNode(remote.NodeId)!.OpenCounter == remote.OpenCounter) : verdict;
     }
 
     /// <summary>Records the durable log end that a peer's run reports. Runs that never connected or were superseded are ignored.</summary>
@@ -133,12 +133,15 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
     }
 
-    private HandshakeVerdict Remember(HandshakeHello remote)
+    private HandshakeVerdict Remember(HandshakeHello remote, bool isRegistered)
     {
         lock (_gate)
         {
             if (_seen.TryGetValue(remote.InstanceId, out ObservedRun? seen))
             {
+                // This node has accepted a copy that others refused, and now the original is back with its longer log.
+                if (remote.Run != seen.Run && remote.LogEndAtStart > seen.LogEnd && (isRegistered || remote.OpenCounter >= seen.OpenCounter))
+                    return Adopt(remote, seen);
                 if (remote.OpenCounter < seen.OpenCounter)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                         $"{remote.NodeId} was seen in its run {seen.OpenCounter}, now it is in run {remote.OpenCounter}");
@@ -158,14 +161,19 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                     seen.Raise(remote.LogEnd);
                     return HandshakeVerdict.Accept;
                 }
-
-                _runs.TryRemove(seen.Run, out _);
             }
 
-            _runs[remote.Run] = _seen[remote.InstanceId] =
-                new(new(remote.InstanceId, remote.OpenCounter, remote.Run, remote.LogEnd)) { Address = remote.AdvertisedEndPoint };
-            return HandshakeVerdict.Accept;
+            return Adopt(remote, seen);
         }
+    }
+
+    private HandshakeVerdict Adopt(HandshakeHello remote, ObservedRun? earlier)
+    {
+        if (earlier is not null)
+            _runs.TryRemove(earlier.Run, out _);
+        _runs[remote.Run] = _seen[remote.InstanceId] =
+            new(new(remote.InstanceId, remote.OpenCounter, remote.Run, remote.LogEnd)) { Address = remote.AdvertisedEndPoint };
+        return HandshakeVerdict.Accept;
     }
 
     /// <summary>The latest known run of a data directory.</summary>

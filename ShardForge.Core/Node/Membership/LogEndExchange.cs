@@ -1,9 +1,9 @@
 using ShardForge.Common;
 using ShardForge.Consensus.Entries;
-using ShardForge.Consensus.Messages;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Members;
+using ShardForge.Network;
 
 namespace ShardForge.Node.Membership;
 
@@ -16,7 +16,7 @@ namespace ShardForge.Node.Membership;
 /// </code>
 /// The file is overwritten without an fsync. If a power failure tears it, the ends that the metadata group has stored remain.
 /// </remarks>
-internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy)
+internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : IPeerRequestHandler
 {
     private const ulong Magic = 0x534E555252504653;     // "SFPRRUNS"
     private static readonly TimeSpan s_interval = TimeSpan.FromMilliseconds(500);
@@ -63,13 +63,25 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy)
         }
     }
 
-    // Every shipment has the end, but two nodes that only follow send each other none.
+    public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+    {
+        if (request.Peer.Purpose == HandshakePurpose.Link && request.Payload.Length >= DurableLogEnd.Bytes)
+            policy.NoteLogEnd(DurableLogEnd.Read(request.Payload.Span));
+        return default;
+    }
+
+    // Every message of Raft has the end, but two nodes that only follow send each other none.
     private void Tell()
     {
         if (_told == (_told = core.Raft.Options.DurableLogEnd))
             return;
-        foreach (NodeInfo node in core.Metadata.State.NodesExcept(core.NodeId).Where(node => core.Network.IsConnected(node.NodeId)))
-            core.Raft.Link.TrySend(node.NodeId, RaftShipment.Create(0, _told), isUrgent: false);
+        Span<byte> message = stackalloc byte[DurableLogEnd.Bytes];
+        _told.Write(message);
+        foreach (NodeInfo node in core.Metadata.State.NodesExcept(core.NodeId))
+        {
+            if (node.SupportedFeatureLevel >= FeatureLevels.LogEnds && core.Network.IsConnected(node.NodeId))
+                core.Network.TrySend(node.NodeId, PeerService.LogEnds, PeerBuffer.Copy(message), PeerPriority.Request);
+        }
     }
 
     private void Store()
