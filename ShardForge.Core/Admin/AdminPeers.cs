@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
+using ShardForge.Common;
 using ShardForge.Network;
 
 namespace ShardForge.Admin;
@@ -80,7 +81,7 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
         // Yield the connection's thread, because querying the size of a volume can be slow. The health is known without I/O.
         AdminQuestion question = (AdminQuestion)request.Payload.Span[1];
         if (question != AdminQuestion.Health)
-            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+            await (question == AdminQuestion.Metrics ? ThreadPoolYield.Briefly() : ThreadPoolYield.Wait());
         return question switch
         {
             AdminQuestion.Report => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetReport(), AdminJson.Default.NodeReport)),

@@ -90,7 +90,7 @@ internal sealed class MetadataService : IAsyncDisposable
         _timestamps = new(_client, options.OldestOpenSnapshot);
         _registration = new(options, _known, _client, _addresses, _membership, stop);
         _clock = new(options, _timestamps, () => _known.Current is { HasSeveralNodes: false } ? _client.Replica?.Oracle : null, stop);
-        _requests = new(options, _known, _client, _forwarded, _timestamps, stop);
+        _requests = new(options, _known, _client, _forwarded, _timestamps);
         _joins = new(options, _known, _client, stop);
         _formation = NewFormation(record);
     }

@@ -341,7 +341,7 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         // The node sends heartbeats for all groups together, and starts rounds where needed (see LeaderHeartbeats). DotNext's per-group
         // timers would each wake a thread, which is half the cost of an idle node with hundreds of groups, so they are only a slow
         // fallback.
-        public double HeartbeatThreshold => 100;
+        public double HeartbeatThreshold => 2_000;
 
         public ElectionTimeout ElectionTimeout { get; } = new()
         {

@@ -27,7 +27,7 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
     private readonly IReplicaLog _log = group.Log.Stored;
     private int _owesNotice;                            // 1 while a commit notification is scheduled
     private long _committedAt, _noticeDueAt;            // on the stopwatch
-    private LogIndex _durableAtBeat, _lastAtBeat;       // these and _logMovedAt belong to the node's heartbeat timer
+    private LogIndex _durableAtBeat, _lastAtBeat;       // these and _logMovedAt are written by the node's heartbeat timer
     private long _logMovedAt;
     private (Term Term, LogIndex HeldByAll) _toldHeldByAll;        // used by the node's slow timer only
 
@@ -116,7 +116,8 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
             group.Node.Shipping.Add(group.Sender);
         }
 
-        bool IsLevel(Follower follower) => follower.IsReplicating && follower.Matched == _log.LastIndex && HasJustAnswered(follower);
+        // Periodic jobs share their moments, so an entry of another job is often in flight just now.
+        bool IsLevel(Follower follower) => follower.IsReplicating && follower.Matched >= _lastAtBeat && HasJustAnswered(follower);
     }
 
     /// <summary>Schedules a commit notification, which is sent unless an append carries the new commit index first.</summary>

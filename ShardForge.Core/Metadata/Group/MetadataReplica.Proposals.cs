@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata.Formats;
 
@@ -108,7 +109,7 @@ internal sealed partial class MetadataReplica
         if (ended is null)
             return;
         foreach ((Proposal proposal, ProposalResult result) in ended)
-            proposal.Ended.SetResult(result);
+            proposal.Ended.Complete(result);
     }
 
     private sealed class Proposal(Term term)
@@ -118,6 +119,6 @@ internal sealed partial class MetadataReplica
         /// <summary>The entry's log index, or 0 until the group has assigned it.</summary>
         public LogIndex Index { get; set; }
 
-        public TaskCompletionSource<ProposalResult> Ended { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public LoopCompletion<ProposalResult> Ended { get; } = new();
     }
 }

@@ -12,8 +12,7 @@ namespace ShardForge.Metadata.Messages;
 /// <para>The class is thread-safe.</para>
 /// </remarks>
 internal sealed class MetadataRequestHandler(
-    MetadataOptions options, KnownClusterState known, MetadataClient client, ForwardedSnapshots forwarded, TimestampClient timestamps,
-    CancellationToken stop)
+    MetadataOptions options, KnownClusterState known, MetadataClient client, ForwardedSnapshots forwarded, TimestampClient timestamps)
 {
     /// <summary>The longest time for which a state request (a long poll) waits for a newer state.</summary>
     private static readonly TimeSpan s_stateWaitMax = TimeSpan.FromSeconds(5);
@@ -66,17 +65,10 @@ internal sealed class MetadataRequestHandler(
 
     private async ValueTask<MetadataMessage> AnswerAsync(StateRequest request, CancellationToken cancellationToken)
     {
-        using CancellationTokenSource bound = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, stop);
-        bound.CancelAfter(request.WaitMax < s_stateWaitMax ? request.WaitMax : s_stateWaitMax);
-        try
-        {
-            return new StateAnswer(
-                await known.WaitForAsync(state => state.Version > request.KnownVersion, bound.Token).ConfigureAwait(false));
-        }
-        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
-        {
-            return new StateAnswer(null);
-        }
+        await known.NextRoundAsync(request.KnownVersion, request.WaitMax < s_stateWaitMax ? request.WaitMax : s_stateWaitMax)
+            .WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancellationToken.ThrowIfCancellationRequested();
+        return new StateAnswer(known.Current is { } state && state.Version > request.KnownVersion ? state : null);
     }
 
     private async ValueTask<MetadataMessage> AnswerAsync(string from, ProposeRequest request, CancellationToken cancellationToken)

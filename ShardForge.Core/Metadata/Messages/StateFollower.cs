@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Metadata.Messages;
 
 /// <summary>
@@ -44,6 +46,9 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
                 continue;
             }
 
+            // The answer to a request from the event loop wakes no pool thread.
+            if (EventLoop.Main is not null && !EventLoop.IsOwnThread)
+                await Task.Delay(TimeSpan.FromMilliseconds(1), LoopTime.Exact(TimeProvider.System), stop).ConfigureAwait(false);
             bool hasAnswered = await PollAsync(target, state, s_waitMax).ConfigureAwait(false);
             if (!hasAnswered || known.State.Version == state.Version)
                 rotation++;

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata.History;
 using ShardForge.Replication.Locks;
@@ -65,7 +66,11 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
                         return first;
                     return await _group.ConfirmLeadershipAsync(term, cancellationToken).ConfigureAwait(false) ? first : null;
                 default:
-                    if (!await Extend(term, count).WaitAsync(cancellationToken).ConfigureAwait(false))
+                    Task<bool> extension = Extend(term, count);
+                    ThreadPoolYield back = ThreadPoolYield.After(extension);
+                    bool hasGrown = await extension.WaitAsync(cancellationToken).ConfigureAwait(false);
+                    await back;
+                    if (!hasGrown)
                         return null;
                     break;
             }
@@ -194,7 +199,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     /// <summary>Starts an extension of the window, or joins the running one. The task tells whether the window grew.</summary>
     private Task<bool> Extend(Term term, int count)
     {
-        TaskCompletionSource<bool> extended;
+        LoopCompletion<bool> extended;
         Timestamp end;
         lock (_gate)
         {
@@ -204,7 +209,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
                 return _extension;
             ulong from = Math.Max(_last + 1, (ulong)_clock.Milliseconds() << Timestamp.CounterBits);
             end = new(from + (ulong)count + ((ulong)WindowMilliseconds << Timestamp.CounterBits));
-            extended = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            extended = new();
             _extension = extended.Task;
         }
 
@@ -215,7 +220,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
     /// <summary>
     /// Persists a window. The task never faults: a failure means the end of the leadership or of the group, which the next attempt detects.
     /// </summary>
-    private async Task ExtendAsync(Term term, Timestamp end, TaskCompletionSource<bool> extended)
+    private async Task ExtendAsync(Term term, Timestamp end, LoopCompletion<bool> extended)
     {
         bool grown = false;
         try
@@ -239,7 +244,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
                 }
             }
 
-            extended.SetResult(grown);
+            extended.Complete(grown);
         }
     }
 }

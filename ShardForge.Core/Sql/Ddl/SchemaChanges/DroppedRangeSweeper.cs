@@ -57,7 +57,6 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
                 if (!changes.IsSettled(out ShardPosition? position) || _woken.Task.IsCompleted || _client.Context.IsAnyDiskFull())
                 {
                     changes.Settle(null);
-                    await ThreadPoolYield.OffLoop();
                     await RunRoundAsync(stopping).ConfigureAwait(false);
                     changes.Settle(position);
                 }
@@ -96,6 +95,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             await ReadAsync(TableIndex.PrimaryId, nowMilliseconds, cancellationToken).ConfigureAwait(false);
         if (notes.Count == 0)
             return;
+        await ThreadPoolYield.OffLoop();
         foreach (KeyValuePair<byte[], byte[]>[] some in notes.Chunk(_client.Context.IsAnyDiskFull() ? 1 : NotesPerCommit))
             await SweepAsync(some, nowMilliseconds, cancellationToken).ConfigureAwait(false);
         Wake();
@@ -148,6 +148,8 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             return;
         foreach ((byte[] key, byte[] prefix) in await ReadAsync(ErasuresId, long.MaxValue, cancellationToken).ConfigureAwait(false))
         {
+            await ThreadPoolYield.OffLoop();
+
             // The erasures are ordered by timestamp, so the later ones have to wait too.
             if (!await HistoryLimits.TryEraseAsync(context, RowSnapshot.RangeOf(prefix).Keys.Start, TimestampOf(key)).ConfigureAwait(false))
                 return;

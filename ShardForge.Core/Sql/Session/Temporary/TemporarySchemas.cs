@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Leases;
@@ -78,7 +79,7 @@ internal sealed class TemporarySchemas(SqlEngine engine)
 
     private static async Task<bool> TryAsync(Func<Task> work)
     {
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        await ThreadPoolYield.Briefly();
         try
         {
             await work().ConfigureAwait(false);
