@@ -38,10 +38,13 @@ internal sealed record Plan
 
     public bool HasShortHistory => HistoryWindow < TimeSpan.FromMinutes(10);
 
+    /// <summary>Whether an election alone can outlast a call's timeout.</summary>
+    public bool HasShortTimeout => OperationTimeout < TimeSpan.FromSeconds(5);
+
     public static Plan Choose(Dice dice)
     {
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
-        bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(5);
+        bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(4);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(6) ? dice.Pick(1, 4, 5) : 3;
         return new()
         {
@@ -49,10 +52,10 @@ internal sealed record Plan
             ClientNodes = dice.Pick(0, 0, 0, 1, 1, 2),
             UsesList = dice.OneIn(2),
             Shards = dice.Pick(1, 2, 2, 3, 3, 4),
-            ReplicationFactor = nodes == 5 && dice.OneIn(3) ? 5 : null,
+            ReplicationFactor = nodes == 5 && dice.OneIn(2) ? 5 : null,
             Colocates = dice.OneIn(2),
             HistoryWindow = dice.OneIn(3) ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
-            OperationTimeout = TimeSpan.FromSeconds(dice.Pick(5, 5, 20)),
+            OperationTimeout = TimeSpan.FromSeconds(!isGentle && dice.OneIn(3) ? 1 : dice.Pick(5, 5, 20)),
             MaxShardBytes = dice.OneIn(4) ? 256 * 1024 : null,
             StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),
             DriftMax = dice.Pick(500, 500, 20_000),

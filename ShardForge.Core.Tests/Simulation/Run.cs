@@ -60,6 +60,8 @@ internal sealed class Run(World world, Dice dice)
         Report.Watch(world.SuperviseAsync());
         if (world.Plan.HasShortHistory)
             ErrorJudge.Begin(Effects.LostHistory);
+        if (world.Plan.HasShortTimeout)
+            ErrorJudge.Begin(Effects.Outage);
         foreach (Machine machine in world.Serving)
             machine.Start();
         await world.UntilReadyAsync(world.Serving);

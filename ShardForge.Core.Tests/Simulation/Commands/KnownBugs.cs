@@ -25,7 +25,7 @@ internal static class KnownBugs
         ["R115LateWrites"] = [nameof(ForgetAbandonedWrite)],
         ["UnconfirmedLeader"] = [nameof(TrustAnyRound)],
         ["DeadlockInOldQueue"] = [nameof(KeepEveryEdge), nameof(KeepOldEdges)],
-        ["DeadlockWhileSettling"] = [nameof(HideSettling)],
+        ["DeadlockWhileSettling"] = [nameof(HideSettling), nameof(KeepEdgesToSettling)],
         ["MutualPolling"] = [nameof(PollSameMember)],
         ["ForgottenLogEnds"] = [nameof(ForgetLogEnd)],
     };
@@ -97,8 +97,14 @@ internal static class KnownBugs
         report.Edges.Where(edge => graph.Find(edge.Waiter)?.Wait is not null);
 
     /// <summary>Undoes 3ed456ec: a commit that is being settled seems to wait for whatever its session waits for.</summary>
-    [Hook(typeof(LockReport), "get_" + nameof(LockReport.Settling))]
-    public static int[]? HideSettling(object report) => null;
+    [Hook(typeof(LockReport), "get_" + nameof(LockReport.Settling), Kind = HookKind.Wraps)]
+    public static int[]? HideSettling(LockReport report) =>
+        HookAttribute.Original(report).Settling?.Select(static process => -Math.Abs(process)).ToArray();
+
+    /// <summary>The later 47a778b6 hides that bug too, so it is undone for the locks of such a commit, and for no others.</summary>
+    [Hook(typeof(WaitForGraph), "MayEndByItself", Kind = HookKind.Wraps)]
+    public static bool KeepEdgesToSettling(WaitForGraph graph, WaitEdge edge) =>
+        !graph.Reports.Any(report => report.Settling?.Contains(-edge.Blocker) == true) && MayEndByItself(HookAttribute.Original(graph), edge);
 
     /// <summary>Undoes b7590264: a node polls the same member for as long as that answers, although it has no news.</summary>
     [Hook(typeof(StateFollower), "PollAsync", Kind = HookKind.Wraps)]
@@ -121,6 +127,9 @@ internal static class KnownBugs
 
     [UnsafeAccessor(UnsafeAccessorKind.Method)]
     private static extern Task<bool> PollAsync(StateFollower follower, string target, ClusterState state, TimeSpan waitMax);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Method)]
+    private static extern bool MayEndByItself(WaitForGraph graph, WaitEdge edge);
 
     private static void Switch(string name, bool isOn)
     {

@@ -19,10 +19,18 @@ internal static class Misjudgements
     /// <summary>Makes senders repeat writes, as they do when an answer is lost (R21, R22).</summary>
     public static async Task LoseAnswersAsync(Nemesis nemesis)
     {
-        using IDisposable fault = nemesis.Begin(Effects.Outage, "Leaders answer every third write with an unknown outcome");
-        Knobs.Doubts++;
-        await nemesis.BrieflyAsync();
-        Knobs.Doubts--;
+        // A caller that gets no answer to any attempt gives up, and its node settles the outcome later (R104).
+        Dice dice = nemesis.Dice.Split();
+        bool isLasting = dice.OneIn(3);
+        TimeSpan lastDoomed = Scheduler.Now + TimeSpan.FromMilliseconds(500);
+        Dictionary<OperationId, bool> fates = [];
+        Func<OperationId, bool> isLost =
+            id => isLasting ? fates[id] = fates.GetValueOrDefault(id, Scheduler.Now < lastDoomed && dice.OneIn(4)) : dice.OneIn(3);
+        using IDisposable fault = nemesis.Begin(
+            Effects.Outage, $"Leaders answer {(isLasting ? "all attempts of some writes" : "every third write")} with an unknown outcome");
+        Knobs.Doubts.Add(isLost);
+        await (isLasting ? Task.Delay(dice.Milliseconds(7_000, 13_000)) : nemesis.BrieflyAsync());
+        Knobs.Doubts.Remove(isLost);
     }
 
     /// <summary>Raises the history limit past the open snapshots and requests, as if their nodes were gone (R28).</summary>

@@ -1,8 +1,14 @@
+using ShardForge.Network;
+
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>Faults of links and of single connections.</summary>
 internal static class NetworkFaults
 {
+    // The services that do not rely on the order of a link's messages.
+    private static readonly PeerService[] s_unordered =
+        [.. Enum.GetValues<PeerService>().Except([PeerService.None, PeerService.Raft, PeerService.Snapshot, PeerService.RelayedSessions])];
+
     public static async Task CutAsync(Nemesis nemesis)
     {
         (string links, Func<Host, Host, bool> covers) = await ChooseLinksAsync(nemesis);
@@ -40,13 +46,19 @@ internal static class NetworkFaults
         await Task.Delay(held);
     }
 
-    /// <summary>Delays single requests to shards, as a third node does that relays them (R115).</summary>
+    /// <summary>Delays single requests, as a third node does that relays them (R115), or a thread pool with a long queue.</summary>
     public static async Task DetourAsync(Nemesis nemesis)
     {
-        using IDisposable fault = nemesis.Begin(Effects.Outage, "Every sixth request to another node's shard takes up to 3 s");
-        Knobs.Detours++;
-        await nemesis.BrieflyAsync();
-        Knobs.Detours--;
+        Dice dice = nemesis.Dice.Split();
+        PeerService[] services = dice.OneIn(3) ? [PeerService.Shard] : dice.Some(s_unordered, dice.Between(4, s_unordered.Length));
+        (int oneIn, int longest) = dice.Pick((6, 3_000), (3, 300));
+        using IDisposable fault =
+            nemesis.Begin(Effects.Outage, $"One request in {oneIn} takes up to {longest} ms: {string.Join(", ", services)}");
+        Func<PeerService, TimeSpan> detour =
+            service => services.Contains(service) && dice.OneIn(oneIn) ? dice.AnyScale(2, longest) : TimeSpan.Zero;
+        Knobs.Detours.Add(detour);
+        await (dice.OneIn(3) ? nemesis.LastAsync() : nemesis.BrieflyAsync());
+        Knobs.Detours.Remove(detour);
     }
 
     private static async Task ApplyAsync(Nemesis nemesis, string what, LinkFault links)

@@ -30,7 +30,12 @@ internal static class Operator
         IDisposable[] down = Array.ConvertAll(machines, static machine => machine.KeepDown());
         foreach (Machine[] group in machines.Chunk(isTogether ? MachinesMax : 1))
             await Task.WhenAll(group.Select(static machine => machine.StopAsync()));
-        Array.ForEach(down, static machine => machine.Dispose());
+        foreach (IDisposable machine in nemesis.Dice.OneIn(3) ? nemesis.Dice.Some(down, MachinesMax) : down)
+        {
+            machine.Dispose();
+            await Task.Delay(nemesis.Dice.Milliseconds(0, isTogether ? 0 : 3_000));
+        }
+
         await nemesis.QuietlyAsync(nemesis.World.UntilHealthyAsync);
     }
 

@@ -53,7 +53,11 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
             Report.Watch(WatchLivenessAsync());
             if (!_isStranger)
-                Report.Watch(ListenAsync(new(new PostgresListenerOptions { TrustLocal = true }, Db.Node.Sql, Db.WaitUntilReadyAsync, log)));
+            {
+                PostgresListenerOptions options = new() { TrustLocal = true };
+                Report.Watch(ListenAsync(new(options, Db.Node.Sql, Db.WaitUntilReadyAsync, log) { RelaysToLeader = dice.OneIn(3) }));
+            }
+
             await Db.WaitUntilReadyAsync();
         }
         catch (Exception error)

@@ -22,17 +22,19 @@ internal static class Knobs
     /// <summary>The number of faults in force under which leaders take the owner of every prewrite lock for dead.</summary>
     public static int Suspicions { get; set; }
 
-    /// <summary>The number of faults in force under which leaders often answer a write with an unknown outcome.</summary>
-    public static int Doubts { get; set; }
+    /// <summary>For each such fault in force, whether a leader answers a write with an unknown outcome.</summary>
+    public static List<Func<OperationId, bool>> Doubts { get; } = [];
 
-    /// <summary>The number of faults in force under which later requests often overtake one to a shard.</summary>
-    public static int Detours { get; set; }
+    /// <summary>For each such fault in force, how long it delays a request to a service of the current node.</summary>
+    public static List<Func<PeerService, TimeSpan>> Detours { get; } = [];
 
     public static void Choose(Dice dice)
     {
         (s_retainedLogBytes, s_logTailBytes) = dice.Pick((0, 1 << 10), (256 << 10, 1 << 10), (256 << 10, 64 << 10), (64 << 20, 16 << 20));
         (s_logCacheBytes, s_messageBytes) = (dice.Pick(1 << 10, 4 << 20), dice.Pick(4 << 10, 256 << 10));
-        (s_closedLag, Suspicions, Doubts, Detours) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0, 0, 0);
+        (s_closedLag, Suspicions) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0);
+        Doubts.Clear();
+        Detours.Clear();
     }
 
     [Hook(typeof(NodeLogOptions), nameof(NodeLogOptions.Validated), Kind = HookKind.Wraps)]
@@ -69,16 +71,12 @@ internal static class Knobs
         ShardWrites writes, WriteRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
         ShardResponse response = await HookAttribute.Original(writes).WriteAsync(request, epoch, cancellationToken).ConfigureAwait(false);
-        return Doubts > 0 && Scheduler.Randomness.OneIn(3) ? new() { Status = ShardStatus.OutcomeUnknown } : response;
+        return Doubts.Exists(isLost => isLost(request.Id)) ? new() { Status = ShardStatus.OutcomeUnknown } : response;
     }
 
-    [Hook(typeof(ShardService), nameof(ShardService.HandleAsync), Kind = HookKind.Wraps)]
-    public static async ValueTask<PeerReply> DelayRequestAsync(ShardService service, PeerRequest request, CancellationToken stopping)
-    {
-        if (Detours > 0 && Scheduler.Randomness.OneIn(6))
-            await Task.Delay(Scheduler.Randomness.AnyScale(2, 3_000), CancellationToken.None).ConfigureAwait(false);
-        return await HookAttribute.Original(service).HandleAsync(request, stopping).ConfigureAwait(false);
-    }
+    [Hook(typeof(PeerNetwork), nameof(PeerNetwork.Register), Kind = HookKind.Wraps)]
+    public static void RegisterWithDetours(PeerNetwork network, PeerService service, IPeerRequestHandler handler) =>
+        HookAttribute.Original(network).Register(service, new DetouredHandler(service, handler));
 
     // This is the size at which lists of the longest vectors split.
     [Hook(typeof(VectorList), "get_" + nameof(VectorList.IsFull))]
@@ -90,5 +88,18 @@ internal static class Knobs
     {
         if (Scheduler.Randomness.OneIn(16))
             LevelChecker.Verify(HookAttribute.Original(version), suffixBytes);
+    }
+
+    private sealed class DetouredHandler(PeerService service, IPeerRequestHandler handler) : IPeerRequestHandler
+    {
+        public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken) =>
+            Detours.Count > 0 && Detours.Max(detour => detour(service)) is { Ticks: > 0 } delay
+                ? HandleLateAsync(delay, request, cancellationToken) : handler.HandleAsync(request, cancellationToken);
+
+        private async ValueTask<PeerReply> HandleLateAsync(TimeSpan delay, PeerRequest request, CancellationToken cancellationToken)
+        {
+            await Task.Delay(delay, CancellationToken.None).ConfigureAwait(false);
+            return await handler.HandleAsync(request, cancellationToken).ConfigureAwait(false);
+        }
     }
 }

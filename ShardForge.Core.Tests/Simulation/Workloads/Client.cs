@@ -63,7 +63,9 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
         while (!IsStopping)
         {
             await step(this);
-            await Pace.ThinkAsync(dice);
+
+            // An application often retries at once, while its node is still clearing up after the failed call.
+            await (LastError is not (null or OperationCanceledException) && dice.OneIn(2) ? Task.Delay(1) : Pace.ThinkAsync(dice));
         }
 
         await CloseSessionAsync();

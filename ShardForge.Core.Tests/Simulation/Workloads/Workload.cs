@@ -15,6 +15,7 @@ internal abstract class Workload
         ("counters", 1, static _ => new CounterWorkload()),
         ("lists", 2, static dice => new ListWorkload(dice)),
         ("ledger", 4, static dice => new LedgerWorkload(dice)),
+        ("locks", 4, static dice => new LockWorkload(dice)),
         ("transfers", 2, static _ => new TransferWorkload()),
         ("orders", 2, static _ => new OrderWorkload()),
         ("families", 2, static dice => new FamilyWorkload(dice)),
