@@ -45,13 +45,13 @@ internal sealed class OltpBenchmark(string[] args)
                 : isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
             if (Option("leader") is not null)
                 await ours.UseLeadersAsync();
-            if (Option("spread") is not null)
+            SqlServers[] products = theirs is null ? [ours] : [ours, theirs];
+            foreach (NodeProcesses cluster in Option("spread") is null ? [] : products.OfType<NodeProcesses>())
             {
-                using Client owner = new(ours, number: 0);
+                using Client owner = new(cluster, number: 0);
                 owner.Script("alter database postgres colocation false");
             }
 
-            SqlServers[] products = theirs is null ? [ours] : [ours, theirs];
             foreach (IWorkload workload in chosen.DistinctBy(static workload => workload.Schema, StringComparer.Ordinal))
                 await Task.WhenAll(products.Select(servers => Task.Run(() => workload.LoadAsync(servers))));
             foreach (IWorkload workload in chosen)
