@@ -130,6 +130,36 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
     }
 
     [Test]
+    public async Task The_history_of_migrations_does_not_run_ahead_of_the_schema()
+    {
+        const string Migration = "alter table t add note text; insert into history values ('2'); insert into kinds (name) values ('new')";
+        await Source.RunAsync("""
+            create table t (id int primary key); create table history (id text primary key);
+            create table kinds (id uuid primary key default gen_random_uuid(), name text unique)
+            """);
+        Task following = Follow().RunAsync(Token);
+        await UntilLoggedAsync("caught up", following);
+        await Source.RunAsync(Migration);
+        Assert.That(ProblemsOf(() => following), Does.Contain("lacks the column"));
+
+        await Target.RunAsync(Migration);
+        Assert.That(await CatchUpAsync(), Is.EqualTo("public.kinds"));
+    }
+
+    [Test]
+    public async Task A_finish_that_is_repeated_refreshes_the_materialized_views()
+    {
+        await Source.RunAsync("create table t (id int primary key); create materialized view total as select count(*) from t");
+        await CatchUpAsync();
+        await Source.RunAsync("insert into t values (1)");
+        await Follow().CatchUpAsync(Token);
+
+        await Follow().FinishAsync(new() { Force = true }, Token);
+        await Follow().FinishAsync(cancellationToken: Token);
+        Assert.That(await Target.RunAsync("select * from total"), Is.EqualTo("1"));
+    }
+
+    [Test]
     public async Task After_DDL_it_stops_names_the_difference_and_goes_on_once_that_is_mended()
     {
         await Source.RunAsync("""

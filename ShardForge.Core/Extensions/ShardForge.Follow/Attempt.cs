@@ -207,16 +207,28 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     /// <summary>After a migration of the target, copies the tables anew in which it has repeated what the stream had brought.</summary>
     public async Task RepairAfterMigrationAsync()
     {
-        if (State.Fingerprint == _targetSchema.Fingerprint)
-            return;
-        options.Log?.Invoke("The target's schema has changed. Comparing the rows, which a migration may have changed too.");
-        foreach (TableComparison different in (await CompareAsync(releasesTarget: false)).Where(static table => !table.IsEqual))
-            Tables.Find(table => table.Source.Name == different.Table)!.CopiedAt = null;
-        await target.ExecuteAsync(Begin);
-        await FollowState.WriteTablesAsync(target, Tables);
-        await (State = State with { Fingerprint = _targetSchema.Fingerprint }).CommitAsync(target);
-        await CopyAsync();
-        await Publisher.ReleaseSlotAsync(cancellationToken);
+        HashSet<FollowedTable> diverged = [];
+        if (State.Fingerprint != _targetSchema.Fingerprint)
+            options.Log?.Invoke("The target's schema has changed. Comparing the rows, which a migration may have changed too.");
+        while (State.Fingerprint != _targetSchema.Fingerprint)
+        {
+            try
+            {
+                foreach (TableComparison different in (await CompareAsync(releasesTarget: false)).Where(static table => !table.IsEqual))
+                    Tables.Find(table => table.Source.Name == different.Table)!.CopiedAt = null;
+                State = State with { Fingerprint = _targetSchema.Fingerprint };
+            }
+            catch (DivergenceException error) when (diverged.Add(error.Table))
+            {
+                error.Table.CopiedAt = null;
+            }
+
+            await target.ExecuteAsync(Begin);
+            await FollowState.WriteTablesAsync(target, Tables);
+            await State.CommitAsync(target);
+            await CopyAsync();
+            await Publisher.ReleaseSlotAsync(cancellationToken);
+        }
     }
 
     /// <summary>Sets the target's sequences, so that a migration can insert rows there, as into its own history table.</summary>
@@ -270,9 +282,9 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         }
     }
 
-    public async Task RequireSameSchemaAsync()
+    public async Task RequireSameSchemaAsync(Link? session = null)
     {
-        if (!(await DatabaseSchema.ReadAsync(source)).IsSameAs(SourceSchema!))
+        if (!(await DatabaseSchema.ReadAsync(session ?? source)).IsSameAs(SourceSchema!))
             throw new RestartException();
     }
 

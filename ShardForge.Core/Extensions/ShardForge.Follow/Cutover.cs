@@ -39,6 +39,12 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         {
             throw new FollowException("The target was finished without the stream back, which now needs a new copy (--overwrite).");
         }
+        else if (await new Publisher(attempt.Source, state.Name).ExistsAsync())
+        {
+            // The slot goes last, so the views may not be fresh yet.
+            await attempt.ReadSchemasAsync(new Findings(acceptsDifferences: true));
+            await attempt.RefreshViewsAsync();
+        }
 
         await new Publisher(attempt.Source, state.Name).DropAsync(CancellationToken);
         if (state.Stage == Stage.Finished)

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using Npgsql.Replication;
 using NpgsqlTypes;
 using ShardForge.Follow.Connections;
@@ -12,6 +13,8 @@ namespace ShardForge.Follow.Changes;
 /// </remarks>
 internal sealed class ChangeStream : IAsyncDisposable
 {
+    private static readonly TimeSpan s_quiet = TimeSpan.FromMinutes(1);
+    private readonly Dictionary<FollowedTable, long> _writtenAt = [];
     private readonly ChangeQueue _queue = new();
     private readonly CancellationTokenSource _aborting, _stopping = new();
     private readonly Lock _lock = new();
@@ -131,6 +134,16 @@ internal sealed class ChangeStream : IAsyncDisposable
 
         async Task WriteAsync()
         {
+            // A migration's row in its history table must not arrive before its DDL, or the tool would skip it on the target. Such a
+            // table is seldom written, so only then is the schema worth a look.
+            if (batch.Keys.Any(table => !_writtenAt.TryGetValue(table, out long at) || Stopwatch.GetElapsedTime(at) > s_quiet))
+            {
+                await using Link source = await attempt.OpenReaderAsync(attempt.Source.Endpoint, cancellationToken);
+                await attempt.RequireSameSchemaAsync(source);
+            }
+
+            foreach (FollowedTable table in batch.Keys)
+                _writtenAt[table] = Stopwatch.GetTimestamp();
             if (!isOpen)
                 await target.ExecuteAsync(Attempt.Begin);
             foreach (TableChanges changes in batch.Values)

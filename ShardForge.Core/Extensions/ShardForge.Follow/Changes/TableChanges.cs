@@ -55,9 +55,14 @@ internal abstract class TableChanges(FollowedTable table)
                 + $"select {List(All, Value)} from {Unnest(All)} {onConflict}", Arrays(rows, All)));
     }
 
-    protected FollowException Diverged(string reason, Exception? inner = null) => new(
-        $"The target cannot apply the changes of {table.Source.Name}: {reason}. Mend its schema, or pass --recopy {table.Source.Name}.",
-        inner);
+    protected DivergenceException Diverged(string reason, Exception? inner = null) => new(table, reason, inner);
+}
+
+/// <summary>The target's rows or constraints do not admit a table's changes.</summary>
+internal sealed class DivergenceException(FollowedTable table, string reason, Exception? inner) : FollowException(
+    $"The target cannot apply the changes of {table.Source.Name}: {reason}. Mend its schema, or pass --recopy {table.Source.Name}.", inner)
+{
+    public FollowedTable Table => table;
 }
 
 /// <summary>The changes of a table without a key, which is a multiset: an update removes one copy of a row, and adds another row.</summary>
