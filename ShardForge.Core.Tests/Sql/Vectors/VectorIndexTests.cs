@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.Vectors;
 
@@ -95,6 +96,22 @@ public sealed class VectorIndexTests
         Assert.That(all, Does.EndWith(" -1 -2"));
         string zero = $"[{string.Join(',', new int[Dimensions])}]";
         Assert.That((await session.RunAsync(Search("t", "<=>", zero))).Split(' '), Has.Length.EqualTo(10));
+    }
+
+    [Test]
+    public async Task A_small_writer_does_not_wait_until_the_bulk_load_of_another_is_indexed()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection session = await OpenAsync(node, "l2"), loader = await node.Sql.OpenConnectionAsync();
+        ClientTransaction upkeep = await node.Node.Sql.Client.BeginTransactionAsync(options: null, default);
+        await upkeep.GetForUpdateAsync([(await FindIndexAsync(node)).TotalsKey], default);
+        Task load = InsertAsync(loader, 0, 1_000);
+        await SqlCalls.UntilAsync(async () => await session.RunAsync("select count(*) from t") == "1000", "the load to commit");
+
+        await InsertAsync(session, 1_000, 1);
+        Assert.That(load.IsCompleted, Is.False);
+        upkeep.Rollback();
+        await load;
     }
 
     [Test]

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -28,6 +29,9 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
 
     private static readonly TimeSpan s_pauseAfterFailure = TimeSpan.FromSeconds(2);
 
+    // Beside another session's bulk load, small transactions are only slowed to this pace, which the upkeep can outrun.
+    private static readonly TimeSpan s_timePerNote = TimeSpan.FromMilliseconds(2);
+
     private readonly TransactionContext _context = client.Context;
     private readonly Lock _gate = new();
     private readonly Dictionary<(DatabaseId, long), Backlog> _tables = [];
@@ -37,13 +41,13 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
     /// <summary>Counts the notes of a transaction that has committed, and waits while the backlog is long. It never fails.</summary>
     public async ValueTask FollowAsync(TransactionStore store, CancellationToken cancellationToken)
     {
-        Task caughtUp = Task.WhenAll(store.VectorNotes!.Select(each => Count(store.Database, each.Key, each.Value)));
+        Task caughtUp = Task.WhenAll(store.VectorNotes!.Select(each => Count(store.Database, each.Key, each.Value, isWriter: true)));
         await caughtUp.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     /// <summary>Adds to a table's backlog, and starts the work if it is due.</summary>
-    /// <returns>The end of the backlog if that is long, and otherwise a completed task.</returns>
-    public Task Count(DatabaseId database, long table, long notes)
+    /// <returns>What the writer of the notes has to wait for if the backlog is long, and otherwise a completed task.</returns>
+    public Task Count(DatabaseId database, long table, long notes, bool isWriter = false)
     {
         Task caughtUp;
         lock (_gate)
@@ -63,6 +67,8 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
             }
 
             caughtUp = backlog.Notes < BacklogMax ? Task.CompletedTask : backlog.CaughtUp.Task;
+            if (isWriter && notes < BacklogMax && !caughtUp.IsCompleted)
+                caughtUp = Task.WhenAny(caughtUp, Task.Delay(backlog.Pace(notes * s_timePerNote), _context.Stopping));
             if (_isRunning)
                 return caughtUp;
             _isRunning = true;
@@ -108,7 +114,7 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         {
             (backlog.Notes, backlog.FailedAt) = (Math.Max(backlog.Notes - done, 0), failedAt);
             if (!hasMore || backlog.Notes == 0)
-                (caughtUp, backlog.CaughtUp) = (backlog.CaughtUp, null);
+                (caughtUp, backlog.CaughtUp, backlog.PacedUntil) = (backlog.CaughtUp, null, default);
             if (hasMore || (backlog.Notes >= NotesMin && failedAt is null))
             {
                 backlog.CaughtUp ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -188,5 +194,15 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         public TaskCompletionSource? CaughtUp { get; set; }
 
         public long? FailedAt { get; set; }
+
+        /// <summary>The time on the stopwatch at which the last small writer may go on.</summary>
+        public TimeSpan PacedUntil { get; set; }
+
+        /// <summary>Queues a small writer behind the others, and returns how long it waits.</summary>
+        public TimeSpan Pace(TimeSpan share)
+        {
+            TimeSpan now = Stopwatch.GetElapsedTime(0);
+            return (PacedUntil = (PacedUntil > now ? PacedUntil : now) + share) - now;
+        }
     }
 }
