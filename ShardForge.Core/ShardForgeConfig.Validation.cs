@@ -113,7 +113,7 @@ public sealed partial record ShardForgeConfig
     internal void ValidateForming()
     {
         int members = Math.Max(1, Math.Max(Members.Count, Role.List.Count));
-        Require(ReplicationFactor is null || ReplicationFactor <= members, nameof(ReplicationFactor),
+        Require(ReplicationFactor is null || ReplicationFactor <= members || Join.Count > 0, nameof(ReplicationFactor),
             $"is {ReplicationFactor}, and there are {members} member(s) to hold replicas; allowed are 1 to {members}");
     }
 

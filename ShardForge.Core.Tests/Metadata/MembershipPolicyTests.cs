@@ -76,11 +76,22 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
-    public void R38_the_original_is_accepted_after_a_copy_that_was_never_registered([Values(1ul, 9ul)] ulong opens)
+    public void R38_the_original_is_accepted_after_a_copy_that_was_never_registered([Values(2ul, 9ul, 10ul)] ulong opens)
     {
-        Assert.That(Check(Run(9, from: 800, to: 810) with { Run = 99 }), Is.EqualTo(RefusalCode.None));
-        Assert.That(Check(Run(opens, from: 900, to: 900)), Is.EqualTo(RefusalCode.None));
-        Assert.That(Check(Run(10, from: 810, to: 820)), Is.EqualTo(RefusalCode.StaleCopy));
+        HandshakeHello copy = Run(9, from: 950, to: 960) with { Run = 99, EarlierRuns = [new(default, 1, 1, 800)] };
+        Assert.That(Check(copy), Is.EqualTo(RefusalCode.None));
+        Assert.That(Check(Run(opens, from: 900, to: 900) with { EarlierRuns = [new(default, 1, 1, 900)] }), Is.EqualTo(RefusalCode.None));
+        Assert.That(Check(copy with { EarlierRuns = [.. copy.EarlierRuns, new(default, 2, 92, 940)] }), Is.EqualTo(RefusalCode.StaleCopy));
+    }
+
+    [TestCase(1ul, 900ul, true)]
+    [TestCase(1ul, 899ul, false)]
+    [TestCase(99ul, 950ul, false)]
+    public void R38_a_longer_log_counts_only_if_it_continues_the_run_that_was_seen(ulong run, ulong end, bool isAccepted)
+    {
+        Assert.That(Check(Run(1, from: 0, to: 900)), Is.EqualTo(RefusalCode.None));
+        Assert.That(Check(Run(7, from: 5_000, to: 5_000) with { EarlierRuns = [new(default, 1, run, end)] }),
+            Is.EqualTo(isAccepted ? RefusalCode.None : RefusalCode.StaleCopy));
     }
 
     [Test]

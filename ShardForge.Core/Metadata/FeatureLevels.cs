@@ -38,7 +38,7 @@ internal static class FeatureLevels
     /// <summary>Sessions that another node relays (R190). Only the node that runs such a session has to support this level.</summary>
     public const int RelayedSessions = Release05;
 
-    /// <summary>A node tells the end of its log to all its peers (R38).</summary>
+    /// <summary>A node tells the end of its log to all its peers, and its earlier runs in each handshake (R38).</summary>
     public const int LogEnds = Release05;
 
     /// <summary>The highest level that this build supports.</summary>

@@ -30,6 +30,9 @@ internal sealed record MetadataOptions
     /// </summary>
     public Func<ulong> LogEnd { get; init; } = static () => 0;
 
+    /// <summary>Whether the link to a node is neither open nor known to be down.</summary>
+    public Func<NodeInfo, bool> IsBeingDialled { get; init; } = static _ => false;
+
     /// <summary>The cluster id in the node's identity file, or empty if there is none yet.</summary>
     public Guid KnownClusterId { get; init; }
 

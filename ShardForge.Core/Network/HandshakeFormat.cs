@@ -17,6 +17,7 @@ namespace ShardForge.Network;
 ///   rest       laid out as in the sender's lowest protocol version. In version 2 it is:
 /// hello    | purpose 1 | role 1 | nonce 8 | largest frame 4 | feature level 4 | cluster id 16 | instance id 16 | open counter 8 | run 8 |
 ///          | log end 8 | log end when the run began 8 | expected node id | node id | cluster name | advertised address |
+///          | open counter 8 | run 8 | log end 8 | ...      earlier runs; only on a link, in a cluster of feature level 6
 /// accepted | nothing |
 /// challenge, proof | token 32 |         before the hellos, from a dialler that has a secret: see ClusterSecret
 /// refused  | code 2 | length 2 | text |
@@ -35,7 +36,7 @@ internal static class HandshakeFormat
 {
     public const int MessageBytesMax = 2_048;
     public const uint Magic = 0x4C50_4653;
-    private const int PrefixBytes = 8, FixedBytes = 9, RefusalTextBytesMax = 512;
+    private const int PrefixBytes = 8, FixedBytes = 9, RunBytes = 24, RefusalTextBytesMax = 512;
 
     private static readonly UTF8Encoding s_strictUtf8 = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
 
@@ -59,6 +60,14 @@ internal static class HandshakeFormat
         at += WriteName(body[at..], hello.NodeId, "node id");
         at += WriteName(body[at..], hello.ClusterName, "cluster name");
         at += WriteName(body[at..], EndPointText.Format(hello.AdvertisedEndPoint), "advertised address");
+        foreach (DirectoryRun run in hello.Purpose == HandshakePurpose.Link ? hello.EarlierRuns : [])
+        {
+            BinaryPrimitives.WriteUInt64LittleEndian(body[at..], run.OpenCounter);
+            BinaryPrimitives.WriteUInt64LittleEndian(body[(at + 8)..], run.Run);
+            BinaryPrimitives.WriteUInt64LittleEndian(body[(at + 16)..], run.LogEnd);
+            at += RunBytes;
+        }
+
         WriteMessage(output, body[..at]);
     }
 
@@ -171,6 +180,13 @@ internal static class HandshakeFormat
             ClusterName = clusterName,
             AdvertisedEndPoint = EndPointText.Parse(address),
         };
+        for (; names.Length >= RunBytes; names = names[RunBytes..])
+        {
+            DirectoryRun run = new(hello.InstanceId, BinaryPrimitives.ReadUInt64LittleEndian(names),
+                BinaryPrimitives.ReadUInt64LittleEndian(names[8..]), BinaryPrimitives.ReadUInt64LittleEndian(names[16..]));
+            hello = hello with { EarlierRuns = [.. hello.EarlierRuns, run] };
+        }
+
         HelloParameters parameters = new(
             BinaryPrimitives.ReadUInt64LittleEndian(numbers), BinaryPrimitives.ReadInt32LittleEndian(numbers[8..]), expected);
         if (!names.IsEmpty || nodeId.Length == 0 || parameters.FrameBytesMax < FrameFormat.FrameBytesMaxLowest)

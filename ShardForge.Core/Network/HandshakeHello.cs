@@ -8,6 +8,9 @@ internal sealed record HandshakeHello
     /// <summary>The maximum length of a name or id, in UTF-8 bytes.</summary>
     public const int NameBytesMax = 255;
 
+    /// <summary>So many earlier runs fit into a handshake beside the longest names.</summary>
+    public const int EarlierRunsMax = 32;
+
     /// <summary>The cluster's id, or empty if the node does not belong to a formed cluster yet.</summary>
     public Guid ClusterId { get; init; }
 
@@ -34,6 +37,9 @@ internal sealed record HandshakeHello
     /// </summary>
     public ulong LogEndAtStart { get; init; }
 
+    /// <summary>The directory's last runs, from the oldest on. They show a copy that has been restarted since (R38).</summary>
+    public IReadOnlyList<DirectoryRun> EarlierRuns { get; init; } = [];
+
     /// <summary>Highest cluster feature level that the node knows (R42).</summary>
     public uint FeatureLevel { get; init; }
 
@@ -45,6 +51,9 @@ internal sealed record HandshakeHello
     /// <summary>The address at which peers reach the node, or null if it does not listen.</summary>
     public EndPoint? AdvertisedEndPoint { get; init; }
 }
+
+/// <summary>A run of a data directory, and the end that its log is known to have reached in that run.</summary>
+internal sealed record DirectoryRun(Guid InstanceId, ulong OpenCounter, ulong Run, ulong LogEnd);
 
 internal enum PeerRole : byte
 {

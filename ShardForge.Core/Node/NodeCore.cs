@@ -172,6 +172,7 @@ internal sealed class NodeCore
             () => Metadata?.InDoubt ?? Metadata?.Current)
         {
             Unsupported = Unsupported,
+            IsClient = IsClient,
         };
         Founder = new SoleFounder(this, policy)
         {
@@ -198,7 +199,7 @@ internal sealed class NodeCore
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
         await OpenDirectoriesAsync().ConfigureAwait(false);
         LogEnds = new LogEndExchange(this, policy);
-        LogEnds.Load();
+        LogEnds.Begin(Location.IsFormed ? StoredNode.Read(Config, _environment)?.State : null);
         Network.Register(PeerService.LogEnds, LogEnds);
         Resources = new StorageResources(Config.StorageResources)
         {
@@ -245,6 +246,7 @@ internal sealed class NodeCore
             FormerMembers = _environment.FormerMembers,
             RunsPlacement = true,
             IsInDoubt = Check.IsInDoubt,
+            IsBeingDialled = node => !Network.IsConnected(node.NodeId) && !Network.IsDown(node.NodeId),
             WaitForHandshakes = Network.WaitForHandshakesAsync,
             Join = Location.IsFormed ? [] : Config.Join,
             Seeds = Config.Role.List.Count > 0 ? Config.Role.Others : Location.IsFormed ? Config.Join : [],
@@ -318,9 +320,11 @@ internal sealed class NodeCore
         Disks.Start();
     }
 
+    private HandshakeHello Hello() => DescribeRun() with { EarlierRuns = LogEnds?.EarlierRuns ?? [] };
+
     // Peers are dialled while the metadata service is still starting, so the first handshakes are built from the directory. The service
     // later reports the same values and more, since nothing is appended to the log before it starts.
-    private HandshakeHello Hello() => Metadata?.Hello((ulong)Directory.Log.DurablePosition) ?? new HandshakeHello
+    private HandshakeHello DescribeRun() => Metadata?.Hello((ulong)Directory.Log.DurablePosition) ?? new HandshakeHello
     {
         ClusterName = Config.ClusterName,
         NodeId = Config.NodeId,

@@ -208,7 +208,7 @@ public sealed class ReplacementTests
 
     [Test]
     [Platform(Exclude = "Win", Reason = "It copies files that are open.")]
-    public async Task R38_A_snapshot_of_a_running_node_is_refused_by_a_node_that_has_restarted()
+    public async Task R38_A_snapshot_of_a_running_node_is_refused_by_a_node_that_has_restarted([Values(0, 6)] int loneStarts)
     {
         await using ServiceCopies copies = new();
         Func<int, ShardForgeConfig> three = copies.Members(1, 2, 3), onCopy = copies.OnVolume("copy", three);
@@ -225,10 +225,26 @@ public sealed class ReplacementTests
         await copies.WriteAndVerifyAsync();
         await copies.StopAsync(2, 3);
 
+        // Each start makes the copy's log longer.
+        for (int start = 0; start < loneStarts; start++)
+        {
+            await copies.OpenAsync(Impatient(onCopy), 3);
+            await copies.StopAsync(3);
+        }
+
         await copies.OpenAsync(three, 1);
         await Assert.ThatAsync(() => copies.StartAsync(onCopy, 3), Throws.TypeOf<ConfigurationException>());
         await copies.DeployAsync(three, 3);
         await copies.WriteAndVerifyAsync();
+    }
+
+    [Test]
+    public async Task A_node_that_joins_may_have_the_replication_factor_in_its_settings()
+    {
+        await using ServiceCopies copies = new();
+        await copies.StartAsync(copies.Members(1, 2), 1, 2);
+        await copies.StartAsync(copy => copies.Joining(copy) with { ReplicationFactor = 3 }, 3);
+        await copies.UntilPlacedOnAsync("n1", "n2", "n3");
     }
 
     private static Func<int, ShardForgeConfig> Impatient(Func<int, ShardForgeConfig> settings) =>

@@ -82,7 +82,7 @@ internal static partial class NodeFiles
     private static partial Regex LogFile { get; }
 
     // Windows and macOS ignore case, so the node would replace the user's "Events" too.
-    [GeneratedRegex(@"\A(?:reserve|probe|peer-runs|(?:topology|events|archives|cold|disks)(?:\.new)?)\z",
+    [GeneratedRegex(@"\A(?:reserve|probe|(?:own|peer)-runs|(?:topology|events|archives|cold|disks)(?:\.new)?)\z",
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant, MatchMillisecondsMax)]
     private static partial Regex StateFile { get; }
 }

@@ -53,7 +53,8 @@ internal static class FormationErrors
                 + "take part, and nothing was erased. Start it with the directory that it used last. If that is lost, move this one away, "
                 + "start the node with an empty directory, and keep this one until the node is ready. If the other copy was a snapshot "
                 + "that was started by mistake, keep this directory: it may have writes that the cluster lacks, and `shardforge recover` "
-                + "can read them."),
+                + "can read them. If all nodes were restored from snapshots, delete the file peer-runs in each directory, and start the "
+                + "newest snapshots first."),
         FormationRefusal.NodeRemoved => new("DataDirectory",
             $"Node {nodeId} was removed from the cluster: {reason}. Restarted with Join or StorageNodes, it starts as a new node, if every "
             + "shard has a replica on a running node."),

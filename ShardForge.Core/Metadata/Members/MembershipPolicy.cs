@@ -35,6 +35,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
 
     public UnsupportedNodes Unsupported { get; init; } = new();
 
+    public bool IsClient { get; init; }
+
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
     {
         ClusterState? state = _current();
@@ -61,7 +63,9 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
 
         HandshakeVerdict verdict = CheckMember(state, remote);
-        return verdict.IsAccepted ? Remember(remote, state.FindNode(remote.NodeId)!.OpenCounter == remote.OpenCounter) : verdict;
+
+        // A client node has no vote that a copy could win, and hears no log ends by which it could tell one from its original.
+        return verdict.IsAccepted && !IsClient ? Remember(remote, state.FindNode(remote.NodeId)!.OpenCounter) : verdict;
     }
 
     /// <summary>Records the durable log end that a peer's run reports. Runs that never connected or were superseded are ignored.</summary>
@@ -72,14 +76,14 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     }
 
     /// <summary>Returns the latest known run of a peer's directory, or null.</summary>
-    public PeerRun? FindRun(Guid instanceId)
+    public DirectoryRun? FindRun(Guid instanceId)
     {
         lock (_gate)
             return _seen.TryGetValue(instanceId, out ObservedRun? seen) ? new(instanceId, seen.OpenCounter, seen.Run, seen.LogEnd) : null;
     }
 
     /// <summary>Adds what this node knew of a peer's directory before its restart.</summary>
-    public void Recall(PeerRun run)
+    public void Recall(DirectoryRun run)
     {
         lock (_gate)
             _runs[run.Run] = _seen[run.InstanceId] = new ObservedRun(run);
@@ -133,26 +137,27 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
     }
 
-    private HandshakeVerdict Remember(HandshakeHello remote, bool isRegistered)
+    private HandshakeVerdict Remember(HandshakeHello remote, ulong registeredRun)
     {
         lock (_gate)
         {
             if (_seen.TryGetValue(remote.InstanceId, out ObservedRun? seen))
             {
-                // This node has accepted a copy that others refused, and now the original is back with its longer log.
-                if (remote.Run != seen.Run && remote.LogEndAtStart > seen.LogEnd && (isRegistered || remote.OpenCounter >= seen.OpenCounter))
+                // This node may have accepted a copy that others refused, so that it was never registered.
+                if (seen.OpenCounter > registeredRun && seen.IsCopyOf(remote))
                     return Adopt(remote, seen);
                 if (remote.OpenCounter < seen.OpenCounter)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
                         $"{remote.NodeId} was seen in its run {seen.OpenCounter}, now it is in run {remote.OpenCounter}");
-                // Compare the log end at the start of the run, because the node may since have written more than it lost.
-                if (remote.OpenCounter > seen.OpenCounter && remote.LogEndAtStart < seen.LogEnd)
+
+                // Compare the log end of the run that was seen, because the node may since have written more than it lost.
+                DirectoryRun? same = remote.EarlierRuns.FirstOrDefault(run => run.OpenCounter == seen.OpenCounter);
+                if (remote.OpenCounter > seen.OpenCounter && (same?.LogEnd ?? remote.LogEndAtStart) is var end && end < seen.LogEnd)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
-                        $"the log of {remote.NodeId} was seen with its end at {seen.LogEnd:N0}, now it began with "
-                        + $"{remote.LogEndAtStart:N0}");
-                if (remote.OpenCounter == seen.OpenCounter && remote.Run != seen.Run)
+                        $"the log of {remote.NodeId} was seen with its end at {seen.LogEnd:N0}, now it began with {end:N0}");
+                if ((remote.OpenCounter == seen.OpenCounter ? remote.Run : same?.Run ?? seen.Run) != seen.Run)
                     return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
-                        $"run {remote.OpenCounter} of {remote.NodeId} was seen on another copy of its directory");
+                        $"run {seen.OpenCounter} of {remote.NodeId} was seen on another copy of its directory");
                 if (remote.OpenCounter == seen.OpenCounter && !Equals(remote.AdvertisedEndPoint, seen.Address ??= remote.AdvertisedEndPoint))
                     return HandshakeVerdict.Refuse(RefusalCode.InstanceConflict,
                         $"{remote.NodeId} is open on two copies of its directory, at {seen.Address} and at {remote.AdvertisedEndPoint}");
@@ -171,13 +176,16 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     {
         if (earlier is not null)
             _runs.TryRemove(earlier.Run, out _);
-        _runs[remote.Run] = _seen[remote.InstanceId] =
-            new(new(remote.InstanceId, remote.OpenCounter, remote.Run, remote.LogEnd)) { Address = remote.AdvertisedEndPoint };
+        _runs[remote.Run] = _seen[remote.InstanceId] = new(new(remote.InstanceId, remote.OpenCounter, remote.Run, remote.LogEnd))
+        {
+            Address = remote.AdvertisedEndPoint,
+            EarlierRuns = remote.EarlierRuns,
+        };
         return HandshakeVerdict.Accept;
     }
 
     /// <summary>The latest known run of a data directory.</summary>
-    private sealed class ObservedRun(PeerRun run)
+    private sealed class ObservedRun(DirectoryRun run)
     {
         private ulong _logEnd = run.LogEnd;       // only rises
 
@@ -189,9 +197,17 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
 
         public ulong LogEnd => Volatile.Read(ref _logEnd);
 
+        public IReadOnlyList<DirectoryRun> EarlierRuns { get; init; } = [];
+
         public void Raise(ulong end) => Atomic.Raise(ref _logEnd, end);
+
+        /// <summary>Whether the other directory got further in a run that both have had, or else has more than this one ever had.</summary>
+        public bool IsCopyOf(HandshakeHello other)
+        {
+            int lead = EarlierRuns.Join(other.EarlierRuns, static own => own.Run, static its => its.Run,
+                static (own, its) => its.LogEnd.CompareTo(own.LogEnd)).LastOrDefault();
+            return other.Run != Run
+                && (lead != 0 ? lead > 0 : other.LogEndAtStart > LogEnd && (other.OpenCounter >= OpenCounter || other.EarlierRuns.Count > 0));
+        }
     }
 }
-
-/// <summary>A run of a peer's data directory, and the end that its log is known to have reached in that run.</summary>
-internal sealed record PeerRun(Guid InstanceId, ulong OpenCounter, ulong Run, ulong LogEnd);

@@ -15,7 +15,10 @@ internal sealed class NodeRegistration(
     MetadataOptions options, KnownClusterState known, MetadataClient client, NodeAddresses addresses, LocalMembership membership,
     CancellationToken stop)
 {
+    private const int PeerLooksMax = 200;
+    private static readonly TimeSpan s_peerLook = TimeSpan.FromMilliseconds(10);
     private readonly SemaphoreSlim _segmentBegan = new(0);
+    private readonly CancellationTokenSource _takingPart = CancellationTokenSource.CreateLinkedTokenSource(stop);
 
     /// <summary>The highest feature level that all nodes support, according to their registrations and handshakes.</summary>
     public int KnownFeatureLevel
@@ -49,6 +52,7 @@ internal sealed class NodeRegistration(
     /// </summary>
     public async Task RunAsync()
     {
+        membership.Rejected += rejection => _ = _takingPart.CancelAsync();
         await RegisterRunAsync().ConfigureAwait(false);
         await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync()).ConfigureAwait(false);
     }
@@ -77,6 +81,10 @@ internal sealed class NodeRegistration(
         {
             return;
         }
+
+        // A copy that registers its run shuts the original out, so every peer that runs first gets its chance to refuse this one.
+        for (int looks = 0; looks < PeerLooksMax && known.State.NodesExcept(options.NodeId).Any(options.IsBeingDialled); looks++)
+            await Task.Delay(s_peerLook, stop).ConfigureAwait(false);
 
         // Report the log end before the open counter rises, while a log that is too short can still be recognized as a restored copy.
         if (known.State.FindNode(options.NodeId) is { IsRemoved: false, LogEnd: > 0 } earlier && earlier.InstanceId == options.InstanceId
@@ -120,10 +128,20 @@ internal sealed class NodeRegistration(
 
     private LogEndCommand LogEnd(ulong end) => new(options.NodeId, options.InstanceId, options.OpenCounter, end);
 
-    /// <returns>False if the metadata group refused this node, which then takes no further part.</returns>
+    /// <returns>False if the metadata group or a peer refused this node, which then takes no further part.</returns>
     private async ValueTask<bool> TryProposeAsync(MetadataCommand command)
     {
-        MetadataOutcome outcome = await client.ProposeAsync(command, stop).ConfigureAwait(false);
+        MetadataOutcome outcome;
+        try
+        {
+            _takingPart.Token.ThrowIfCancellationRequested();
+            outcome = await client.ProposeAsync(command, _takingPart.Token).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (!stop.IsCancellationRequested)
+        {
+            return false;
+        }
+
         if (outcome == MetadataOutcome.Ok)
             return true;
         MetadataLog.RegistrationRefused(options.Logger, options.NodeId, outcome);

@@ -1,7 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Consensus.Entries;
 using ShardForge.Metadata;
-using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Members;
 using ShardForge.Network;
 
@@ -11,37 +10,36 @@ namespace ShardForge.Node.Membership;
 /// Tells all members how long this node's log is, and stores what they tell, so that a node knows an old copy of a peer's directory also
 /// after its own restart (R38).
 /// </summary>
-/// <remarks><code>
-/// peer-runs | count | instance id 16 | open counter | run | log end | ...        a <see cref="MetadataFile"/>
-/// </code>
-/// The file is overwritten without an fsync. If a power failure tears it, the ends that the metadata group has stored remain.
-/// </remarks>
 internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : IPeerRequestHandler
 {
-    private const ulong Magic = 0x534E555252504653;     // "SFPRRUNS"
+    // A node that is started again and again without reaching its cluster must not forget the run that its peers know.
+    private const int UnregisteredRunsMax = 4;
+
     private static readonly TimeSpan s_interval = TimeSpan.FromMilliseconds(500);
-    private PeerRun[] _stored = [];
+    private DirectoryRun[] _stored = [];
     private DurableLogEnd _told;
 
-    private string FilePath => Path.Combine(core.Directory.Path, "peer-runs");
+    /// <summary>The directory's last runs before this one, if the cluster's feature level allows them in a handshake.</summary>
+    public IReadOnlyList<DirectoryRun> EarlierRuns { get; private set; } = [];
 
-    /// <summary>Hands the stored runs to the policy. Call it before the first handshake.</summary>
-    public void Load()
+    private RunFile PeerRuns => new(core.Location.Files, Path.Combine(core.Directory.Path, "peer-runs"));
+
+    /// <summary>Records this run, and hands the peers' runs to the policy. Call it before the first handshake.</summary>
+    /// <param name="state">The last state of the cluster that the directory has stored, if any.</param>
+    public void Begin(ClusterState? state)
     {
-        try
-        {
-            if (MetadataFile.TryLoad(core.Location.Files, FilePath, Magic) is not { } content)
-                return;
-            MetadataReader reader = new(content);
-            PeerRun[] runs = new PeerRun[reader.Count()];
-            for (int i = 0; i < runs.Length; i++)
-                runs[i] = new(reader.Guid(), reader.Number(), reader.Number(), reader.Number());
-            Array.ForEach(_stored = runs, policy.Recall);
-        }
-        catch (Exception error) when (error is IOException or InvalidDataException or ShardForgeException)
-        {
-            // The next round replaces the file.
-        }
+        Array.ForEach(_stored = PeerRuns.Read(), policy.Recall);
+        RunFile own = new(core.Location.Files, Path.Combine(core.Directory.Path, "own-runs"));
+        DirectoryRun current = new(core.Directory.Identity.InstanceId, (ulong)core.Directory.Identity.OpenCount, core.Directory.Run, 0);
+        ulong lastKept = (state?.FindNode(core.NodeId)?.OpenCounter ?? 0) + UnregisteredRunsMax;
+        DirectoryRun[] earlier =
+        [
+            .. own.Read().Where(run => run.InstanceId == current.InstanceId && run.OpenCounter <= lastKept)
+                .Select(run => run.LogEnd > 0 ? run : run with { LogEnd = (ulong)core.Directory.Log.DurablePosition })
+                .TakeLast(HandshakeHello.EarlierRunsMax),
+        ];
+        own.TryWrite([.. earlier, current]);
+        EarlierRuns = state?.FeatureLevel >= FeatureLevels.LogEnds ? earlier : [];
     }
 
     /// <summary>Runs until the node stops.</summary>
@@ -87,25 +85,13 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
     private void Store()
     {
         // A run that is not registered may be that of a copy which others refuse. Storing it would shut the real directory out.
-        PeerRun[] runs =
+        DirectoryRun[] runs =
         [
             .. core.Metadata.State.NodesExcept(core.NodeId).Select(node =>
                 policy.FindRun(node.InstanceId) is { } run && run.OpenCounter == node.OpenCounter ? run
-                    : Array.Find(_stored, each => each.InstanceId == node.InstanceId)).OfType<PeerRun>(),
+                    : Array.Find(_stored, each => each.InstanceId == node.InstanceId)).OfType<DirectoryRun>(),
         ];
-        if (runs.SequenceEqual(_stored))
-            return;
-        MetadataWriter content = new MetadataWriter().Number(runs.Length);
-        foreach (PeerRun run in runs)
-            content.Guid(run.InstanceId).Number(run.OpenCounter).Number(run.Run).Number(run.LogEnd);
-        try
-        {
-            MetadataFile.Overwrite(core.Location.Files, FilePath, Magic, content.Written);
+        if (!runs.SequenceEqual(_stored) && PeerRuns.TryWrite(runs))
             _stored = runs;
-        }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
-        {
-            // A full or failing disk is a health problem of its own, and the next round tries again.
-        }
     }
 }

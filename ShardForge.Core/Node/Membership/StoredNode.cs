@@ -19,6 +19,9 @@ internal sealed record StoredNode(string NodeId, bool IsMember, EndPoint? Addres
     /// <summary>The name of the entry in <c>StorageNodes</c> under which the node last ran, if it has recorded one.</summary>
     public string? ListedAs { get; init; }
 
+    /// <summary>The last state of the cluster that the node has stored, if any.</summary>
+    public ClusterState? State { get; init; }
+
     /// <summary>Returns null if there is no directory, or no node has used it.</summary>
     public static StoredNode? Read(ShardForgeConfig config, NodeEnvironment environment)
     {
@@ -34,6 +37,7 @@ internal sealed record StoredNode(string NodeId, bool IsMember, EndPoint? Addres
             {
                 ClusterId = state?.ClusterId ?? identity.ClusterId,
                 ListedAs = state?.FindNode(identity.NodeId)?.Listing.Name,
+                State = state,
             };
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
