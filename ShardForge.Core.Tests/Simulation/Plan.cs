@@ -46,6 +46,10 @@ internal sealed record Plan
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
         bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(4);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(6) ? dice.Pick(1, 4, 5) : 3;
+        (string Name, string[] Faults)[] workloads = dice.Some(
+            Workload.All.SelectMany(static each => Enumerable.Repeat((each.Name, each.Faults), each.Weight)),
+            isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3));
+        bool isAimed = !isGentle && !isOperated && dice.OneIn(2);
         return new()
         {
             StorageNodes = nodes,
@@ -60,15 +64,12 @@ internal sealed record Plan
             StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),
             DriftMax = dice.Pick(500, 500, 20_000),
             Overlap = dice.Pick(1, 2, 3, 3),
-            Workloads =
-            [
-                .. dice.Some(Workload.All.SelectMany(static each => Enumerable.Repeat(each.Name, each.Weight)),
-                    isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3)).Distinct(),
-            ],
+            Workloads = [.. workloads.Select(static each => each.Name).Distinct()],
             Faults =
             [
                 .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3)),
-                .. Some(Lane.Environment, isGentle ? 0 : isOperated ? dice.Below(3) : dice.Between(2, 7)),
+                .. Some(Lane.Environment, isGentle ? 0 : isOperated || isAimed ? dice.Below(3) : dice.Between(2, 7)),
+                .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
                 .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
             ],
         };

@@ -68,20 +68,19 @@ internal sealed class Run(World world, Dice dice)
         foreach (Workload workload in _workloads)
             await OnNodeAsync(world.Members[0], $"prepares {workload.GetType().Name}", workload.PrepareAsync);
 
-        world.Application = StartClients;
-        foreach (Machine machine in world.Serving)
-            machine.Node!.StartApplication();
-        Report.Watch(CheckSoFarAsync());
-        await new Nemesis(world, dice.Split()).RunAsync(length);
+        await UnderLoadAsync(async () =>
+        {
+            await new Nemesis(world, dice.Split()).RunAsync(length);
+            Report.Step("All faults are repaired.");
+        });
+        if (!world.Plan.HasShortTimeout && dice.OneIn(6))
+        {
+            await Task.Delay(ErrorJudge.Aftermath);
+            Report.Step("From now on, no fault excuses an error.");
+            Pace.Rush();
+            await UnderLoadAsync(static () => Task.Delay(500));
+        }
 
-        Report.Step("All faults are repaired.");
-        world.Application = null;
-        foreach (Client client in _clients)
-            Scheduler.Post(client.Node.Process, TimeSpan.Zero, client.Stop);
-        await world.UntilHealthyAsync();
-        await World.UntilAsync("all calls have ended", () => Task.FromResult(_clients
-            .Find(static client => client.Running is not null && !client.Node.Process.IsDead) is { } busy ? $"{busy.Name} {busy.Running}"
-                : null));
         foreach (Machine machine in world.Serving)
             await OnNodeAsync(machine, "writes and reads", (db, sql) => ServeAsync(db, sql, machine.Name));
         Invariants.End();
@@ -91,6 +90,24 @@ internal sealed class Run(World world, Dice dice)
         foreach (Machine machine in world.Members)
             await OnNodeAsync(machine, "verifies and compares replicas", CheckReplicasAsync);
         Scheduler.End();
+    }
+
+    /// <summary>Runs the clients during some work, and then waits until the cluster is healthy and their calls have ended.</summary>
+    private async Task UnderLoadAsync(Func<Task> work)
+    {
+        world.Application = StartClients;
+        foreach (Machine machine in world.Serving)
+            machine.Node!.StartApplication();
+        Report.Watch(CheckSoFarAsync());
+        await work();
+
+        world.Application = null;
+        foreach (Client client in _clients)
+            Scheduler.Post(client.Node.Process, TimeSpan.Zero, client.Stop);
+        await world.UntilHealthyAsync();
+        await World.UntilAsync("all calls have ended", () => Task.FromResult(_clients
+            .Find(static client => client.Running is not null && !client.Node.Process.IsDead) is { } busy ? $"{busy.Name} {busy.Running}"
+                : null));
     }
 
     private static async Task ServeAsync(ShardForgeCluster db, ISqlSession sql, string name)

@@ -36,7 +36,7 @@ internal static class ErrorJudge
     private const string Stopped = "stopped";
 
     /// <summary>How long a fault can be felt after its repair. The longest lease is 15 s, and a call may have waited for its end.</summary>
-    private static readonly TimeSpan s_aftermath = TimeSpan.FromSeconds(30);
+    public static readonly TimeSpan Aftermath = TimeSpan.FromSeconds(30);
 
     // Log events that only a bug explains: unexpected errors of handlers and loops, corruption, and replicas that differ.
     private static readonly int[] s_bugEvents = [1064, 1068, 2007, 2009, 3021, 3022, 3106, 10001];
@@ -50,7 +50,7 @@ internal static class ErrorJudge
     {
         Period period = new(effects);
         s_periods.Add(period);
-        return new Undo(() => period.FeltUntil = Scheduler.RunningTime + s_aftermath);
+        return new Undo(() => period.FeltUntil = Scheduler.RunningTime + Aftermath);
     }
 
     /// <summary>Returns the effects of the faults that could be felt at some moment from a running time until now.</summary>
@@ -72,7 +72,7 @@ internal static class ErrorJudge
         "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage),
         "40P01" => kind.HasFlag(CallKind.MayDeadlock),
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
-        "23503" or "23505" => kind.HasFlag(CallKind.MayViolateConstraint),
+        "23503" or "23505" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
         "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),
         UnknownOutcome => kind.HasFlag(CallKind.Writes) && effects.HasFlag(Effects.Outage),
         "53100" => effects.HasFlag(Effects.FullDisk),

@@ -54,14 +54,15 @@ internal static class KnownBugs
     /// <summary>Puts a bug back until the result is disposed.</summary>
     public static IDisposable PutBack(string bug)
     {
+        string[] names = bug.Split(',');
         Set(isBack: true);
         return new Undo(() => Set(isBack: false));
 
         void Set(bool isBack)
         {
-            foreach (string hook in s_hooks.GetValueOrDefault(bug, []))
+            foreach (string hook in names.SelectMany(static name => s_hooks.GetValueOrDefault(name, [])))
                 Switch(hook, isBack);
-            foreach ((_, object rules, PropertyInfo property) in s_switches.Where(each => each.Name == bug))
+            foreach ((_, object rules, PropertyInfo property) in s_switches.Where(each => names.Contains(each.Name)))
                 property.SetValue(rules, !isBack);
         }
     }
@@ -104,7 +105,8 @@ internal static class KnownBugs
     /// <summary>The later 47a778b6 hides that bug too, so it is undone for the locks of such a commit, and for no others.</summary>
     [Hook(typeof(WaitForGraph), "MayEndByItself", Kind = HookKind.Wraps)]
     public static bool KeepEdgesToSettling(WaitForGraph graph, WaitEdge edge) =>
-        !graph.Reports.Any(report => report.Settling?.Contains(-edge.Blocker) == true) && MayEndByItself(HookAttribute.Original(graph), edge);
+        !graph.Reports.Any(report => report.Settling?.Contains(-edge.Blocker) == true)
+        && MayEndByItself(HookAttribute.Original(graph), edge);
 
     /// <summary>Undoes b7590264: a node polls the same member for as long as that answers, although it has no news.</summary>
     [Hook(typeof(StateFollower), "PollAsync", Kind = HookKind.Wraps)]

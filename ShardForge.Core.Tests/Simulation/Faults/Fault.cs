@@ -23,6 +23,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
     public static IReadOnlyList<Fault> All { get; } =
     [
         new("pause", Lane.Environment, 8, MachineFaults.PauseAsync),
+        new("freeze", Lane.Environment, 1, MachineFaults.FreezeAsync),
         new("pause-all", Lane.Environment, 2, MachineFaults.PauseAllAsync),
         new("stall", Lane.Environment, 5, MachineFaults.StallAsync),
         new("crash", Lane.Environment, 4, MachineFaults.CrashAsync),
@@ -44,7 +45,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("restart", Lane.Operator, 2, Operator.RestartAsync),
         new("stop-all", Lane.Operator, 3, Operator.StopAllAsync),
         new("scale", Lane.Operator, 3, Operator.ScaleAsync),
-        new("replace", Lane.Operator, 2, Operator.ReplaceDiskAsync),
+        new("replace", Lane.Operator, 3, Operator.ReplaceDiskAsync),
         new("no-volume", Lane.Operator, 1, Mistakes.StartWithoutVolumeAsync),
         new("old-copy", Lane.Operator, 1, Mistakes.StartOldCopyAsync),
         new("restore", Lane.Operator, 2, Mistakes.RestoreAfterOutageAsync),

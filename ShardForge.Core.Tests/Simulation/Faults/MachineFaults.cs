@@ -5,13 +5,19 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Faults of processes, clocks and disks.</summary>
 internal static class MachineFaults
 {
-    public static async Task PauseAsync(Nemesis nemesis)
+    public static Task PauseAsync(Nemesis nemesis) => PauseAsync(nemesis, target: null, nemesis.LastAsync);
+
+    /// <summary>Pauses a process within a commit, until the others have taken away all that it holds.</summary>
+    public static Task FreezeAsync(Nemesis nemesis) => PauseAsync(nemesis, "Transactions.Commits",
+        () => Task.Delay(nemesis.Dice.OneIn(2) ? nemesis.Dice.Milliseconds(6_000, 9_000) : nemesis.Dice.Milliseconds(16_000, 20_000)));
+
+    private static async Task PauseAsync(Nemesis nemesis, string? target, Func<Task> last)
     {
-        if ((await nemesis.AimAsync()).Node?.Process is not { } process)
+        if ((await nemesis.AimAsync(target)).Node?.Process is not { } process)
             return;
         using IDisposable fault = nemesis.Begin(Effects.Outage, $"{process.Name} is paused");
         process.Pause();
-        await nemesis.LastAsync();
+        await last();
 
         // The process often works for a while before it hears what it has missed.
         TimeSpan deafUntil = Scheduler.Now + (nemesis.Dice.OneIn(2) ? nemesis.Dice.AnyScale(3, 200) : TimeSpan.Zero);
@@ -79,6 +85,8 @@ internal static class MachineFaults
         await EndAsync(nemesis, nemesis.World.Serving);
     }
 
+    public static Task CutAllPowerAsync(Nemesis nemesis) => EndAsync(nemesis, nemesis.World.Serving, cutsPower: true);
+
     public static async Task JumpClockAsync(Nemesis nemesis)
     {
         Machine[] machines = nemesis.Dice.OneIn(4) ? nemesis.World.Serving : [await nemesis.AimAsync()];
@@ -127,14 +135,14 @@ internal static class MachineFaults
 
     private static string NamesOf(Machine[] machines) => string.Join(", ", machines.Select(static machine => machine.Name));
 
-    private static async Task EndAsync(Nemesis nemesis, Machine[] machines)
+    private static async Task EndAsync(Nemesis nemesis, Machine[] machines, bool cutsPower = false)
     {
-        bool cutsPower = nemesis.Dice.OneIn(2);
+        cutsPower |= nemesis.Dice.OneIn(2);
         using IDisposable fault = nemesis.Begin(Effects.Outage, $"{NamesOf(machines)} {(cutsPower ? "lost power" : "got killed")}");
         IDisposable[] down = Array.ConvertAll(machines, machine => cutsPower ? machine.CutPower() : machine.KeepDown());
         if (!cutsPower)
             Array.ForEach(machines, static machine => machine.Kill());
-        await (machines.Length > 1 ? Task.Delay(100) : nemesis.LastAsync());
+        await (machines.Length > 1 || nemesis.Dice.OneIn(3) ? Task.Delay(nemesis.Dice.AnyScale(1, 100)) : nemesis.LastAsync());
         foreach (IDisposable machine in nemesis.Dice.Some(down, down.Length))
         {
             machine.Dispose();

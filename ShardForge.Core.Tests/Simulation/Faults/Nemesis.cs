@@ -36,6 +36,10 @@ internal sealed class Nemesis(World world, Dice dice)
             RunLaneAsync(Lane.Administrator, end),
             RunLaneAsync(Lane.Operator, end),
         ]);
+
+        // Whatever the faults have made the nodes write must be on their disks.
+        if (dice.OneIn(5))
+            await MachineFaults.CutAllPowerAsync(this);
     }
 
     /// <summary>Returns the sites of one of the parts of the library at which faults are aimed.</summary>
@@ -93,9 +97,9 @@ internal sealed class Nemesis(World world, Dice dice)
     /// Chooses a victim. Mostly, that is a machine on which a thread is in the middle of some step of the protocol. The thread stays there
     /// until the caller next waits.
     /// </summary>
-    public async Task<Machine> AimAsync()
+    public async Task<Machine> AimAsync(string? target = null)
     {
-        int[] sites = dice.Some(ChooseSites(), SitesAimedAt);
+        int[] sites = dice.Some(target is null ? ChooseSites() : s_sites[target], SitesAimedAt);
         TaskCompletionSource<Machine> victim = new();
         int passes = dice.Between(1, sites is [Probes.Clock] ? 200 : 4);
         using IDisposable trap = Probes.Trap(dice.OneIn(4) ? [] : sites, site =>

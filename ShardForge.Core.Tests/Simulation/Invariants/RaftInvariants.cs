@@ -2,7 +2,9 @@ using System.IO.Hashing;
 using System.Runtime.CompilerServices;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Messages;
 using ShardForge.Metadata.Group;
+using ShardForge.Network;
 using ShardForge.Replication;
 
 namespace ShardForge.Tests.Simulation;
@@ -14,8 +16,11 @@ internal static class RaftInvariants
     private static readonly Dictionary<ShardId, List<(Term Term, ReplicaId Leader)>> s_elections = [];
     private static readonly Dictionary<(ShardId? Shard, LogIndex Index), (Term Term, ulong Hash)> s_applied = [];
 
+    private static readonly Dictionary<ReplicaId, (RaftGroup Group, TimeSpan At)> s_promises = [];
+
     public static void Reset()
     {
+        s_promises.Clear();
         s_opened.Clear();
         s_elections.Clear();
         s_applied.Clear();
@@ -67,6 +72,30 @@ internal static class RaftInvariants
             Invariants.Fail($"commits index {committed} of shard {group.Shard}, which is durable on {copies} of {members} replicas");
     }
 
+    [Hook(typeof(Candidacy), nameof(Candidacy.Promise), Kind = HookKind.Observes)]
+    public static void PromiseLease(Candidacy candidacy, Term term)
+    {
+        if (Invariants.Apply)
+            s_promises[GroupOf(candidacy).LocalReplica] = (GroupOf(candidacy), Scheduler.Now);
+    }
+
+    // A log shows a term and a vote only once they are durable. The margin is for clocks that drift.
+    [Hook(typeof(Votes), nameof(Votes.OnVoteAsync), Kind = HookKind.Wraps)]
+    public static ValueTask<PeerBuffer> VoteAsync(Votes votes, RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken token) =>
+        Invariants.ThenAsync(HookAttribute.Original(votes).OnVoteAsync(header, body, token), reply =>
+        {
+            RaftGroup group = GroupOf(votes);
+            if (!RaftMessage.TryReadAnswer(reply.Memory, RaftMessageKind.Vote, out RaftAnswer answer) || answer.Body.Span is not [1, ..])
+                return;
+            if (group.Log.Stored.Term <= header.Term && (group.Log.Stored.Term, group.Log.Stored.VotedFor) != (header.Term, header.Sender))
+                Invariants.Fail($"grants a vote in term {header.Term} of shard {group.Shard} that is not on its disk");
+            if (s_promises.TryGetValue(group.LocalReplica, out (RaftGroup Group, TimeSpan At) promise) && promise.Group != group
+                && Scheduler.Now - promise.At < 0.9 * group.Options.LeaseDuration)
+            {
+                Invariants.Fail($"votes in shard {group.Shard} within a lease that it has granted before its restart");
+            }
+        });
+
     [Hook(typeof(RaftGroup), nameof(RaftGroup.HasLease), Kind = HookKind.Wraps)]
     public static bool CheckLease(RaftGroup group, Term term)
     {
@@ -112,4 +141,10 @@ internal static class RaftInvariants
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
     private static extern ref RaftGroup GroupOf(LeaderRole role);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
+    private static extern ref RaftGroup GroupOf(Votes votes);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
+    private static extern ref RaftGroup GroupOf(Candidacy candidacy);
 }

@@ -27,12 +27,6 @@ internal sealed class HookAttribute(string typeName, string method, string assem
     /// <summary>The name of the type that the patcher adds to an assembly. It has one function pointer for each hook.</summary>
     public const string Table = "SimulationHooks";
 
-    private static readonly Type[] s_owners =
-    [
-        typeof(RuntimeHooks), typeof(LibraryHooks), typeof(Knobs), typeof(KnownBugs), typeof(RaftInvariants), typeof(TimestampInvariants),
-        typeof(ShardInvariants),
-    ];
-
     private static bool s_isOriginalNext;
 
     public HookAttribute(Type type, string method)
@@ -40,8 +34,8 @@ internal sealed class HookAttribute(string typeName, string method, string assem
 
     public static IReadOnlyList<(MethodInfo Method, HookAttribute Hook)> All { get; } =
     [
-        .. from type in s_owners
-           from method in type.GetMethods()
+        .. from type in typeof(HookAttribute).Assembly.GetTypes()
+           from method in type.GetMethods(BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.Static)
            let hook = method.GetCustomAttribute<HookAttribute>()
            where hook is not null
            select (method, hook),

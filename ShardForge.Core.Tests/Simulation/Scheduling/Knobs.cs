@@ -7,6 +7,7 @@ using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Writes;
 using ShardForge.Routing;
+using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Storage.Lsm.Manifest;
 
@@ -16,7 +17,7 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>The library must be correct with any of these values.</remarks>
 internal static class Knobs
 {
-    private static int s_retainedLogBytes, s_logTailBytes, s_logCacheBytes, s_messageBytes;
+    private static int s_retainedLogBytes, s_logTailBytes, s_logCacheBytes, s_messageBytes, s_smallTableRows;
     private static TimeSpan s_closedLag;
 
     /// <summary>The number of faults in force under which leaders take the owner of every prewrite lock for dead.</summary>
@@ -33,6 +34,7 @@ internal static class Knobs
         (s_retainedLogBytes, s_logTailBytes) = dice.Pick((0, 1 << 10), (256 << 10, 1 << 10), (256 << 10, 64 << 10), (64 << 20, 16 << 20));
         (s_logCacheBytes, s_messageBytes) = (dice.Pick(1 << 10, 4 << 20), dice.Pick(4 << 10, 256 << 10));
         (s_closedLag, Suspicions) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0);
+        s_smallTableRows = dice.Pick(2, 2, 1_000);
         Doubts.Clear();
         Detours.Clear();
     }
@@ -77,6 +79,10 @@ internal static class Knobs
     [Hook(typeof(PeerNetwork), nameof(PeerNetwork.Register), Kind = HookKind.Wraps)]
     public static void RegisterWithDetours(PeerNetwork network, PeerService service, IPeerRequestHandler handler) =>
         HookAttribute.Original(network).Register(service, new DetouredHandler(service, handler));
+
+    // DDL on a larger table is an online job.
+    [Hook(typeof(SchemaChangeService), "get_" + nameof(SchemaChangeService.SmallTableRowsMax))]
+    public static int SmallTableRows(object service) => s_smallTableRows;
 
     // This is the size at which lists of the longest vectors split.
     [Hook(typeof(VectorList), "get_" + nameof(VectorList.IsFull))]

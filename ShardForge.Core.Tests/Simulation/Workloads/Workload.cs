@@ -7,23 +7,28 @@ namespace ShardForge.Tests.Simulation;
 /// </remarks>
 internal abstract class Workload
 {
-    /// <summary>Each workload's name for <c>--workloads</c>, and how likely a seed is to choose it.</summary>
-    public static IReadOnlyList<(string Name, int Weight, Func<Dice, Workload> Create)> All { get; } =
+    /// <summary>Each workload's name, how likely a seed is to choose it, and the faults that concern it most.</summary>
+    public static IReadOnlyList<(string Name, int Weight, string[] Faults, Func<Dice, Workload> Create)> All { get; } =
     [
-        ("versions", 9, static dice => new VersionWorkload(dice)),
-        ("registers", 2, static _ => new RegisterWorkload()),
-        ("counters", 1, static _ => new CounterWorkload()),
-        ("lists", 2, static dice => new ListWorkload(dice)),
-        ("ledger", 4, static dice => new LedgerWorkload(dice)),
-        ("locks", 4, static dice => new LockWorkload(dice)),
-        ("transfers", 2, static _ => new TransferWorkload()),
-        ("orders", 2, static _ => new OrderWorkload()),
-        ("families", 2, static dice => new FamilyWorkload(dice)),
-        ("vectors", 1, static dice => new VectorWorkload(dice)),
-        ("sequence", 1, static _ => new SequenceWorkload()),
-        ("leader", 1, static _ => new LeaderWorkload()),
-        ("backup", 1, static _ => new BackupWorkload()),
-        ("slot", 1, static _ => new SlotWorkload()),
+        ("versions", 12, ["suspect", "stall", "pause", "forget"], static dice => new VersionWorkload(dice)),
+        ("registers", 3, ["detour", "pause"], static _ => new RegisterWorkload()),
+        ("counters", 1, ["doubt", "crash"], static _ => new CounterWorkload()),
+        ("lists", 2, ["suspect", "pause"], static dice => new ListWorkload(dice)),
+        ("ledger", 4, ["pause", "freeze"], static dice => new LedgerWorkload(dice)),
+        ("locks", 6, ["doubt", "detour"], static dice => new LockWorkload(dice)),
+        ("transfers", 2, ["crash", "partition"], static _ => new TransferWorkload()),
+        ("orders", 3, ["crash", "partition"], static _ => new OrderWorkload()),
+        ("families", 2, ["pause", "freeze"], static dice => new FamilyWorkload(dice)),
+        ("bookings", 1, ["pause", "partition"], static _ => new BookingWorkload()),
+        ("freshness", 2, ["partition", "detour"], static _ => new FreshnessWorkload()),
+        ("documents", 1, ["stall", "crash"], static dice => new DocumentWorkload(dice)),
+        ("bulk", 2, ["freeze", "crash"], static dice => new BulkWorkload(dice)),
+        ("expiry", 1, ["clock", "pause"], static _ => new ExpiryWorkload()),
+        ("vectors", 1, ["crash"], static dice => new VectorWorkload(dice)),
+        ("sequence", 2, ["partition", "pause"], static _ => new SequenceWorkload()),
+        ("leader", 2, ["freeze"], static _ => new LeaderWorkload()),
+        ("backup", 1, ["forget", "crash"], static _ => new BackupWorkload()),
+        ("slot", 1, ["partition", "crash"], static _ => new SlotWorkload()),
     ];
 
     /// <summary>Each process gets one client for each role, which takes this step again and again.</summary>
