@@ -39,6 +39,9 @@ public sealed class ReplicationTests
             Items + "; alter table t alter name set not null, replica identity using index t_name_key",
             "update t set name = 'x' where id = 1 // alter table t replica identity full // update t set name = 'y' where id = 1",
             "update t |a -> 1|x", "update t 1|x -> 1|y"),
+        Case("A_key_that_changes_to_an_equal_value_is_sent_with_the_old_one",
+            "create table t (id numeric primary key, n int); insert into t values (1.0, 1)",
+            "update t set id = 1.00 // update t set n = 2", "update t 1.0| -> 1.00|1", "update t 1.00|2"),
         Case("A_change_is_sent_although_its_transaction_drops_the_identity", Items,
             "delete from t where id = 1; alter table t replica identity nothing", "delete t 1|a"),
         Case("Truncate_comes_before_the_rows_that_follow_it", Items,
@@ -133,6 +136,32 @@ public sealed class ReplicationTests
         Assert.That(await ReadAllAsync(), Is.Empty);
         await sql.AskAsync("select pg_drop_replication_slot('s')");
         Assert.That(_node.Cluster.GetStatus().Holds, Is.Empty);
+    }
+
+    [Test]
+    public async Task A_backlog_has_the_positions_that_it_had_in_a_live_stream()
+    {
+        await PublishAsync(Items);
+        await using NpgsqlConnection sql = await _node.Cluster.ConnectAsync();
+        Task<List<NpgsqlLogSequenceNumber>> reading = ReadPositionsAsync();
+        foreach (string change in new[] { "delete from t where id < 3", "delete from t" })
+        {
+            await sql.UntilAsync($"select count(*) = 1 from pg_stat_replication where sent_lsn > '{await NowAsync()}'");
+            await sql.AskAsync(change);
+        }
+
+        List<NpgsqlLogSequenceNumber> live = await reading;
+        Assert.That(live, Is.Ordered.And.Unique);
+        Assert.That(await ReadPositionsAsync(), Is.EqualTo(live));
+
+        Task<object?> NowAsync() => sql.AskAsync("select pg_current_wal_lsn()");
+
+        async Task<List<NpgsqlLogSequenceNumber>> ReadPositionsAsync()
+        {
+            await using LogicalReplicationConnection replication = await ConnectAsync();
+            return await Start(replication, binary: false).Where(static message => message is DeleteMessage or CommitMessage)
+                .Select(static message => message.WalStart).Take(5).ToListAsync();
+        }
     }
 
     [Test]

@@ -18,16 +18,21 @@ namespace ShardForge.Sql.PgWire.Streaming;
 /// Delete     'D' | oid 4 | 'K' or 'O' tuple        Truncate 'T' | count 4 | options 1 | oid 4 …
 /// tuple      count 2 | ('n' null, 'u' unchanged large value, or 't' text or 'b' binary | length 4 | bytes) …
 /// </code>
-/// A commit's position is its timestamp. Its changes are numbered on from the commit before it, because Debezium tells changes apart by
-/// their positions. Whichever of those a consumer confirms, it gets the whole transaction again.
+/// A commit's position is its timestamp. Its changes are numbered from shortly before it, because Debezium tells changes apart by their
+/// positions. Whichever of those a consumer confirms, it gets the whole transaction again. The numbers depend only on the requested start
+/// and on the commits that were sent, and not on the feed's progress: after a restart, Debezium finds its place in one stream, and fails
+/// unless a second stream from the same start has the same positions.
 /// </remarks>
-internal sealed class PgOutput(MessageWriter writer, bool isBinary, TimeProvider time)
+internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp requested, TimeProvider time)
 {
+    /// <summary>The most changes of a commit that get a position of their own. As a time, that is 64 milliseconds.</summary>
+    private const ulong NumberedChangesMax = 1 << 24;
+
     private const uint FirstDescribedOid = 10_000;
     private const byte RestartIdentity = 2;
 
     private readonly Dictionary<uint, PublishedRelation> _described = [];
-    private Timestamp _commit, _position;
+    private Timestamp _commit, _position, _previousEnd = requested;
     private long _now;
 
     /// <summary>The settings and the catalog with which values are formatted.</summary>
@@ -37,7 +42,8 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, TimeProvider
     public bool IsInTransaction { get; private set; }
 
     /// <summary>Starts the commit at a timestamp. Nothing is written unless it has a published change.</summary>
-    public void Open(Timestamp previous, Timestamp commit) => (_position, _commit) = (previous.Next, commit);
+    public void Open(Timestamp commit) =>
+        (_position, _commit) = (Timestamp.Later(_previousEnd, new(commit.Value - Math.Min(commit.Value, NumberedChangesMax))), commit);
 
     /// <returns>Whether the commit had a published change.</returns>
     public bool Close()
@@ -50,7 +56,7 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, TimeProvider
         writer.WriteInt64((long)_commit.Next.Value);
         writer.WriteInt64(Timestamps.ToMicroseconds(_commit.Time));
         writer.End();
-        IsInTransaction = false;
+        (IsInTransaction, _previousEnd) = (false, _commit.Next);
         return true;
     }
 

@@ -56,8 +56,10 @@ internal sealed class PublishedTable(Table table, PublishedRelation relation, Pu
         field ??= [.. table.Indexes.Where(static index => !index.IsPrimary && (index.IsUnique || index.IsCheckedAfterwards))];
 
     /// <summary>Whether subscribers find a row by its primary key, which no update of a stored row changes.</summary>
+    /// <remarks>That excludes types whose equal values can differ: a citext key can change from 'bob' to 'Bob' in place.</remarks>
     public bool IsFoundByKey { get; } =
-        Publication.HasIdentity(relation.Table) && Publication.FindIdentityIndex(relation.Table) is { IsPrimary: true };
+        Publication.HasIdentity(relation.Table) && Publication.FindIdentityIndex(relation.Table) is { IsPrimary: true }
+        && !table.Columns.Any(column => KeyEncoding.IsLossy(column.Type) && table.PrimaryKey.DependsOn(column));
 
     public bool IsIdentity(int ordinal) => Array.IndexOf(Ordinals, ordinal) is >= 0 and int column && relation.Identified.IsKey[column];
 }

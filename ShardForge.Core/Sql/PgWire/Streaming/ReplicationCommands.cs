@@ -122,7 +122,7 @@ internal sealed class ReplicationCommands(ClientConnection connection, ClientCha
                 $"requested starting point {SlotActivity.Show(command.Position)} is ahead of this cluster's clock");
         }
 
-        using SlotStream stream = new(connection, channel, session, use, Timestamp.Later(command.Position, use.Slot.Start), isBinary);
+        using SlotStream stream = new(connection, channel, session, use, command.Position, isBinary);
         await stream.RunAsync(publications, cancellationToken).ConfigureAwait(false);
         channel.Writer.WriteCompletion(SessionStatements.Done("COPY"), rowCount: 0);
     }

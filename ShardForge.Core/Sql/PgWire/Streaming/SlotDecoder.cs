@@ -98,7 +98,7 @@ internal sealed class SlotDecoder(
             await contents.AddAcrossDdlAsync(before, now).ConfigureAwait(false);
         if (now != before)
             stream.Output.Context = session.CreateContext(now.Catalog);
-        stream.Output.Open(_position, commit.At);
+        stream.Output.Open(commit.At);
         await _sender.SendAsync(contents, commit.At).ConfigureAwait(false);
         stream.Reach(commit.At, isCommit: stream.Output.Close());
         (_position, _tables) = (commit.At, now);

@@ -43,15 +43,16 @@ internal sealed class SlotStream : IDisposable
     private volatile bool _owesReply;
 
     public SlotStream(
-        ClientConnection connection, ClientChannel channel, SqlSession session, SessionSlots.Use use, Timestamp start, bool isBinary)
+        ClientConnection connection, ClientChannel channel, SqlSession session, SessionSlots.Use use, Timestamp requested, bool isBinary)
     {
+        Timestamp start = Timestamp.Later(requested, use.Slot.Start);
         (_connection, _channel, _session, _use, _time) = (connection, channel, session, use, session.Engine.Client.Context.TimeProvider);
         long timeout = SettingParser.ToMilliseconds("wal_sender_timeout", session.Settings.Get("wal_sender_timeout"));
         _timeout = timeout == 0 ? Timeout.InfiniteTimeSpan : TimeSpan.FromMilliseconds(timeout);
         _silence = new CancellationTokenSource(_timeout, _time);
         _changes = channel.CreateWriter();
         _changes.Settings = session.Settings;
-        Output = new PgOutput(_changes, isBinary, _time);
+        Output = new PgOutput(_changes, isBinary, requested, _time);
         (_encoded, _confirmed, _heardAt) = (start.Value, use.Slot.Confirmed.Value, _time.GetTimestamp());
 
         // The consumer may have left out transactions by its starting point, and has still to confirm those.
