@@ -190,6 +190,8 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     /// <param name="releasesTarget">Whether the attempt's session ends before the rows are read, so that a follower can go on.</param>
     public async Task<IReadOnlyList<TableComparison>> CompareAsync(bool releasesTarget)
     {
+        options.Log?.Invoke("Taking a snapshot, once the source's open transactions have ended.");
+
         // The stream ends at the first transaction that the snapshot lacks, and the mark makes sure that there is one.
         await using SlotSnapshot snapshot = await Publisher.CreateSlotAsync(isTemporary: true, ReaderLabel, cancellationToken);
         await Publisher.MarkAsync();
