@@ -16,7 +16,11 @@ public sealed class KeyShareTests
         _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         await _node.RunAsync("""
             create table t (id int primary key, code int unique, n int);
-            create table child (id int references t, code int references t (code))
+            create table child (id int references t, code int references t (code));
+            create table renumbered (id int primary key, code int unique, n int);
+            create table follower (id int references renumbered, code int references renumbered (code));
+            create function renumber() returns trigger language plpgsql as 'begin new.id = 2; new.code = 20; return new; end';
+            create trigger renumber before update on renumbered for each row execute function renumber()
             """);
     }
 
@@ -63,6 +67,24 @@ public sealed class KeyShareTests
 
         Assert.That(await session.RunAsync(use).StateAsync(), Is.EqualTo(changes == Update ? "done" : "40001"));
         await session.RunAsync("rollback");
+    }
+
+    [Test]
+    public async Task A_key_that_a_trigger_changes_excludes_a_new_child([Values] bool isChildFirst, [Values(
+        "update renumbered set n = 1",
+        "insert into renumbered values (1, null) on conflict (id) do update set n = 1",
+        "insert into renumbered values (3, 10) on conflict (code) do update set n = 1")] string change)
+    {
+        const string Insert = "insert into follower values (1, 10)";
+        await _node.RunAsync("delete from follower; delete from renumbered; insert into renumbered values (1, 10, 0)");
+        await using ShardForgeConnection holder = await _node.OpenAsync($"begin; {(isChildFirst ? Insert : change)}");
+        await using ShardForgeConnection waiter = await _node.OpenAsync("select 1");
+        (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
+        Task<string> second = waiter.RunAsync(isChildFirst ? change : Insert).StateAsync();
+        await _node.UntilBlockedAsync(waiting, holding);
+        await holder.RunAsync("commit");
+
+        Assert.That(await second, Is.EqualTo("23503"));
     }
 
     [TestCase("select from t where id = 2 for key share")]

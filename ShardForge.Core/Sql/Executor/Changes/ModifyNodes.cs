@@ -100,8 +100,6 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
             }
 
             found.RequireUnchanged(shown[i], run);
-            if (!RowVersions.KeepsKeys(Table, row.Old, row.New))
-                await run.Transaction.Rows.StrengthenAsync(Table, [(row.Key, DeleteNode.Level)], run.Cancellation).ConfigureAwait(false);
             await update.WriteAsync([row], new TableWriter(Table, run), run).ConfigureAwait(false);
             changed.Add(shown[i]);
             bytes += SizeOf(row);

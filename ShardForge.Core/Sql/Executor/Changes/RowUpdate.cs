@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
@@ -100,6 +101,13 @@ internal sealed record RowUpdate(
 
     private async ValueTask WriteAsync(List<ChangedRow> rows, TableWriter writer, TriggerSet triggers, StatementRun run)
     {
+        // A trigger may change a key that the statement does not assign, and only FOR UPDATE keeps new children out (R50).
+        if (triggers.HasBeforeRow)
+        {
+            await run.Transaction.Rows.StrengthenAsync(Table, rows.Where(row => !RowVersions.KeepsKeys(Table, row.Old, row.New))
+                .Select(static row => (row.Key, DeleteNode.Level)), run.Cancellation).ConfigureAwait(false);
+        }
+
         triggers.Watch(run);
         await writer.UpdateAsync(rows, KeepsUniqueKeys && !triggers.HasBeforeRow).ConfigureAwait(false);
         await triggers.AfterRowsAsync(rows.ConvertAll(static row => new RowPair(row.Old, row.New)), run).ConfigureAwait(false);
