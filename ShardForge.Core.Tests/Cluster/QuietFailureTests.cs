@@ -90,6 +90,7 @@ public sealed class QuietFailureTests
 
         Assert.That((await db.UntilProblemAsync(HealthProblemKinds.TaskFailing)).Text,
             Does.Contain("could not remove old backups").And.Contain("Pruning is forbidden."));
+        Assert.That(db.Node.Router.Problems, Does.Not.Contain("Pruning"), "errors quote these, and the problem quotes an error");
         store.Writing = null;
         time.Skip(1);
         await db.Admin.BackupNowAsync(full: true);

@@ -40,7 +40,10 @@ internal sealed class StatusReport(
         {
             if (_described is { } described && Stopwatch.GetElapsedTime(described.At) < life)
                 return described.Text;
-            IReadOnlyList<HealthProblem> problems = GetOfDatabase().ProblemDetails;
+
+            // A failing task quotes its last error, which may quote this text, so both would grow with every failure.
+            List<HealthProblem> problems =
+                [.. GetOfDatabase().ProblemDetails.Where(static problem => problem.Kind != HealthProblemKinds.TaskFailing)];
             string text = string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text));
             if (problems.Count > ProblemsDescribedMax)
                 text += $" And {problems.Count - ProblemsDescribedMax} more.";
