@@ -128,6 +128,43 @@ public sealed class VectorIndexTests
     }
 
     [Test]
+    public async Task Ranks_joined_constants_and_volatile_columns_keep_the_index()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection session = await OpenAsync(node, "l2");
+        await InsertAsync(session, 0, 2_000);
+        await session.RunAsync("""
+            analyze; create sequence calls;
+            create function twice(n int) returns int language plpgsql as 'begin return 2 * n; end'
+            """);
+        string target = $"'{Draw(0)}'::vector", other = $"'{Draw(0)}'::vector";
+        string[] indexed =
+        [
+            $"select id, row_number() over (order by v <-> {target}) as place from t order by place limit least(2, 30) * 2 offset 1",
+            $"select id, rank() over (order by v <-> {target}) from t limit 4",
+            $"with q as (select {target} as e) select id, v <-> e from t, q where v <-> e < 9 order by v <-> e, id limit 4",
+            $"select id from t cross join (select {target} as e) q order by v <-> q.e limit 4",
+            $"select twice(id), random() < 2 from t order by v <-> {target} limit 4 offset 2",
+        ];
+        string[] scanned =
+        [
+            $"select id, row_number() over (order by v <-> {target}) as place from t order by place desc limit 4",
+            $"select id, row_number() over (partition by part order by v <-> {target}) as place from t order by place, id limit 4",
+            $"select id from t left join (select {target} as e) q on part = 7 order by v <-> e limit 4",
+            $"select id from t, (select {target} as e union all select {other}) q order by v <-> e limit 4",
+            $"select id from t where twice(id) > 9 order by v <-> {target} limit 4",
+        ];
+        foreach (string query in indexed.Concat(scanned))
+        {
+            string explained = await session.RunAsync($"explain {query}");
+            Assert.That(explained.Contains("Vector Index Scan", StringComparison.Ordinal), Is.EqualTo(indexed.Contains(query)), query);
+            Assert.That(await session.RunAsync(query), Is.EqualTo(await ExactlyAsync(session, query)), query);
+        }
+
+        Assert.That(await session.RunAsync($"select nextval('calls') from t order by v <-> {target} limit 2 offset 1"), Is.EqualTo("2 3"));
+    }
+
+    [Test]
     public async Task Many_equal_vectors_hide_no_other_row_and_ties_follow_further_keys()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());

@@ -34,7 +34,7 @@ internal sealed class SelectPlanner(PlanContext plan)
         conditions.AddRange(BindWhere(select, syntax, scope, keepsLiterals));
         plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
 
-        bool inputChangesSettings = plan.ChangesSettings;
+        bool inputChangesSettings = plan.ChangesSettings, hasVolatileInput = plan.SideEffects > sideEffects;
         SelectOutput output = BindOutput(select, syntax, scope, keepsLiterals, inferred);
         if (inputChangesSettings && output is { Streams: true, Order: [_, ..] } && syntax.Locks.Count == 0)
             output = output with { PrecedesSort = true };
@@ -83,6 +83,7 @@ internal sealed class SelectPlanner(PlanContext plan)
             Locks = locks,
             Limit = plan.Queries.BindLimit(syntax, around),
             IsVolatile = isVolatile,
+            HasVolatileInput = hasVolatileInput,
             OuterUses = scope.OuterUses,
         };
         return new QueryPlan(source, output.Columns, scope.IsCorrelated);

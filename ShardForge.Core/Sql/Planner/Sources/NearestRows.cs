@@ -17,13 +17,13 @@ namespace ShardForge.Sql.Planner.Sources;
 /// </code>
 /// The scan returns every row, but only nearly in order. So the limit is always filled, and the sort makes the order true.
 /// </remarks>
-internal sealed class NearestRows(PlanContext plan, SelectOutput output, RowLimit limit, Func<int, bool> isOwned)
+internal sealed class NearestRows(PlanContext plan, SelectOutput output, RowLimit limit, IReadOnlyList<JoinItem> items)
 {
     /// <summary>Returns the first rows in no order, or null if no index serves the query.</summary>
     /// <remarks>The subqueries that give the vector to search for run first, and are taken out of <paramref name="pending"/>.</remarks>
     public AccessPath? TryPlan(Func<RowGoal, AccessPath> planJoin, SubquerySet pending)
     {
-        if (output.Order is not [{ IsDescending: false, IsNullsFirst: false } first, ..] || first.Value.Type != SqlTypes.Float8
+        if (FindOrder() is not [{ IsDescending: false, IsNullsFirst: false } first, ..] || first.Value.Type != SqlTypes.Float8
             || plan.Catalog.Extensions.Find(VectorExtension.Name) is null
             || plan.Evaluation.Server is not { } server || VectorSettings.AreExact(server.Session.Settings)
             || !(limit with { WithTies = false }).IsFixed || double.IsInfinity(limit.Rows)
@@ -33,9 +33,13 @@ internal sealed class NearestRows(PlanContext plan, SelectOutput output, RowLimi
         }
 
         List<Subquery> steps = pending.NeededBy([first.Value]);
-        if (steps.Exists(step => step.HasSideEffects || SlotFinder.All(step.Inputs).Any(isOwned)) || !plan.TryReplan())
+        if (steps.Exists(step => step.HasSideEffects || SlotFinder.All(step.Inputs).Any(IsOwned)) || !plan.TryReplan())
             return null;
-        SortKey distance = first with { Nearest = new NearestLimit(limit.Limit!, limit.Offset, limit.Rows) };
+        SortKey distance = first with
+        {
+            Value = SlotFinder.Replace(first.Value, slot => FindConstant(items, slot)) ?? first.Value,
+            Nearest = new NearestLimit(limit.Limit!, limit.Offset, limit.Rows),
+        };
         AccessPath near = planJoin(new RowGoal([distance], limit.Rows));
         if (!near.IsOrdered || !near.Node.AndAllBelow().Any(static node => node is VectorScanNode))
             return null;
@@ -47,6 +51,27 @@ internal sealed class NearestRows(PlanContext plan, SelectOutput output, RowLimi
         LimitNode firstRows = new(near.Node, limit.Limit, limit.Offset, needsTies ? [distance] : []) { GivesSkipped = true };
         return near.Then(firstRows, rows: Math.Min(near.Rows, limit.Rows)) with { IsOrdered = false };
     }
+
+    private bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
+
+    /// <summary>Returns the order that chooses the rows. A hybrid search orders by the rank of the distance, or only computes it.</summary>
+    private IReadOnlyList<SortKey> FindOrder() => output.Order switch
+    {
+        [] => output.Windows.Calls.FirstOrDefault()?.OrderBy,
+        [{ IsDescending: false, Value: SlotValue rank }, ..] => output.Windows.Calls.Find(call => call.Slot == rank.Slot)?.OrderBy,
+        _ => null,
+    } ?? output.Order;
+
+    /// <summary>Returns the value of a column that is the same in all rows, as in <c>from t, (select $1::vector as v) q</c>.</summary>
+    private static BoundExpression? FindConstant(IEnumerable<JoinItem> parts, int slot) =>
+        parts.FirstOrDefault(part => part.Owns(slot)) switch
+        {
+            JoinedItem joined => FindConstant(joined.Parts, slot),
+            OuterJoinItem outer => FindConstant([outer.Left], slot),
+            DerivedItem derived when derived.ValueOf(slot) is { } value && !SlotFinder.Leaves(value).Any()
+                && !VolatilityCheck.IsVolatile(value) => value,
+            _ => null,
+        };
 
     /// <summary>Returns whether a window function depends only on the rows before the current one in this order.</summary>
     private static bool IsRankBy(WindowCall call, SortKey key) =>

@@ -43,6 +43,9 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     public bool IsVolatile { get; init; }
 
+    /// <summary>Whether FROM or WHERE is volatile, and not only what is computed from their rows.</summary>
+    public bool HasVolatileInput { get; init; }
+
     /// <summary>The number of references to outer queries.</summary>
     public int OuterUses { get; init; }
 
@@ -147,8 +150,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
         BoundExpression[] added = [.. pushed, .. having[true]];
         AccessPath access = Join.Plan(added, wanted);
         SubquerySet pending = new(queries);
-        AccessPath? nearest = Limit is null || access.IsOrdered || IsDistinct || IsVolatile || _pinned.Count > 0 || Locks?.IsEmpty == false
-            ? null : new NearestRows(plan, output, Limit, IsOwned).TryPlan(near => Join.Plan(added, near), pending);
+        AccessPath? nearest = Limit is null || access.IsOrdered || IsDistinct || HasVolatileInput || Locks?.IsEmpty == false
+            ? null : new NearestRows(plan, output, Limit, items).TryPlan(near => Join.Plan(added, near), pending);
         FastStart? start = nearest is null ? TryFastStart(added, access, order, Limit?.Rows ?? goal.Rows) : null;
         int presorted = start?.Presorted ?? (access.IsOrdered ? order.Count : 0);
         access = nearest ?? start?.Access ?? access;
