@@ -22,6 +22,22 @@ public sealed class WaitOrderTests
     [TearDown]
     public async Task StopAsync() => await _node.DisposeAsync();
 
+    [TestCase("drop index by_n", "drop index if exists by_n", "t")]
+    [TestCase("alter table t rename to old; alter table other rename to t", "alter table t add note text", "old")]
+    public async Task DDL_that_has_waited_keeps_no_lock_on_a_table_that_it_no_longer_names(string first, string second, string free)
+    {
+        await _node.RunAsync("create index by_n on t (n)");
+        await using ShardForgeConnection holder = await _node.OpenAsync($"begin; {first}"), waiter = await _node.OpenAsync("begin");
+        (int waiting, int holding) = (await waiter.PidAsync(), await holder.PidAsync());
+        Task ddl = waiter.RunAsync(second);
+        await _node.UntilBlockedAsync(waiting, holding);
+        await holder.RunAsync("commit");
+        await ddl;
+
+        Assert.That(await holder.RunAsync($"begin; lock table {free} nowait; commit").StateAsync(), Is.EqualTo("done"));
+        await waiter.RunAsync("commit");
+    }
+
     [Test]
     public async Task A_row_with_several_holders_is_waited_for_one_holder_at_a_time()
     {

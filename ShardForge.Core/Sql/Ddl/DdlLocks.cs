@@ -68,6 +68,7 @@ internal sealed class DdlLocks(DdlContext context)
         bool addsIndex = statement is CreateIndex index && context.CreatePlan().FindTable(index.Table)?.IsPartitioned != true;
         (long Id, TableLockMode Mode)[] wanted =
             [.. FindNamed(statement).SelectMany(each => WithPartitions(statement, each)), .. FindReferenced(statement)];
+        Tables.ReleaseAllBut(statement, Array.ConvertAll(wanted, static each => each.Id));
         try
         {
             foreach ((long id, TableLockMode mode) in wanted)

@@ -22,6 +22,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     private long _catalogClock = beginClock;
     private int _statementMark, _givenWayCount;
     private bool _wasOutdated;
+    private (Statement? Ddl, long[] Relations) _named;
     private CatalogImage? _lastCatalog;
 
     private SessionTableLocks Locks => session.TableLocks;
@@ -37,7 +38,7 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
     public int StatementMark => _statementMark;
 
     /// <summary>Called once for each statement that the client sends, and not again when the statement restarts.</summary>
-    public void BeginStatement() => (_statementMark, _wasOutdated) = (Locks.Mark, false);
+    public void BeginStatement() => (_statementMark, _wasOutdated, _named) = (Locks.Mark, false, default);
 
     /// <summary>Records the lock clock. Must be called before the timestamp for reading the catalog is taken.</summary>
     public void NoteCatalogRead(long? clock = null) => _catalogClock = clock ?? session.Engine.Locks.Local.Clock;
@@ -95,6 +96,19 @@ internal sealed class TransactionTableLocks(TransactionStore store, IRowsSession
         if (Locks.Mark == _statementMark || !_wasOutdated)
             return;
         Locks.ReleaseSince(_statementMark, held => Array.IndexOf(plan.TableLocks, held with { Database = default }) >= 0);
+        Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
+    }
+
+    /// <summary>The same for DDL: releases the relations that the statement named before its restart, and names no longer.</summary>
+    public void ReleaseAllBut(Statement ddl, long[] relations)
+    {
+        long[] former = _wasOutdated && ReferenceEquals(_named.Ddl, ddl) ? [.. _named.Relations.Except(relations)] : [];
+        _named = (ddl, relations);
+        if (former.Length == 0)
+            return;
+        Locks.ReleaseSince(_statementMark,
+            held => held.Kind is not (LockTargetKind.Relation or LockTargetKind.Definition) || Array.IndexOf(former, held.Id) < 0);
+        ForgetReleased();
         Fences.RemoveAll(fence => ModesOn(fence.Storage.Table.Id) == 0);
     }
 
