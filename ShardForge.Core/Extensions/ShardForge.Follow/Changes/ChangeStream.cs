@@ -13,13 +13,14 @@ namespace ShardForge.Follow.Changes;
 /// </remarks>
 internal sealed class ChangeStream : IAsyncDisposable
 {
-    private static readonly TimeSpan s_quiet = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan s_quiet = TimeSpan.FromMinutes(1), s_restMax = TimeSpan.FromSeconds(1);
     private readonly Dictionary<FollowedTable, long> _writtenAt = [];
     private readonly ChangeQueue _queue = new();
     private readonly CancellationTokenSource _aborting, _stopping = new();
     private readonly Lock _lock = new();
     private (long Mark, TaskCompletionSource? Reached) _awaited;
     private long _mark, _count;
+    private Task _rested = Task.CompletedTask;
 
     /// <param name="attempt">The attempt, whose tables are all copied.</param>
     /// <param name="end">The position before which the stream ends, or null.</param>
@@ -137,11 +138,7 @@ internal sealed class ChangeStream : IAsyncDisposable
             // A migration's row in its history table must not arrive before its DDL, or the tool would skip it on the target. Such a
             // table is seldom written, so only then is the schema worth a look.
             if (batch.Keys.Any(table => !_writtenAt.TryGetValue(table, out long at) || Stopwatch.GetElapsedTime(at) > s_quiet))
-            {
-                await using Link source = await attempt.OpenReaderAsync(attempt.Source.Endpoint, cancellationToken);
-                await attempt.RequireSameSchemaAsync(source);
-            }
-
+                await CheckSchemaAsync(attempt, cancellationToken);
             foreach (FollowedTable table in batch.Keys)
                 _writtenAt[table] = Stopwatch.GetTimestamp();
             if (!isOpen)
@@ -151,6 +148,17 @@ internal sealed class ChangeStream : IAsyncDisposable
             batch.Clear();
             (written, weight, isOpen) = (written + weight, 0, true);
         }
+    }
+
+    // The source rests four times as long as a check has taken. Changes gather meanwhile, so one check serves many quiet tables.
+    private async Task CheckSchemaAsync(Attempt attempt, CancellationToken cancellationToken)
+    {
+        await _rested;
+        long begun = Stopwatch.GetTimestamp();
+        await using Link source = await attempt.OpenReaderAsync(attempt.Source.Endpoint, cancellationToken);
+        await attempt.RequireSameSchemaAsync(source);
+        TimeSpan rest = 4 * Stopwatch.GetElapsedTime(begun);
+        _rested = Task.Delay(rest < s_restMax ? rest : s_restMax, cancellationToken);
     }
 
     private void Reach(long mark)
