@@ -73,6 +73,7 @@ internal sealed class NodeRuntime
     private readonly OpenSnapshots _snapshots;
     private readonly SnapshotWatch _snapshotWatch;
     private readonly CallGates _gates = new();
+    private volatile bool _hasStarted;
     private readonly ThreadPoolMonitor _pool;
     private readonly IDisposable? _loop;
     private readonly Lock _stopGate = new();
@@ -495,6 +496,7 @@ internal sealed class NodeRuntime
             if (_core.IsClient)
                 await Transactions.LockLease!.BeginAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
             await Monitor.CatchUp.SettleAsync(cancellationToken).ConfigureAwait(false);
+            _hasStarted = true;
         }
         catch (OperationCanceledException error) when (cancellationToken.IsCancellationRequested)
         {
@@ -502,6 +504,10 @@ internal sealed class NodeRuntime
             throw new OperationCanceledException(message, error, cancellationToken);
         }
     }
+
+    /// <summary>Completes when this node has been ready once, even if a shard has no leader now.</summary>
+    public Task WaitUntilStartedAsync(CancellationToken cancellationToken) =>
+        _hasStarted ? Task.CompletedTask : WaitUntilReadyAsync(cancellationToken);
 
     /// <summary>Completes when this node is a member and its replicas are open.</summary>
     public Task WaitUntilBroughtUpAsync(CancellationToken cancellationToken) => _readiness.WaitUntilBroughtUpAsync(cancellationToken);
