@@ -5,7 +5,9 @@ using Microsoft.Extensions.DependencyInjection;
 using Npgsql;
 using ShardForge.Hosting;
 using ShardForge.Sql.PgWire;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.Databases;
 
 namespace ShardForge.Tests.Sql.Wire;
 
@@ -35,6 +37,24 @@ public sealed class PrivateSocketTests
         // A cleaner of the temporary directory does not keep a node from stopping.
         Directory.Delete(new NpgsqlConnectionStringBuilder(other.ConnectionString).Host!, recursive: true);
         await other.DisposeAsync();
+    }
+
+    [Test]
+    [Spread(false)]
+    public async Task A_node_that_has_been_ready_takes_its_first_connection_while_a_shard_is_down()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 3, ReplicationFactor = 1 });
+        IReadOnlyList<ShardGroupStatus> shards = cluster[0].GetStatus().Shards;
+        int system = shards.Single(static shard => shard.FirstSlot <= SystemTables.Slot.Value && SystemTables.Slot.Value <= shard.LastSlot)
+            .ShardId;
+        int[] catalogs = [system, .. (await cluster[0].HomeAsync()).Shards];
+        int unneeded = Enumerable.Range(0, cluster.Count)
+            .First(node => !shards.Any(shard => shard.Replicas[0].NodeId == cluster[node].NodeId && catalogs.Contains(shard.ShardId)));
+        ShardForgeCluster survivor = cluster[(unneeded + 1) % cluster.Count];
+        await survivor.WaitUntilReadyAsync();
+        await cluster.KillAsync(unneeded);
+
+        Assert.That(await QueryAsync(survivor.ConnectionString, "select 'in'"), Is.EqualTo("in"));
     }
 
     [Test]
