@@ -129,6 +129,10 @@ public sealed class LeaderConnectionTests
         Assert.That(first.PostgresParameters["in_hot_standby"], Is.EqualTo(reports ? "on" : "off"));
         await using NpgsqlConnection second = await source.OpenConnectionAsync(TargetSessionAttributes.Primary);
         Assert.That(NodeOf(cluster, second), Is.EqualTo(reports ? 2 : 0));
+
+        // This is how pg_dump decides whether to leave out the rows of unlogged tables.
+        await AskAsync(first, "SELECT pg_catalog.set_config('search_path', '', false)");
+        Assert.That(await AskAsync(first, "SELECT pg_catalog.pg_is_in_recovery()"), Is.False);
     }
 
     private static async Task<ShardForgeTestCluster> StartAsync(PostgresListenerOptions? postgres = null)

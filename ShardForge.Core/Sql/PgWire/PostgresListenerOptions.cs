@@ -77,6 +77,7 @@ public sealed record PostgresListenerOptions
     /// <c>pg_is_in_recovery()</c>). A client that lists all nodes then finds the leader with <c>Target Session Attributes</c>. Such a
     /// node still takes writes. The default is false.
     /// </summary>
+    /// <remarks>The function is false under an empty <c>search_path</c>, so that <c>pg_dump</c> includes unlogged tables.</remarks>
     public bool ReportFollowersAsStandby { get; init; }
 
     /// <summary>

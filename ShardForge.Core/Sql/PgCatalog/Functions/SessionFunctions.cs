@@ -95,8 +95,10 @@ internal static class SessionFunctions
             static (_, server, _) => Text(server.OwnSession.CurrentQuery), Volatility.Volatile);
         Add(catalog.Since(FeatureLevels.Release03), "pg_export_snapshot() text",
             static (_, server, _) => Text(server.OwnSession.ExportSnapshot()), Volatility.Volatile);
-        catalog.Add("pg_is_in_recovery() bool",
-            static (_, context) => Flag(context.Server?.Session.Settings.Get("in_hot_standby") == "on"), Volatility.Stable);
+
+        // pg_dump silently leaves out the rows of unlogged tables if this is true. It empties its search path before it asks.
+        catalog.Add("pg_is_in_recovery() bool", static (_, context) => Flag(context.Server is { Settings.SearchPath.Count: > 0 } server
+            && server.Session.Settings.Get("in_hot_standby") == "on"), Volatility.Stable);
         AddConstant(catalog, "pg_is_wal_replay_paused() bool", Flag(false));
         AddConstant(catalog, "pg_jit_available() bool", Flag(false));
 
