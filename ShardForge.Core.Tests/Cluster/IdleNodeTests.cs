@@ -1,6 +1,8 @@
 using System.Data.Common;
 using System.Diagnostics;
+using ShardForge.Backup;
 using ShardForge.Metadata.History;
+using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Cluster;
@@ -13,9 +15,17 @@ public sealed class IdleNodeTests
 
     [Test]
     [Category("Slow")]
-    public async Task A_single_idle_node_stops_writing_and_serves_afterwards()
+    public async Task A_single_idle_node_stops_writing_and_serves_afterwards([Values] bool hasScheduledBackups)
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        using TempFolder folder = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { BackupStores = new Dictionary<string, BackupStoreOptions> { ["nas"] = new() { Folder = folder } } });
+        if (hasScheduledBackups)
+        {
+            await db.Settings.SetAsync(ClusterSetting.BackupInterval, TimeSpan.FromMinutes(1));
+            await db.Settings.SetAsync(ClusterSetting.BackupStore, "nas");
+        }
+
         await ExecuteAsync("create table t (id int primary key); insert into t values (1)");
 
         // The slowest job that could write has a round every ten seconds.
@@ -25,6 +35,13 @@ public sealed class IdleNodeTests
             Assert.That(Stopwatch.GetElapsedTime(begun), Is.LessThan(TimeSpan.FromMinutes(2)), "The node keeps writing.");
             if (db.Node.Work.Flushes is var now && now != flushes)
                 (flushes, since) = (now, Stopwatch.GetTimestamp());
+        }
+
+        // Listing the folder does not wake the node.
+        if (hasScheduledBackups)
+        {
+            await SqlCalls.UntilAsync(
+                async () => await Backups.ListAsync(new FolderObjectStore(folder)).CountAsync() > 1, "the second backup");
         }
 
         Assert.That(await ExecuteAsync("insert into t values (2)"), Is.EqualTo(1));

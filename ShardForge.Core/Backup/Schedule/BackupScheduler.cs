@@ -28,9 +28,14 @@ internal sealed partial class BackupScheduler(
     private static readonly TimeSpan s_prunePause = TimeSpan.FromDays(1);
 
     private readonly ScheduledArchive _archive = new(client, logger);
+    private readonly ShardChanges _changes = new(client.Context, ScheduleRecord.Key);
     private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ScheduleRecord? _record;
     private volatile FailedBackup? _failure, _pruneFailure;
+    private volatile NotDue? _notDue;
+
+    /// <summary>What a round has read that found no backup due, and how far the cluster's clock was ahead of this node's.</summary>
+    private sealed record NotDue(BackupSchedule Schedule, ScheduleRecord Record, TimeSpan ClockOffset);
 
     private sealed record FailedBackup(BackupSchedule Schedule, DateTimeOffset At, string Message);
 
@@ -53,15 +58,20 @@ internal sealed partial class BackupScheduler(
             try
             {
                 BackupSchedule current = schedule();
-                ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
-                if (current.Store is not null)
-                    await ThreadPoolYield.OffLoop();        // the store may be the application's
-                NamedStore? store = FindStore(current);
-                bool archives = store is not null && current.IsArchiving;
-                await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
-                    .ConfigureAwait(false);
-                if (store is not null && backup.IsCompleted && !IsPausing(current))
-                    backup = BackUpIfDueAsync(current, record!, store, stopping);
+                if (!_changes.IsSettled(out ShardPosition? position) || MayHaveWork(current))
+                {
+                    _changes.Settle(null);
+                    ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
+                    if (current.Store is not null)
+                        await ThreadPoolYield.OffLoop();        // the store may be the application's
+                    NamedStore? store = FindStore(current);
+                    bool archives = store is not null && current.IsArchiving;
+                    await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
+                        .ConfigureAwait(false);
+                    if (store is not null && backup.IsCompleted && !IsPausing(current))
+                        backup = BackUpIfDueAsync(current, record!, store, position, stopping);
+                }
+
                 pause = current.Interval < pause ? current.Interval : pause;
             }
             catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
@@ -159,14 +169,24 @@ internal sealed partial class BackupScheduler(
     private bool IsPausing(BackupSchedule current) => _failure is { } failure && failure.Schedule == current
         && Now - failure.At < (current.Interval < s_retryPause ? current.Interval : s_retryPause);
 
-    private async Task BackUpIfDueAsync(BackupSchedule current, ScheduleRecord record, NamedStore store, CancellationToken stopping)
+    // A round takes timestamps, which would make an idle node write every few seconds (R181).
+    private bool MayHaveWork(BackupSchedule current) =>
+        current.IsArchiving || _notDue is not { } last || last.Schedule != current || current.IsDue(last.Record, Now + last.ClockOffset);
+
+    private async Task BackUpIfDueAsync(
+        BackupSchedule current, ScheduleRecord record, NamedStore store, ShardPosition? position, CancellationToken stopping)
     {
         try
         {
             // The cluster's clock decides, because it also dates the backups. A node's own clock could make every round find one due.
             DateTimeOffset now = (await client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Time;
             if (!current.IsDue(record, now))
+            {
+                _notDue = new(current, record, now - Now);
+                _changes.Settle(position);
                 return;
+            }
+
             HeldLease lease = await HeldLease.TryTakeAsync(client, LeaseName, TimeSpan.Zero, stopping).ConfigureAwait(false);
             await using (lease.ConfigureAwait(false))
             {

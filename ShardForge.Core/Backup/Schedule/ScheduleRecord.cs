@@ -13,6 +13,8 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
 {
     private const string NoteName = "backup-schedule";
 
+    public static byte[] Key => SystemNotes.KeyOf(NoteName);
+
     public DateTimeOffset? LastBackup { get; init; }
 
     public DateTimeOffset? LastFull { get; init; }
