@@ -157,6 +157,7 @@ internal sealed class TableWriter
         Usage?.Deleted += rows.Count;
         foreach ((byte[] key, byte[] stored, SqlValue[] row) in rows)
         {
+            Invariant.Check(KeepsChildrenOut(key));
             _run.Observer?.NoteDelete(_table, row, _store);
             if (_leavesTraces)
                 _store.Rows.Traces = _store.Rows.Traces.Leave(_store.Transaction, key, to: null);
@@ -201,10 +202,15 @@ internal sealed class TableWriter
         Exclusions?.End();
     }
 
+    // Nothing but this lock stops a concurrent insert of a child while its parent gives up a key (R50).
+    private bool KeepsChildrenOut(byte[] key) =>
+        !_store.Rows.LocksRowsOf(_table) || _store.Transaction.Rows.Find(key).Level.Mode == RowLockMode.Update;
+
     private bool TouchesExclusion(ChangedRow row) => !Array.TrueForAll(Storage.Exclusions, rule => rule.IsUntouched(row.Old, row.New));
 
     private void Update(byte[] key, ChangedRow row, long keyUpdates)
     {
+        Invariant.Check(KeepsChildrenOut(row.Key) || RowVersions.KeepsKeys(_table, row.Old, row.New));
         Usage?.Updated += 1;
         _run.Observer?.NoteUpdate(_table, row.Old, row.New, _store);
         if (!UniqueKeys.IsSame(key, row.Key))
