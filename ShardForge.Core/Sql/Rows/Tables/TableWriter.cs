@@ -202,9 +202,9 @@ internal sealed class TableWriter
         Exclusions?.End();
     }
 
-    // Nothing but this lock stops a concurrent insert of a child while its parent gives up a key (R50).
-    private bool KeepsChildrenOut(byte[] key) =>
-        !_store.Rows.LocksRowsOf(_table) || _store.Transaction.Rows.Find(key).Level.Mode == RowLockMode.Update;
+    // Only FOR UPDATE stops a concurrent insert of a child while its parent gives up a key (R50). A new row has no mode, and needs none.
+    private bool KeepsChildrenOut(byte[] key) => !_store.Rows.LocksRowsOf(_table) || _store.Transaction.Writes.Contains(key)
+        || _store.Transaction.Rows.Find(key).Level.Mode is RowLockMode.Update or RowLockMode.None;
 
     private bool TouchesExclusion(ChangedRow row) => !Array.TrueForAll(Storage.Exclusions, rule => rule.IsUntouched(row.Old, row.New));
 
