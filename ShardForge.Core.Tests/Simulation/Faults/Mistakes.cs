@@ -89,6 +89,8 @@ internal static class Mistakes
     /// <summary>Starts a member with an earlier list, or without any settings for a cluster.</summary>
     public static Task StartWithOldSettingsAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
     {
+        // With a disk that is still empty, such settings would rightly form a cluster of its own.
+        await nemesis.QuietlyAsync(() => nemesis.World.UntilReadyAsync([machine]));
         ShardForgeConfig settings = machine.Settings, old = nemesis.Dice.Pick<ShardForgeConfig>(
             [new() { NodeId = machine.Name },
                 .. nemesis.OldSettings.Where(each => each.Machine == machine).Select(static each => each.Settings)]);

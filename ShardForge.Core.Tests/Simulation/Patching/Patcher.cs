@@ -172,7 +172,7 @@ internal sealed class Patcher
         List<Instruction> arguments = target.HasThis ? [Instruction.Create(OpCodes.Ldarg_0)] : [];
         arguments.AddRange(target.Parameters.Select(static parameter => Instruction.Create(OpCodes.Ldarg, parameter)));
         Insert(target, 0, AddField(method.Name, _module.TypeSystem.IntPtr), arguments, signature, hook.Kind);
-        if (method.DeclaringType == typeof(KnownBugs))
+        if (method.DeclaringType == typeof(KnownBugs) && _firstSite is not null)
             AddProbe(target, Probes.BugPrefix + method.Name);
     }
 
