@@ -41,11 +41,14 @@ internal sealed record Plan
     /// <summary>Whether an election alone can outlast a call's timeout.</summary>
     public bool HasShortTimeout => OperationTimeout < TimeSpan.FromSeconds(5);
 
+    public Fault[] FaultsOf(Lane lane) =>
+        [.. Faults.Select(static name => Fault.All.Single(each => each.Name == name)).Where(each => each.Lane == lane)];
+
     public static Plan Choose(Dice dice)
     {
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
         bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(4);
-        int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(6) ? dice.Pick(1, 4, 5) : 3;
+        int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
         (string Name, string[] Faults)[] workloads = dice.Some(
             Workload.All.SelectMany(static each => Enumerable.Repeat((each.Name, each.Faults), each.Weight)),
             isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3));
@@ -71,6 +74,7 @@ internal sealed record Plan
                 .. Some(Lane.Environment, isGentle ? 0 : isOperated || isAimed ? dice.Below(3) : dice.Between(2, 7)),
                 .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
                 .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
+                .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0),
             ],
         };
 

@@ -1,4 +1,3 @@
-using ShardForge.Admin;
 using ShardForge.Sql.Rows;
 using ShardForge.Transactions.Staging;
 
@@ -68,9 +67,10 @@ internal sealed class Run(World world, Dice dice)
         foreach (Workload workload in _workloads)
             await OnNodeAsync(world.Members[0], $"prepares {workload.GetType().Name}", workload.PrepareAsync);
 
+        Nemesis nemesis = new(world, dice.Split(), RequireServiceAsync);
         await UnderLoadAsync(async () =>
         {
-            await new Nemesis(world, dice.Split()).RunAsync(length);
+            await nemesis.RunAsync(length);
             Report.Step("All faults are repaired.");
         });
         if (!world.Plan.HasShortTimeout && dice.OneIn(6))
@@ -81,12 +81,21 @@ internal sealed class Run(World world, Dice dice)
             await UnderLoadAsync(static () => Task.Delay(500));
         }
 
-        foreach (Machine machine in world.Serving)
-            await OnNodeAsync(machine, "writes and reads", (db, sql) => ServeAsync(db, sql, machine.Name));
+        world.KeepsSessionsLocal = true;
+        foreach (Fault lasting in world.Plan.FaultsOf(Lane.Lasting).Where(_ => Operator.HasSpareCopies(world)))
+        {
+            await UnderLoadAsync(async () =>
+            {
+                await nemesis.BrieflyAsync();
+                await lasting.StrikeAsync(nemesis);
+            });
+        }
+
+        await RequireServiceAsync(world.Serving);
         Invariants.End();
         foreach (Workload workload in _workloads)
             await OnNodeAsync(dice.Pick(world.Serving), $"checks {workload.GetType().Name}", workload.CheckAsync);
-        await OnNodeAsync(world.Members[0], "compares indexes with tables", CheckTablesAsync);
+        await OnNodeAsync(world.Members[0], "compares indexes with tables", static (db, _) => Administrator.CheckTablesAsync(db));
         foreach (Machine machine in world.Members)
             await OnNodeAsync(machine, "verifies and compares replicas", CheckReplicasAsync);
         Scheduler.End();
@@ -100,27 +109,37 @@ internal sealed class Run(World world, Dice dice)
             machine.Node!.StartApplication();
         Report.Watch(CheckSoFarAsync());
         await work();
+        StopClients();
+        await world.UntilHealthyAsync();
+        await UntilCallsEndAsync(world.Machines);
+    }
 
+    private async Task RequireServiceAsync(Machine[] machines)
+    {
+        StopClients();
+        await UntilCallsEndAsync(machines);
+        foreach (Machine machine in machines)
+            await OnNodeAsync(machine, "writes and reads", (db, sql) => ServeAsync(db, sql, machine.Name));
+        await OnNodeAsync(dice.Pick(machines), "takes a lock on all nodes", static (_, sql) =>
+            sql.QueryAsync("create table if not exists serves (); lock table serves"));
+    }
+
+    private void StopClients()
+    {
         world.Application = null;
         foreach (Client client in _clients)
             Scheduler.Post(client.Node.Process, TimeSpan.Zero, client.Stop);
-        await world.UntilHealthyAsync();
-        await World.UntilAsync("all calls have ended", () => Task.FromResult(_clients
-            .Find(static client => client.Running is not null && !client.Node.Process.IsDead) is { } busy ? $"{busy.Name} {busy.Running}"
-                : null));
     }
+
+    private Task UntilCallsEndAsync(IEnumerable<Machine> machines) => World.UntilAsync("all calls have ended", () => Task.FromResult(
+        _clients.Where(client => client.Running is not null && !client.Node.Process.IsDead && machines.Contains(client.Node.Machine))
+            .Select(static busy => $"{busy.Name} {busy.Running}").FirstOrDefault()));
 
     private static async Task ServeAsync(ShardForgeCluster db, ISqlSession sql, string name)
     {
         await db.PutAsync($"serves/{name}", name);
         if (await db.GetStringAsync($"serves/{name}") != name || await sql.NumberAsync("select 1") != 1)
             Report.Fail($"{name} does not read what it has written.");
-    }
-
-    private static async Task CheckTablesAsync(ShardForgeCluster db, ISqlSession sql)
-    {
-        foreach (ConsistencyProblem problem in (await db.Admin.CheckAsync()).Problems)
-            Report.Fail($"Table {problem.Table}, {problem.Name}: {problem.Description} ({string.Join("; ", problem.Examples)})");
     }
 
     private static async Task CheckReplicasAsync(ShardForgeCluster db, ISqlSession sql)

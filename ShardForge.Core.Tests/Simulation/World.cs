@@ -17,7 +17,7 @@ internal sealed class World
 
     public World(Plan plan, Dice dice)
     {
-        (Plan, _dice, Network) = (plan, dice, new(dice.Split()));
+        (Plan, _dice, Network, Colocates) = (plan, dice, new(dice.Split()), plan.Colocates);
         for (int i = 0; i < plan.StorageNodes; i++)
             Members.Add(AddMachine("n"));
         for (int i = 0; i < plan.ClientNodes; i++)
@@ -49,6 +49,12 @@ internal sealed class World
 
     /// <summary>What the application does in each of its processes, once the node is open.</summary>
     public Action<NodeProcess>? Application { get; set; }
+
+    /// <summary>The option of the database that was last asked for.</summary>
+    public bool Colocates { get; set; }
+
+    /// <summary>Whether clients connect only to their own machine. A connection to a silent one would hang, as in TCP.</summary>
+    public bool KeepsSessionsLocal { get; set; }
 
     /// <summary>Waits until nothing is missing, and fails the run if that takes longer than <see cref="RecoveryLimit"/>.</summary>
     public static async Task UntilAsync(string goal, Func<Task<string?>> findMissing)

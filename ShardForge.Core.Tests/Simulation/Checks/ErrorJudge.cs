@@ -26,6 +26,9 @@ internal enum Effects
 
     /// <summary>Some node may be refused by the cluster.</summary>
     Refusal = 32,
+
+    /// <summary>Tables get new storage, which resets their feeds and conflicts with open transactions.</summary>
+    Rewrite = 64,
 }
 
 /// <summary>Fails the run if a call or a node fails in a way that the manual does not allow for the faults that were in force.</summary>
@@ -69,8 +72,8 @@ internal static class ErrorJudge
 
     public static bool Allows(Client client, CallKind kind, string code, Effects effects, bool wasCancelled) => code switch
     {
-        "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage),
-        "40P01" => kind.HasFlag(CallKind.MayDeadlock),
+        "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.Rewrite),
+        "40P01" => kind.HasFlag(CallKind.MayDeadlock) || effects.HasFlag(Effects.Rewrite),
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
         "23503" or "23505" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
         "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),

@@ -1,6 +1,9 @@
+using System.Data.Common;
+using ShardForge.Admin;
+
 namespace ShardForge.Tests.Simulation;
 
-/// <summary>Commands that may be given at any time, and that no client may notice.</summary>
+/// <summary>Commands that may be given at any time, and that no client may notice, except for a move.</summary>
 internal static class Administrator
 {
     private const int ShardsMax = 10;
@@ -18,6 +21,33 @@ internal static class Administrator
     public static Task CompactAsync(Nemesis nemesis) =>
         CommandAsync(nemesis, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
 
+    /// <summary>Finds what is wrong now, before a later write or schema change covers it up.</summary>
+    public static Task CheckAsync(Nemesis nemesis) => CommandAsync(nemesis, "checks tables or replicas",
+        static (db, dice) => dice.OneIn(2) ? CheckTablesAsync(db) : db.Admin.VerifyAsync());
+
+    public static async Task CheckTablesAsync(ShardForgeCluster db)
+    {
+        foreach (ConsistencyProblem problem in (await db.Admin.CheckAsync()).Problems)
+            Report.Fail($"Table {problem.Table}, {problem.Name}: {problem.Description} ({string.Join("; ", problem.Examples)})");
+    }
+
+    /// <summary>Rewrites every table and moves every sequence, which puts schema changes beside any workload (R47, R48, R122).</summary>
+    public static async Task MoveDatabaseAsync(Nemesis nemesis)
+    {
+        Machine machine = nemesis.Dice.Pick(nemesis.World.Members);
+        if (machine is not { Node.IsOpen: true, IsStranger: false })
+            return;
+        string statement = $"alter database shardforge colocation {nemesis.World.Colocates = !nemesis.World.Colocates}";
+        using IDisposable fault = nemesis.Begin(Effects.Rewrite, $"{machine.Name} runs {statement}");
+        await machine.CallAsync(async node =>
+        {
+            Client client = new(nemesis.World, node, "Move", nemesis.Dice.Split()) { UsesWire = false };
+            await client.SqlAsync("moves the database", CallKind.Writes, sql => sql.QueryAsync(statement));
+            await client.CloseSessionAsync();
+            return true;
+        }, World.RecoveryLimit);
+    }
+
     /// <summary>Gives a command to some member, which may refuse it.</summary>
     public static Task CommandAsync(Nemesis nemesis, string what, Func<ShardForgeCluster, Dice, Task> command) =>
         CommandAsync(nemesis, nemesis.Dice.Pick(nemesis.World.Members), what, command);
@@ -33,8 +63,8 @@ internal static class Administrator
             {
                 await command(node.Db!, nemesis.Dice);
             }
-            catch (Exception error)
-                when (error is ShardForgeException or InvalidOperationException or ArgumentException or OperationCanceledException)
+            catch (Exception error) when (error
+                is ShardForgeException or DbException or InvalidOperationException or ArgumentException or OperationCanceledException)
             {
                 Report.Detail($"refuses the command: {error.Message}");
             }

@@ -11,6 +11,9 @@ internal enum Lane
 
     /// <summary>Deployments and mistakes, one at a time.</summary>
     Operator,
+
+    /// <summary>Faults that strike a healthy cluster after all others, and are not repaired until it has served in spite of them.</summary>
+    Lasting,
 }
 
 /// <summary>A kind of fault.</summary>
@@ -42,6 +45,8 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("transfer", Lane.Administrator, 3, Administrator.TransferLeadershipAsync),
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
+        new("check", Lane.Administrator, 1, Administrator.CheckAsync),
+        new("move", Lane.Administrator, 2, Administrator.MoveDatabaseAsync),
         new("restart", Lane.Operator, 2, Operator.RestartAsync),
         new("stop-all", Lane.Operator, 3, Operator.StopAllAsync),
         new("scale", Lane.Operator, 3, Operator.ScaleAsync),
@@ -53,5 +58,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("stranger", Lane.Operator, 1, Mistakes.StartStrangerAsync),
         new("old-settings", Lane.Operator, 1, Mistakes.StartWithOldSettingsAsync),
         new("stray", Lane.Operator, 1, Mistakes.RunStrayAsync),
+        new("lost-node", Lane.Lasting, 2, LastingFaults.LoseNodeAsync),
+        new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
     ];
 }

@@ -1,7 +1,10 @@
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>Causes the faults of a plan, and has what they share: choosing a victim, a moment and a length.</summary>
-internal sealed class Nemesis(World world, Dice dice)
+/// <param name="world">The machines.</param>
+/// <param name="dice">The source of all choices.</param>
+/// <param name="requireService">Stops the clients, and fails the run unless some machines end their calls and take new ones.</param>
+internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requireService)
 {
     private const int SitesAimedAt = 10;
 
@@ -40,6 +43,13 @@ internal sealed class Nemesis(World world, Dice dice)
         // Whatever the faults have made the nodes write must be on their disks.
         if (dice.OneIn(5))
             await MachineFaults.CutAllPowerAsync(this);
+    }
+
+    /// <summary>Lets the clients meet the fault in force, and then waits until some machines serve in spite of it.</summary>
+    public async Task UntilServingAsync(Machine[] machines)
+    {
+        await LastAsync();
+        await requireService(machines);
     }
 
     /// <summary>Returns the sites of one of the parts of the library at which faults are aimed.</summary>
@@ -122,8 +132,7 @@ internal sealed class Nemesis(World world, Dice dice)
 
     private async Task RunLaneAsync(Lane lane, TimeSpan end)
     {
-        Fault[] faults =
-            [.. world.Plan.Faults.Select(static name => Fault.All.Single(each => each.Name == name)).Where(each => each.Lane == lane)];
+        Fault[] faults = world.Plan.FaultsOf(lane);
         while (Scheduler.RunningTime < end)
         {
             await Task.Delay(lane == Lane.Environment ? dice.AnyScale(50, 800) : dice.AnyScale(200, 2_000));

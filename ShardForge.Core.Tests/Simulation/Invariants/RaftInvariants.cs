@@ -2,7 +2,9 @@ using System.IO.Hashing;
 using System.Runtime.CompilerServices;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Elections;
+using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.Messages;
+using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Group;
 using ShardForge.Network;
 using ShardForge.Replication;
@@ -17,10 +19,12 @@ internal static class RaftInvariants
     private static readonly Dictionary<(ShardId? Shard, LogIndex Index), (Term Term, ulong Hash)> s_applied = [];
 
     private static readonly Dictionary<ReplicaId, (RaftGroup Group, TimeSpan At)> s_promises = [];
+    private static readonly Dictionary<(SimulatedDisk? Disk, ReplicaId Replica), RaftGroup> s_lastRuns = [];
 
     public static void Reset()
     {
         s_promises.Clear();
+        s_lastRuns.Clear();
         s_opened.Clear();
         s_elections.Clear();
         s_applied.Clear();
@@ -35,11 +39,21 @@ internal static class RaftInvariants
         return newest;
     }
 
+    // The objects of a killed process still show what its log had reported as durable.
     [Hook(typeof(RaftNode), "Add", Kind = HookKind.Observes)]
     public static void OpenGroup(object node, RaftGroup group)
     {
-        if (Invariants.Apply)
-            s_opened.Add(group);
+        if (!Invariants.Apply)
+            return;
+        s_opened.Add(group);
+        (SimulatedDisk?, ReplicaId) place = (Scheduler.Current.Process.Disk, group.LocalReplica);
+        (RaftLog before, IReplicaLog log) = (s_lastRuns.GetValueOrDefault(place, group).Log, group.Log.Stored);
+        s_lastRuns[place] = group;
+        (Term term, ReplicaId vote) = (before.Stored.Term, before.Stored.VotedFor);
+        if (log.Term < term || (log.Term == term && !vote.IsNone && log.VotedFor != vote))
+            Invariants.Fail($"opens shard {group.Shard} without its vote for {vote} in term {term}");
+        if (log.LastIndex < (log.Term == term ? before.Stored.DurableIndex : before.Committed))
+            Invariants.Fail($"opens shard {group.Shard} with a log that ends at {log.LastIndex}, although more was durable");
     }
 
     [Hook(typeof(LeaderRole), nameof(LeaderRole.Begin), Kind = HookKind.Observes)]
@@ -66,6 +80,8 @@ internal static class RaftInvariants
         LogIndex committed = group.Log.Committed;
         if (committed == before || !Invariants.Apply || leadership.IsOver || group.Members.View.Remote.Length + 1 != members)
             return;
+        if (committed < leadership.Barrier)
+            Invariants.Fail($"commits index {committed} of shard {group.Shard} without an entry of its own term");
         int copies = s_opened.Where(each => each.Shard == group.Shard && each.Log.Stored.DurableIndex >= committed)
             .Select(static each => each.LocalReplica).Append(group.LocalReplica).Distinct().Count();
         if (copies < (members + 1) / 2)

@@ -45,7 +45,7 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
     {
         if (!_isWanted || _holds > 0 || Node is not null)
             return;
-        SimulatedProcess process = new($"{name}.{++_starts}", host) { IsOfCluster = !IsStranger && !Disk.IsForeign };
+        SimulatedProcess process = new($"{name}.{++_starts}", host) { IsOfCluster = !IsStranger && !Disk.IsForeign, Disk = Disk };
         NodeProcess node = Node = new(world, this, process, dice.Split());
         Scheduler.Post(node.Process, TimeSpan.Zero, () => Report.Watch(node.RunAsync()));
     }

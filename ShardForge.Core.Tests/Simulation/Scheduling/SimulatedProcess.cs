@@ -25,6 +25,9 @@ internal sealed class SimulatedProcess(string name, Host host)
     /// <summary>Whether the process runs a node of the cluster under test, and not one of a second cluster.</summary>
     public bool IsOfCluster { get; init; }
 
+    /// <summary>The volume with which the process was started.</summary>
+    public SimulatedDisk? Disk { get; init; }
+
     /// <summary>See <see cref="LibraryHooks.MoveThread"/>.</summary>
     public object? SpareAlarms { get; set; }
 

@@ -142,9 +142,12 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
     }
 
     /// <summary>Connects to some node by PostgreSQL's protocol. Each further name and value at startup ends with a zero.</summary>
-    public Task<WireSession> OpenWireAsync(string parameters = "") => WireSession.OpenAsync(node.Transport, dice.Pick(
-        Array.FindAll(world.Serving, static each => each.Node is { IsOpen: true }) is [_, ..] open ? open : [node.Machine]).Host,
-        parameters);
+    public Task<WireSession> OpenWireAsync(string parameters = "") =>
+        WireSession.OpenAsync(node.Transport, ChooseServer().Host, parameters);
+
+    private Machine ChooseServer() =>
+        !world.KeepsSessionsLocal && Array.FindAll(world.Serving, static each => each.Node is { IsOpen: true }) is [_, ..] open
+            ? dice.Pick(open) : node.Machine;
 
     private async Task<ISqlSession> OpenSessionAsync() =>
         UsesWire ? await OpenWireAsync() : new AdoSession(await Db.Sql.OpenConnectionAsync());

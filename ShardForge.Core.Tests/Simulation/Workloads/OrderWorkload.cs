@@ -12,6 +12,9 @@ internal sealed class OrderWorkload : Workload
         "drop index if exists by_price, by_line", "alter table lines add if not exists extra int default 7",
         "alter table lines drop if exists extra", "alter table lines alter price type bigint", "alter table lines alter price type int",
         "alter table lines set (colocation = false)", "alter table lines set (colocation = true)", "analyze lines",
+        "create unique index if not exists only_child on children (parent)", "drop index if exists only_child",
+        "alter table children drop constraint if exists has_parent, add constraint has_parent foreign key (parent) references parents",
+        "alter table children drop constraint if exists has_parent",
     ];
 
     private static readonly string[] s_races =
@@ -31,7 +34,7 @@ internal sealed class OrderWorkload : Workload
     public override Task PrepareAsync(ShardForgeCluster db, ISqlSession sql) => sql.QueryAsync("""
         create table lines (id int, line int, price int, note text, primary key (id, line));
         create table parents (id int primary key, code int unique);
-        create table children (id int primary key, parent int references parents)
+        create table children (id int primary key, parent int constraint has_parent references parents)
         """);
 
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
@@ -52,8 +55,8 @@ internal sealed class OrderWorkload : Workload
     private static Task MigrateAsync(Client client)
     {
         string statement = client.Dice.Pick(s_changes);
-        return client.Dice.OneIn(12) ? client.SqlAsync($"runs {statement}", BesideDdl, sql => sql.QueryAsync(statement))
-            : Task.CompletedTask;
+        CallKind kind = BesideDdl | (statement.Contains("children", StringComparison.Ordinal) ? CallKind.MayViolateConstraint : default);
+        return client.Dice.OneIn(9) ? client.SqlAsync($"runs {statement}", kind, sql => sql.QueryAsync(statement)) : Task.CompletedTask;
     }
 
     private async Task OrderAsync(Client client)

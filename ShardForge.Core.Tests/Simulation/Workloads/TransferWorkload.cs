@@ -47,6 +47,8 @@ internal sealed class TransferWorkload : Workload
                 balances[row.Get<int>("id")] = row.Get<int>("balance");
             await foreach (TableChangeSet set in client.Db.Sql.WatchTableAsync("accounts", start, null, token))
             {
+                if (set.IsReset && ErrorJudge.Since(TimeSpan.Zero).HasFlag(Effects.Rewrite))
+                    return;
                 foreach (TableRowChange change in set.Changes)
                 {
                     if (balances[change.Row.Get<int>("id")] != change.Old?.Get<int>("balance"))
