@@ -1,3 +1,4 @@
+using ShardForge.Consensus;
 using ShardForge.Consensus.Messages;
 
 namespace ShardForge.Tests.Consensus;
@@ -35,6 +36,36 @@ internal sealed class LaggingFollowerTests
         released.SetResult();
         await group.WaitForAppliedAsync(last, slow);
         Assert.That(appends, Is.LessThanOrEqualTo(5));
+        group.AssertSameHistory();
+    }
+
+    [Test]
+    public async Task A_slow_follower_in_a_newer_term_rejoins([Values] bool needsSnapshot)
+    {
+        RaftNodeOptions options = DotNextHarness.CreateOptions() with
+        {
+            ElectionTimeoutLower = TimeSpan.FromMilliseconds(500),
+            ElectionTimeoutUpper = TimeSpan.FromMilliseconds(1000),
+            LogTailBytesMax = 1,
+        };
+        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, options);
+        int leader = await group.WaitForLeaderAsync(), slow = (leader + 1) % 3;
+        await group.WaitForAppliedAsync(await group.WriteAsync("first"), slow);
+        await group.KillAsync(slow);
+        LogIndex last = default;
+        for (int write = 0; write < 20; write++)
+            last = await group.WriteAsync($"write {write}");
+        if (needsSnapshot)
+        {
+            group.Group(leader).ReleaseLog(group.Machine(leader).MakeDurable());
+            await group.WaitUntilAsync(() => group.Log(leader).CompactedIndex > group.Log(slow).LastIndex, "the compaction of the log");
+        }
+
+        // It has lost elections that nobody else heard of, and the other follower always answers before it.
+        await group.Log(slow).SetHardStateAsync(new Term(group.Log(leader).Term.Value + 3), RaftGroupHarness.IdOf(slow), default);
+        group.Hub.Before = (_, to, _) => to == DotNextHarness.NodeOf(slow) ? new(Task.Delay(50)) : default;
+        await group.RestartAsync(slow);
+        await group.WaitForAppliedAsync(last, slow);
         group.AssertSameHistory();
     }
 }

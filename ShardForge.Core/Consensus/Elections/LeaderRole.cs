@@ -86,6 +86,19 @@ internal sealed class LeaderRole(RaftGroup group)
             group.Log.Commit(held);
     }
 
+    /// <summary>Notes the term of a member's response. If it is newer, the next round makes this replica a follower in that term.</summary>
+    /// <remarks>
+    /// DotNext ignores the responses that arrive after a majority's. A slow member in a newer term would then never rejoin: it rejects the
+    /// leader's entries, and the others refuse its votes.
+    /// </remarks>
+    public void OnAnsweredIn(Term term)
+    {
+        if (Current is not { } leadership || term <= leadership.Term)
+            return;
+        leadership.NoteNewerTerm(term);
+        group.Election.RequestRound();
+    }
+
     /// <inheritdoc cref="IRaftGroup.HasLease"/>
     public bool HasLease(Term term) =>
         In(term) is { } leadership && !group.IsStopped

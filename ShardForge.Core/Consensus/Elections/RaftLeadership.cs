@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus.Entries;
 
 namespace ShardForge.Consensus.Elections;
@@ -20,6 +21,7 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
     private volatile Follower[] _followers = Create(remoteCount);      // by ordinal; learners too
     private volatile Follower[]? _voters;                                       // null means all followers
     private volatile bool _proposalsClosed;
+    private long _newerTerm;
 
     public Term Term { get; } = term;
 
@@ -34,6 +36,11 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
     public bool LeadsAlone => Voters.Length == 0 && !IsOver;
 
     public bool AcceptsProposals => !_proposalsClosed && !IsOver;
+
+    /// <summary>The highest term after this one in which a member has answered, or null if there is none.</summary>
+    public Term? NewerTerm => Volatile.Read(ref _newerTerm) is > 0 and var newer ? new(newer) : null;
+
+    public void NoteNewerTerm(Term newer) => Atomic.Raise(ref _newerTerm, newer.Value);
 
     /// <summary>
     /// Sets the ordinals of the voting members other than the leader. The progress of non-voters is kept, in case they become members.

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Diagnostics;
 using System.Runtime.InteropServices;
+using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.Members;
 using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
@@ -37,7 +38,10 @@ internal sealed class ReplicationRounds(RaftGroup group)
     public ValueTask<AppendOutcome> SendAsync(
         RaftPeer peer, Term term, EntryRange entries, LogIndex previous, Term previousTerm, CancellationToken cancellationToken)
     {
-        Follower? follower = group.Leader.In(term)?.Of(peer.Ordinal);
+        RaftLeadership? leadership = group.Leader.In(term);
+        if (leadership?.NewerTerm is { } newer)
+            return new(new AppendOutcome(newer, RaftAppendResult.Rejected, default));
+        Follower? follower = leadership?.Of(peer.Ordinal);
         if (follower is not null)
         {
             long now = Stopwatch.GetTimestamp();

@@ -66,7 +66,7 @@ internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
         }
     }
 
-    /// <summary>Parses and validates a response.</summary>
+    /// <summary>Parses and validates a response. A newer term in it ends this replica's leadership.</summary>
     /// <exception cref="ReplicaUnavailableException">The request was not handled, or the body is shorter than
     /// <paramref name="bodyBytes"/>.</exception>
     public RaftAnswer Read(PeerBuffer reply, RaftMessageKind kind, int bodyBytes)
@@ -85,6 +85,7 @@ internal sealed class RaftPeer(RaftGroup group, RaftMember member, int ordinal)
             throw new ReplicaUnavailableException($"{this} answers: {answer.Code}.");
         if (answer.Body.Length < bodyBytes)
             throw new ReplicaUnavailableException($"{this} answers a {kind} with {answer.Body.Length} of {bodyBytes} bytes.");
+        group.Leader.OnAnsweredIn(answer.Term);
         return answer;
     }
 
