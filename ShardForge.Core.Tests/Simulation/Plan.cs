@@ -89,6 +89,7 @@ internal sealed record Plan
     public ShardForgeConfig Tune(ShardForgeConfig config, Dice dice) => config with
     {
         DataDirectory = SimulatedDisk.DataDirectory,
+        Enlist = Workloads.Contains("hosting"),
         ShardCount = Shards,
         HistoryWindow = HistoryWindow,
         OperationTimeout = OperationTimeout,

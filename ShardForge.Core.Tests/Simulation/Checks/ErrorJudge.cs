@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Transactions;
 using Microsoft.Extensions.Logging;
 using ShardForge.Sql.Rows;
 
@@ -64,6 +65,7 @@ internal static class ErrorJudge
     public static string CodeOf(Exception error) => error switch
     {
         DbException { SqlState: { } state } => state,
+        TransactionException { InnerException: { } cause } => CodeOf(cause),
         OperationCanceledException => Cancelled,
         ObjectDisposedException => Stopped,
         ShardForgeException => ErrorTranslation.Translate(error)!.SqlState,

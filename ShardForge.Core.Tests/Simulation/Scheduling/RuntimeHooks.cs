@@ -8,7 +8,7 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>The methods of the runtime in which all work, time, blocking and chance end, and what the simulation does instead.</summary>
 internal static unsafe class RuntimeHooks
 {
-    private const string Threading = "System.Threading.";
+    private const string Threading = "System.Threading.", Transactions = "System.Transactions.Local";
 
     private static readonly TimeSpan s_yield = TimeSpan.FromMicroseconds(50), s_lockPollMax = TimeSpan.FromMilliseconds(20);
     private static readonly DateTime s_start = new(2030, 1, 1, 0, 0, 0, DateTimeKind.Utc);
@@ -16,6 +16,7 @@ internal static unsafe class RuntimeHooks
 
     // Each type has its own series of hash codes, so those of static objects, which only the first seed asks for, shift no others.
     private static readonly Dictionary<nint, Dice> s_objectHashes = [];
+    private static int s_lastTransaction;
 
     private static SimulatedProcess Process => Scheduler.Current.Process;
 
@@ -23,6 +24,10 @@ internal static unsafe class RuntimeHooks
     {
         s_waitHandles.Clear();
         s_objectHashes.Clear();
+        s_lastTransaction = 0;
+
+        // This draws random numbers, which it would do only in the first seed.
+        RuntimeHelpers.RunClassConstructor(typeof(System.Diagnostics.Activity).TypeHandle);
     }
 
     // ---- the thread pool
@@ -89,6 +94,15 @@ internal static unsafe class RuntimeHooks
 
     [Hook("System.DateTime", "get_UtcNow")]
     public static DateTime ReadWallClock() => s_start + Process.Host.Time + Process.Host.WallClockOffset;
+
+    // All ambient transactions of a real process share one timer for their timeouts, so here they have none. The result is their id.
+    [Hook("System.Transactions.TransactionTable", "Add", Transactions)]
+    public static int AddTimeout(object table, object transaction) => ++s_lastTransaction;
+
+    [Hook("System.Transactions.TransactionTable", "Remove", Transactions)]
+    public static void RemoveTimeout(object transaction)
+    {
+    }
 
     // ---- threads and blocking, on which SemaphoreSlim, ManualResetEventSlim, Task.Wait and Lock are built
 

@@ -1,6 +1,6 @@
 namespace ShardForge.Tests.Simulation;
 
-/// <summary>Atomic updates, which the library repeats if an answer is lost. Each must happen once.</summary>
+/// <summary>Atomic updates and transactions, which the library repeats after a lost answer or a conflict. Each must happen once.</summary>
 internal sealed class CounterWorkload : Workload
 {
     private const int Logs = 4;
@@ -33,7 +33,12 @@ internal sealed class CounterWorkload : Workload
     private async Task AppendAsync(Client client)
     {
         int number = _appends.Add();
-        _appends[number] = await client.CallAsync($"appends {number}", CallKind.Writes | CallKind.Bounded,
-            async token => await client.Db.AppendAsync($"log/{number % Logs}", $"{number} ", token));
+        string key = $"log/{number % Logs}";
+        _appends[number] = client.Dice.OneIn(3)
+            ? await client.CallAsync($"appends {number} in a transaction", CallKind.Writes, stop => client.Db.RunInTransactionAsync(
+                async (work, token) => await work.PutAsync(key, $"{await work.GetStringAsync(key, token)}{number} ", token),
+                cancellationToken: stop))
+            : await client.CallAsync($"appends {number}", CallKind.Writes | CallKind.Bounded,
+                async token => await client.Db.AppendAsync(key, $"{number} ", token));
     }
 }

@@ -30,6 +30,10 @@ internal abstract class Workload
         ("leader", 2, ["freeze"], static _ => new LeaderWorkload()),
         ("backup", 1, ["forget", "crash"], static _ => new BackupWorkload()),
         ("slot", 1, ["partition", "crash"], static _ => new SlotWorkload()),
+        ("jobs", 1, ["pause", "crash"], static _ => new JobWorkload()),
+        ("sessions", 2, ["freeze", "partition"], static _ => new SessionWorkload()),
+        ("ranges", 1, ["doubt", "split"], static _ => new RangeWorkload()),
+        ("hosting", 2, ["freeze", "crash"], static _ => new HostingWorkload()),
     ];
 
     /// <summary>Each process gets one client for each role, which takes this step again and again.</summary>
