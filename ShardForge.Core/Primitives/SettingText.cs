@@ -86,9 +86,9 @@ internal static class SettingText
     public static string Show(long? size) => size?.ToString(CultureInfo.InvariantCulture) ?? None;
 
     /// <summary>Says how a path was read if it begins like one that only a shell understands. Otherwise it returns null.</summary>
-    public static string? WarnAboutPath(string? path) => path is ['~' or '$' or '%' or '"' or '\'' or ' ', ..] && !path.Contains('\0')
-        ? $"'{path}' was read as a relative path, which is {Path.GetFullPath(path)}. Nothing expands ~ and variables here, or removes "
-            + "quotes and spaces. Write the full path, and move what is already there."
+    public static string? WarnAboutPath(string? path) => path is ['~' or '$' or '%' or '"' or '\'' or ' ', ..]
+        ? $"'{path}' was read as a relative path, which is {Path.Join(Environment.CurrentDirectory, path)}. Nothing expands ~ and "
+            + "variables here, or removes quotes and spaces. Write the full path, and move what is already there."
         : null;
 
     /// <summary>Splits a list at commas, semicolons and line ends, and leaves out blank entries.</summary>
