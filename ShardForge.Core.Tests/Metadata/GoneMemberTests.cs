@@ -6,7 +6,7 @@ using ShardForge.Metadata.Group;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Tests Raft members that a shard's group has but the metadata group does not list.</summary>
+/// <summary>Tests additions of Raft members that are cancelled.</summary>
 internal sealed class GoneMemberTests
 {
     [Test]
@@ -33,7 +33,39 @@ internal sealed class GoneMemberTests
         Assert.That(raft.Status.Members, Is.EqualTo(group.Replicas));
     }
 
-    /// <summary>A fake group that is always the leader and changes its members on request.</summary>
+    [Test]
+    public async Task A_node_that_stops_while_it_adds_a_member_waits_for_that_without_spinning()
+    {
+        await using MetadataNodes nodes = new();
+        MetadataService service = await nodes.StartAsync(1, static options => options with { Link = null });
+        await nodes.WaitForLeaderAsync();
+        ShardId shard = new(1);
+        await service.ProposeAsync(States.Register("n2", 2, 1, FeatureLevels.Supported), default);
+        await service.ProposeAsync(new AddReplicaCommand(shard, service.State.FindShard(shard)!.Group.PlacementEpoch, "n2"), default);
+        ClusterState state = await service.WaitForAsync(state => state.FindShard(shard)!.Group.Change is not null, default);
+
+        // Each turn of a loop that missed the stop would throw.
+        AsyncLocal<bool> isPlacement = new() { Value = true };
+        int thrown = 0;
+        LeadingGroup raft = new(shard, state.FindShard(shard)!.Group.Replicas);
+        service.StartPlacement(asked => asked == shard ? raft : null, static (_, _, _) => Task.FromResult(false));
+        await MetadataNodes.WaitAsync(() => raft.IsAdding, "the addition to begin");
+        AppDomain.CurrentDomain.FirstChanceException += Count;
+        try
+        {
+            await nodes.StopAsync(1);
+        }
+        finally
+        {
+            AppDomain.CurrentDomain.FirstChanceException -= Count;
+        }
+
+        Assert.That(thrown, Is.LessThan(100));
+
+        void Count(object? sender, EventArgs error) => Interlocked.Add(ref thrown, isPlacement.Value ? 1 : 0);
+    }
+
+    /// <summary>A fake group that is always the leader. It removes members on request, and is slow to give up adding one.</summary>
     private sealed class LeadingGroup(ShardId shard, IReadOnlyList<RaftMember> members) : IRaftGroup
     {
         private volatile IReadOnlyList<RaftMember> _members = members;
@@ -50,6 +82,8 @@ internal sealed class GoneMemberTests
 
         public bool HasRoom => true;
 
+        public bool IsAdding { get; private set; }
+
         public bool TryPropose(Term term, ReadOnlyMemory<byte> entry, out LogIndex index) => throw new NotSupportedException();
 
         public bool HasLease(Term term) => true;
@@ -62,11 +96,19 @@ internal sealed class GoneMemberTests
         public ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken) =>
             throw new NotSupportedException();
 
-        public ValueTask<bool> ChangeMemberAsync(Term term, RaftMember member, MemberChange change, CancellationToken cancellationToken)
+        public async ValueTask<bool> ChangeMemberAsync(
+            Term term, RaftMember member, MemberChange change, CancellationToken cancellationToken)
         {
-            Assert.That(change, Is.EqualTo(MemberChange.Remove));
+            if (change == MemberChange.Add)
+            {
+                IsAdding = true;
+                await Task.Delay(Timeout.Infinite, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await Task.Delay(300, CancellationToken.None);
+                return false;
+            }
+
             _members = [.. _members.Where(other => other != member)];
-            return new(true);
+            return true;
         }
 
         public void ReleaseLog(LogIndex index) { }

@@ -19,13 +19,14 @@ internal static class Probes
     /// <summary>The start of the names of sites that only tell whether a run has reached the code of a known bug.</summary>
     public const string BugPrefix = "bug ";
 
-    private const int SitesPerAssembly = 8_192;
+    private const int SitesPerAssembly = 8_192, PassesPerEventMax = 20_000_000;
 
     private static readonly string[] s_assemblies =
         ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core"];
     private static readonly bool[] s_isReached = new bool[(s_assemblies.Length + 1) * SitesPerAssembly];
     private static readonly Action<int>?[] s_traps = new Action<int>?[s_isReached.Length];
-    private static int s_initializers;
+    private static int s_initializers, s_passes;
+    private static long s_event;        // the one whose passes are counted
 
     public static IReadOnlyList<string> Namespaces { get; } =
     [
@@ -82,6 +83,9 @@ internal static class Probes
     public static void Pass(int site)
     {
         s_isReached[site] = true;
+        (s_event, s_passes) = (Scheduler.EventCount, s_event == Scheduler.EventCount ? s_passes + 1 : 0);
+        if (s_passes == PassesPerEventMax)
+            Report.Fail($"A thread of {Scheduler.Current.Process.Name} spins without ever waiting.\n{Environment.StackTrace}");
         if (site is InitializerBegins or InitializerEnds)
             s_initializers += site == InitializerBegins ? 1 : -1;
         else if (s_traps[site] is { } trap && RuntimeInternals.IsSimulated && !IsInitializing)

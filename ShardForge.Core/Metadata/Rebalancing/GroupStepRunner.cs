@@ -141,14 +141,9 @@ internal sealed class GroupStepRunner(
         string detail = $"{(change.Kind == MemberChange.Add ? "to" : "off")} node {change.Replica.NodeId}";
         Task<bool> changing = TrackAsync(
             "replica move", detail, shard, () => raft.ChangeMemberAsync(status.Term, change.Replica, change.Kind, outdated.Token).AsTask());
-        while (!changing.IsCompleted)
-        {
-            ClusterState seen = known.State;
-            if (seen.FindGroup(shard)?.Change != change)
-                await outdated.CancelAsync().ConfigureAwait(false);
-            await Task.WhenAny(changing, known.WaitForNewerStateAsync(seen.Version, s_recheckInterval)).ConfigureAwait(false);
-        }
-
+        Task replaced = known.WaitForAsync(state => state.FindGroup(shard)?.Change != change, outdated.Token).AsTask();
+        await Task.WhenAny(changing, replaced).ConfigureAwait(false);
+        await outdated.CancelAsync().ConfigureAwait(false);
         if (await changing.ConfigureAwait(false))
         {
             ReplicaId changed = change.Replica.Replica;
