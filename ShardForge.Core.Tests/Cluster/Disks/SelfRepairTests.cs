@@ -1,6 +1,8 @@
 using ShardForge.Admin;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
+using ShardForge.Network;
+using ShardForge.Node.Repair;
 using ShardForge.Replication;
 using ShardForge.Storage;
 using ShardForge.Testing;
@@ -276,6 +278,23 @@ public sealed class SelfRepairTests
         Assert.That(cluster[0].Node.Repair.Mover.RebuiltCount, Is.Zero);
     }
 
+    [Test]
+    public async Task R66_A_replica_that_misses_one_request_of_a_comparison_is_left_out(
+        [Values("BeginHash", "Reach", "Next", "Judge", "End")] string kind, [Values] bool isAnswerLost)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { ShardCount = 1 });
+        await UntilServedAsync(() => cluster[0].PutAsync("key", "value").AsTask());
+        int follower = Array.Find([1, 2], node => cluster[node].Node.FindGroup(new ShardId(1)) is { Status.IsLeader: false });
+        LosingHandler losing = new(cluster[follower].Node.Repair.Reads, Enum.Parse<CopyRequestKind>(kind), isAnswerLost);
+        cluster[follower].Node.Network.Register(PeerService.ReplicaReads, losing);
+
+        await EventuallyAsync(async () =>
+        {
+            Assert.That(await cluster[0].Node.Repair.Comparison.RunAsync(new ShardId(1), null, CancellationToken.None), Is.Null.Or.Empty);
+            return losing.HasLost;
+        }, "a comparison misses the request");
+    }
+
     /// <summary>Fills a cluster of one shard, and gives one replica a key that the others lack.</summary>
     private static async Task AddStrayKeyAsync(ShardForgeTestCluster cluster, int node)
     {
@@ -335,5 +354,21 @@ public sealed class SelfRepairTests
 
         await cluster[node].ScrubAsync();
         Assert.That(cluster[node].Node.Repair.UnsoundCount, Is.Zero);
+    }
+
+    /// <summary>Loses the requests of one kind, or their answers. The sender cannot tell a timeout from an empty answer.</summary>
+    private sealed class LosingHandler(ReplicaReadService inner, CopyRequestKind kind, bool isAnswerLost) : IPeerRequestHandler
+    {
+        public bool HasLost { get; private set; }
+
+        public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
+        {
+            if (CopyRequest.Decode(request.Payload.Span)?.Kind != kind)
+                return await inner.HandleAsync(request, cancellationToken);
+            if (isAnswerLost)
+                (await inner.HandleAsync(request, cancellationToken)).Payload?.Dispose();
+            HasLost = true;
+            return PeerReply.Empty;
+        }
     }
 }

@@ -20,6 +20,8 @@ internal sealed class NodeRepair(
 
     public ReplicaComparison Comparison => comparison;
 
+    public ReplicaReadService Reads => service;
+
     public Scrubber Scrubber => scrubber;
 
     public ReplicaMover Mover => mover;

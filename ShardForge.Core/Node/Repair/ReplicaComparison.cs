@@ -43,7 +43,10 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
                     .ConfigureAwait(false);
                 if (Array.Exists(reached, static answer => answer is [0]))
                     continue;
-                await Task.WhenAll(all.Select(each => HashAsync(each, bytesPerSecond, cancellationToken))).ConfigureAwait(false);
+
+                // A replica that has missed the request would answer the next one with a part of a copy.
+                await Task.WhenAll(all.Where((_, at) => reached[at] is not null)
+                    .Select(each => HashAsync(each, bytesPerSecond, cancellationToken))).ConfigureAwait(false);
                 Participant[] hashed = [.. all.Where(static each => each.Hash is not null)];
                 return await JudgeAsync(hashed, status.Members.Count, shard, index, cancellationToken).ConfigureAwait(false);
             }
