@@ -13,7 +13,13 @@ internal static class Mistakes
     public static Task StartOldCopyAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
     {
         SimulatedDisk copy = machine.Disk.Copy();
-        await nemesis.LastAsync();
+
+        // Only a node that has run beside the original for a second can tell the copy from a node that has crashed.
+        await nemesis.QuietlyAsync(async () =>
+        {
+            await nemesis.World.UntilHealthyAsync();
+            await Task.Delay(nemesis.Dice.Milliseconds(1_000, 1_500));
+        }, waitsForRepairs: true);
         await TryDiskAsync(nemesis, machine, "with an old copy of its volume", copy);
     });
 
