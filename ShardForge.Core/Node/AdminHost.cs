@@ -233,7 +233,7 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
             }
             finally
             {
-                files.DeleteDirectory(copy);
+                node.Folders.Delete(copy);
             }
 
             Dictionary<string, string>? differing =

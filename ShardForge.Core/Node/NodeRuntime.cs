@@ -150,6 +150,8 @@ internal sealed class NodeRuntime
 
     public NodeDisks Disks => _core.Disks;
 
+    public ReplicaFolders Folders => _folders;
+
     public Departure Departure { get; }
 
     public MetadataService Metadata => _core.Metadata;

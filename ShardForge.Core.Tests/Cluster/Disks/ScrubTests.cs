@@ -57,6 +57,22 @@ public sealed class ScrubTests
     }
 
     [Test]
+    public async Task A_verification_reports_damage_although_the_disk_cannot_delete_its_copy()
+    {
+        FaultyFileSystem files = new();
+        await using ShardForgeCluster node = await OpenAsync(files, s_config);
+        await node.FillAsync();
+        string table = await files.CorruptAsync(node.Replica(1));
+        files.BeforeOperation = static operation =>
+        {
+            if (operation.Kind == FileOperationKind.Delete && operation.Path.Contains("verify-", StringComparison.Ordinal))
+                throw new IOException("The disk fails.");
+        };
+
+        Assert.That((await node.Admin.VerifyAsync()).Damage.Select(static damage => damage.Path), Does.Contain(table));
+    }
+
+    [Test]
     public async Task The_only_copy_is_reported_and_kept()
     {
         FaultyFileSystem files = new();

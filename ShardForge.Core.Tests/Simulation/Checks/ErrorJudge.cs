@@ -47,6 +47,8 @@ internal static class ErrorJudge
 
     private static readonly List<Period> s_periods = [];
 
+    public static bool HasDiskFault => (Since(Scheduler.RunningTime) & (Effects.FullDisk | Effects.FailingDisk)) != Effects.None;
+
     public static void Reset() => s_periods.Clear();
 
     /// <summary>Notes that a fault is in force, until the result is disposed.</summary>
@@ -106,8 +108,6 @@ internal static class ErrorJudge
         if (isBug || (level >= LogLevel.Error && !node.IsStopping && !HasDiskFault && !node.MayBeRefused))
             Report.Fail($"{node.Process.Name} logs event {id}, which no fault explains: {text} {error}");
     }
-
-    private static bool HasDiskFault => (Since(Scheduler.RunningTime) & (Effects.FullDisk | Effects.FailingDisk)) != Effects.None;
 
     private sealed class Period(Effects effects)
     {

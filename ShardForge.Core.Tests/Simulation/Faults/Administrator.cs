@@ -64,7 +64,8 @@ internal static class Administrator
                 await command(node.Db!, nemesis.Dice);
             }
             catch (Exception error) when (error
-                is ShardForgeException or DbException or InvalidOperationException or ArgumentException or OperationCanceledException)
+                is ShardForgeException or DbException or InvalidOperationException or ArgumentException or OperationCanceledException
+                || (error is IOException && ErrorJudge.HasDiskFault))
             {
                 Report.Detail($"refuses the command: {error.Message}");
             }
