@@ -52,7 +52,10 @@ internal static class RaftInvariants
         (Term term, ReplicaId vote) = (before.Stored.Term, before.Stored.VotedFor);
         if (log.Term < term || (log.Term == term && !vote.IsNone && log.VotedFor != vote))
             Invariants.Fail($"opens shard {group.Shard} without its vote for {vote} in term {term}");
-        if (log.LastIndex < (log.Term == term ? before.Stored.DurableIndex : before.Committed))
+
+        // A snapshot raises the durable index before its record is durable. No commit rests on that, because its entries are committed.
+        bool wasInstalling = before.Stored is ReplicaLog stored && SnapshotTicket(stored) > DurableTicket(stored);
+        if (!wasInstalling && log.LastIndex < (log.Term == term ? before.Stored.DurableIndex : before.Committed))
             Invariants.Fail($"opens shard {group.Shard} with a log that ends at {log.LastIndex}, although more was durable");
     }
 
@@ -163,4 +166,10 @@ internal static class RaftInvariants
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
     private static extern ref RaftGroup GroupOf(Candidacy candidacy);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_snapshotTicket")]
+    private static extern ref long SnapshotTicket(ReplicaLog log);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_durableTicket")]
+    private static extern ref long DurableTicket(ReplicaLog log);
 }
