@@ -162,6 +162,18 @@ internal sealed class RetryQueueTests
     }
 
     [Test]
+    public void R20_A_wait_whose_end_was_not_heard_makes_no_deadlock([Values] bool isReportLate)
+    {
+        // 1 has waited for 2 and then got the lock. Its last report, or the news that the wait is over, is held up.
+        WaitGraph graph = new(_time, edgesMax: 100);
+        if (isReportLate)
+            graph.Wait(Id(2), new(30), Id(1), [1]);
+        graph.Wait(Id(1), new(10), Id(2), [1]);
+        for (int round = 0; round < 5; round++)
+            Assert.That(graph.Wait(Id(2), new(30), Id(1), [1]), Is.Null);
+    }
+
+    [Test]
     public void A_wait_edge_that_is_not_refreshed_is_not_part_of_a_cycle()
     {
         WaitGraph graph = new(_time, edgesMax: 2);

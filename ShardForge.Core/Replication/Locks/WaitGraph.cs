@@ -9,17 +9,17 @@ namespace ShardForge.Replication.Locks;
 /// <remarks>
 /// <para>A transaction waits for one lock at a time, and its edge points to that lock's holder, not to earlier waiters. Each transaction
 /// therefore has at most one edge, a cycle is found by following the edges, and aborting any member breaks it.</para>
-/// <para>The youngest member is aborted once it has seen the cycle in two consecutive reports; by then, the edge of a waiter that was just
-/// served is gone. Edges that are not reported again expire. Nothing is stored: after a leader change, the waiters report to the new
-/// leader. Thread-safe.</para>
+/// <para>The youngest member is aborted once every member has reported its wait again since that member first saw the cycle, because the
+/// news that a wait is over can be late or lost. Edges that are not reported again expire. Nothing is stored: after a leader change, the
+/// waiters report to the new leader. Thread-safe.</para>
 /// </remarks>
 internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
 {
-    private const int SightingsNeeded = 2;
     private static readonly TimeSpan s_edgeLife = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
     private readonly Dictionary<OperationId, Edge> _edges = [];
+    private long _reports;
 
     public int Count
     {
@@ -52,8 +52,10 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
             edge.Holder = holder;
             edge.Key = key;
             edge.Told = now;
-            edge.Sightings = IsYoungestOfCycleLocked(waiter, edge, now) ? edge.Sightings + 1 : 0;
-            if (edge.Sightings < SightingsNeeded)
+            edge.LastReport = ++_reports;
+            bool isYoungest = IsYoungestOfCycleLocked(waiter, edge, now, out long oldestReport);
+            edge.FirstSighting = isYoungest ? edge.FirstSighting ?? edge.LastReport : null;
+            if (!isYoungest || oldestReport <= edge.FirstSighting)
                 return null;
             string cycle = DescribeLocked(waiter);
             _edges.Remove(waiter);
@@ -68,8 +70,9 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
             _edges.Remove(waiter);
     }
 
-    private bool IsYoungestOfCycleLocked(OperationId waiter, Edge own, long now)
+    private bool IsYoungestOfCycleLocked(OperationId waiter, Edge own, long now, out long oldestReport)
     {
+        oldestReport = own.LastReport;
         OperationId at = own.Holder;
         for (int steps = 0; steps <= _edges.Count; steps++)
         {
@@ -78,6 +81,7 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
             if (!_edges.TryGetValue(at, out Edge? edge) || timeProvider.GetElapsedTime(edge.Told, now) > s_edgeLife
                 || IsYounger(edge.Age, at, own.Age, waiter))
                 return false;
+            oldestReport = Math.Min(oldestReport, edge.LastReport);
             at = edge.Holder;
         }
 
@@ -123,6 +127,9 @@ internal sealed class WaitGraph(TimeProvider timeProvider, int edgesMax)
 
         public long Told { get; set; }
 
-        public int Sightings { get; set; }
+        public long LastReport { get; set; }
+
+        /// <summary>The number of the report since which the waiter has been the youngest of a cycle, or null.</summary>
+        public long? FirstSighting { get; set; }
     }
 }
