@@ -82,7 +82,7 @@ internal static class ErrorJudge
         "23503" or "23505" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
         "57P03" when kind.HasFlag(CallKind.Endless) && effects.HasFlag(Effects.LostHistory) => true,    // a listener has lost its feed
         "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),
-        UnknownOutcome => kind.HasFlag(CallKind.Writes) && effects.HasFlag(Effects.Outage),
+        UnknownOutcome => kind.HasFlag(CallKind.Writes) && (effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.LostHistory)),
         "53100" => effects.HasFlag(Effects.FullDisk),
         "72000" => effects.HasFlag(Effects.LostHistory),
         "55000" => client.Node.MayBeRefused || (client.UsesWire && effects.HasFlag(Effects.Refusal)),
