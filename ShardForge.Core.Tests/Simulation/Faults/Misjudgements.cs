@@ -21,7 +21,7 @@ internal static class Misjudgements
     {
         // A caller that gets no answer to any attempt gives up, and its node settles the outcome later (R104).
         Dice dice = nemesis.Dice.Split();
-        bool isLasting = dice.OneIn(3);
+        bool isLasting = dice.OneIn(2);
         TimeSpan lastDoomed = Scheduler.Now + TimeSpan.FromMilliseconds(500);
         Dictionary<OperationId, bool> fates = [];
         Func<OperationId, bool> isLost =
@@ -29,7 +29,7 @@ internal static class Misjudgements
         using IDisposable fault = nemesis.Begin(
             Effects.Outage, $"Leaders answer {(isLasting ? "all attempts of some writes" : "every third write")} with an unknown outcome");
         Knobs.Doubts.Add(isLost);
-        await (isLasting ? Task.Delay(dice.Milliseconds(7_000, 13_000)) : nemesis.BrieflyAsync());
+        await (isLasting ? Task.Delay(nemesis.World.Plan.OperationTimeout + dice.Milliseconds(2_000, 5_000)) : nemesis.BrieflyAsync());
         Knobs.Doubts.Remove(isLost);
     }
 
