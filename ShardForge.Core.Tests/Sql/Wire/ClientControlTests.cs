@@ -1,4 +1,6 @@
+using System.Net;
 using Npgsql;
+using ShardForge.Node;
 using ShardForge.Sql;
 using ShardForge.Testing;
 using static ShardForge.Tests.Sql.Wire.RawClient;
@@ -66,6 +68,59 @@ public sealed class ClientControlTests
         await admin.UntilAsync($"select true {Sleeper}");
         await node.Cluster.DisposeAsync().AsTask().WaitAsync(Connections.Patience);
         Assert.That(await sleeping.ReadAsync(), Does.Contain("57P01"));
+    }
+
+    [Test]
+    public async Task A_stop_that_cannot_wait_still_reports_a_commit_that_was_under_way()
+    {
+        FaultyFileSystem files = new();
+        PostgresListenerOptions listener = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true };
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { DataDirectory = "/data", Postgres = listener with { StopTimeout = TimeSpan.FromSeconds(0.1) } },
+            new NodeEnvironment { FileSystem = files, LogSegmentBytes = 256 * 1024, DiskReserveBytes = 0 }, CancellationToken.None);
+        await using ShardForgeConnection admin = await node.Sql.OpenConnectionAsync();
+        await admin.AskAsync("create table t (id int primary key)");
+        using RawClient sleeping = await LogInAsync(node), writing = await LogInAsync(node);
+        await sleeping.SendAsync(Query(Sleep));
+        await admin.UntilAsync($"select true {Sleeper}");
+        TaskCompletionSource flushing = new(TaskCreationOptions.RunContinuationsAsynchronously), aborted = new();
+        files.BeforeOperation = operation =>
+        {
+            if (operation.Kind != FileOperationKind.Flush)
+                return;
+            flushing.TrySetResult();
+            aborted.Task.Wait(Connections.Patience);
+        };
+
+        await writing.SendAsync(Message("P", "\0insert into t values (1)\0\0\0") + Message("B", new string('\0', 8))
+            + Message("E", new string('\0', 5)) + Message("S", ""));
+        await flushing.Task.WaitAsync(Connections.Patience);
+        ValueTask stopping = node.DisposeAsync();
+        Assert.That(await sleeping.ReadAsync(), Does.Contain("57P01"));
+        aborted.SetResult();
+
+        // If other work has caused the flush, the insert may have been cancelled in time.
+        Assert.That(await writing.ReadAsync(), Is.EqualTo("12CINSERT 0 1\0ZI").Or.Not.Contain("INSERT"));
+        await stopping;
+    }
+
+    [Test]
+    public async Task A_statement_that_has_committed_says_so_if_its_rows_cannot_be_sent()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        using RawClient client = await LogInAsync(node.Cluster);
+        await AskAsync("create table t (id int primary key); set client_encoding = latin1");
+
+        Assert.That(await AskAsync("insert into t values (1) returning chr(8364)"), Does.Contain("40003").And.Contain("has committed"));
+        Assert.That(await AskAsync("insert into t values (1)"), Does.Contain("23505"));
+        Assert.That(await AskAsync("delete from t where id = 2; select chr(8364)"), Does.Contain("22P05"));
+        Assert.That(await AskAsync("select chr(8364), clock_timestamp() from t for update"), Does.Contain("22P05"));
+
+        async Task<string> AskAsync(string text)
+        {
+            await client.SendAsync(Query(text));
+            return await client.ReadAsync();
+        }
     }
 
     [Test]

@@ -61,7 +61,10 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             {
                 if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
                     await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
-                EndOfWaiting.ThrowIfCancellationRequested();
+
+                // A client takes an error before ReadyForQuery for the failure of its statement, which may have committed.
+                if (_hasEndedBatch || _reader.NextType != 'S')
+                    EndOfWaiting.ThrowIfCancellationRequested();
                 if (_hasEndedBatch && !_reader.HasMore && !channel.IsPolled)
                     connection.Poll.Wait();
                 while (!_reader.TryRead(MessageReader.BytesMax))
@@ -183,6 +186,10 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             translated = new SqlException(SqlState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
+        // Any other code would say that nothing was written.
+        if (session.HasCommittedStatement)
+            translated = new(SqlState.OutcomeUnknown, $"the statement has committed, but its result was not sent: {translated.Message}");
+
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == SqlState.OutcomeUnknown)
             throw translated;
@@ -203,7 +210,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private void WriteReady()
     {
-        (_hasEndedBatch, _skipsToSync) = (true, false);
+        (_hasEndedBatch, _skipsToSync, session.HasCommittedStatement) = (true, false, false);
         session.Client!.BecomeIdle();
         WriteNotifications();
         ShowStandby();

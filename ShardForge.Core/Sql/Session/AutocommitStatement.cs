@@ -46,7 +46,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
                 Intent = session.IntentOf(script, index),
             };
             StatementResult result = await retry.RunAsync(AttemptAsync, script.Cancellation).ConfigureAwait(false);
-            if (_store!.Mode.SkipsLocks)
+            session.HasCommittedStatement = _store!.Transaction.Committed > _store.Transaction.Start;
+            if (_store.Mode.SkipsLocks)
                 _store.Instruments.Count(FastPaths.OptimisticAutocommit);
             if (_store.Mode.SkipsLocks && _store.Rows.Guessed is { } guessed)
                 session.Engine.Guesses.NoteCommitted(guessed.Item.Key, _guessedRow, _store.Transaction.Committed!.Value);

@@ -161,6 +161,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         TableLocks.Shared.Transaction = null;
     }
 
+    /// <summary>Whether an autocommit statement has committed writes. Whoever sends its result clears this afterwards.</summary>
+    public bool HasCommittedStatement { get; set; }
+
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public FastPathRun? NewestFastPathRun { get; set; }
 
