@@ -25,7 +25,7 @@ internal static class Misjudgements
         TimeSpan lastDoomed = Scheduler.Now + TimeSpan.FromMilliseconds(500);
         Dictionary<OperationId, bool> fates = [];
         Func<OperationId, bool> isLost =
-            id => isLasting ? fates[id] = fates.GetValueOrDefault(id, Scheduler.Now < lastDoomed && dice.OneIn(4)) : dice.OneIn(3);
+            id => isLasting ? fates[id] = fates.GetValueOrDefault(id, Scheduler.Now < lastDoomed && dice.OneIn(2)) : dice.OneIn(3);
         using IDisposable fault = nemesis.Begin(
             Effects.Outage, $"Leaders answer {(isLasting ? "all attempts of some writes" : "every third write")} with an unknown outcome");
         Knobs.Doubts.Add(isLost);
