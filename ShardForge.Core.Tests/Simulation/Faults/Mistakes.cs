@@ -43,6 +43,7 @@ internal static class Mistakes
         await Operator.RestartAsync(nemesis, machine, "with its own volume", () => machine.Disk = own);
         foreach (Machine each in world.Members.Except(early.Append(machine)))
             down[each].Dispose();
+        await GoBackIfRefusedAsync(nemesis, machine, "with the snapshot", copy);
     }, waitsForRepairs: true));
 
     public static Task SwapVolumesAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
@@ -139,24 +140,27 @@ internal static class Mistakes
         machine.MayBeRefused = false;
     }
 
-    // The cluster may have adopted the wrong volume meanwhile. Then it refuses the right one, and the operator goes back.
     private static async Task TryDiskAsync(Nemesis nemesis, Machine machine, string how, SimulatedDisk wrong)
     {
         SimulatedDisk own = machine.Disk;
         await Operator.RestartAsync(nemesis, machine, how, () => machine.Disk = wrong);
         await nemesis.LastAsync();
         await Operator.RestartAsync(nemesis, machine, "with its own volume", () => machine.Disk = own);
-        await nemesis.QuietlyAsync(async () =>
-        {
-            for (int second = 0; second < 40; second++)
-            {
-                await Task.Delay(TimeSpan.FromSeconds(1));
-                if (await machine.FindWhyNotReadyAsync() is null)
-                    return;
-            }
+        await nemesis.QuietlyAsync(() => GoBackIfRefusedAsync(nemesis, machine, how, wrong));
+    }
 
+    // The cluster may have adopted the wrong volume, as when the node has written nothing since the copy. It then refuses the right one.
+    private static async Task GoBackIfRefusedAsync(Nemesis nemesis, Machine machine, string how, SimulatedDisk wrong)
+    {
+        for (int second = 0; second < 40; second++)
+        {
+            await Task.Delay(TimeSpan.FromSeconds(1));
+            if (await machine.FindWhyNotReadyAsync() is null)
+                return;
+        }
+
+        if (machine.Node is not { IsOpen: true })
             await Operator.RestartAsync(nemesis, machine, $"{how} again", () => machine.Disk = wrong);
-        });
     }
 
     private static Task UntilKeyIsStoredAsync(Nemesis nemesis, Machine machine, bool writes) => nemesis.QuietlyAsync(() =>
