@@ -22,14 +22,15 @@ internal static class Misjudgements
         // A caller that gets no answer to any attempt gives up, and its node settles the outcome later (R104).
         Dice dice = nemesis.Dice.Split();
         bool isLasting = dice.OneIn(2);
-        TimeSpan lastDoomed = Scheduler.Now + TimeSpan.FromMilliseconds(500);
         Dictionary<OperationId, bool> fates = [];
-        Func<OperationId, bool> isLost =
-            id => isLasting ? fates[id] = fates.GetValueOrDefault(id, Scheduler.Now < lastDoomed && dice.OneIn(2)) : dice.OneIn(3);
+        Func<OperationId, bool> isLost = id => isLasting ? fates[id] = fates.GetValueOrDefault(id, dice.OneIn(3)) : dice.OneIn(3);
         using IDisposable fault = nemesis.Begin(
             Effects.Outage, $"Leaders answer {(isLasting ? "all attempts of some writes" : "every third write")} with an unknown outcome");
         Knobs.Doubts.Add(isLost);
-        await (isLasting ? Task.Delay(nemesis.World.Plan.OperationTimeout + dice.Milliseconds(2_000, 5_000)) : nemesis.BrieflyAsync());
+        Knobs.EarlyTimeouts += isLasting ? 1 : 0;
+        await nemesis.BrieflyAsync();
+        await (isLasting ? nemesis.LastAsync() : Task.CompletedTask);
+        Knobs.EarlyTimeouts -= isLasting ? 1 : 0;
         Knobs.Doubts.Remove(isLost);
     }
 

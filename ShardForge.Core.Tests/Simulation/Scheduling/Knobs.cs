@@ -23,6 +23,9 @@ internal static class Knobs
     /// <summary>The number of faults in force under which leaders take the owner of every prewrite lock for dead.</summary>
     public static int Suspicions { get; set; }
 
+    /// <summary>The number of faults in force under which a write that is in doubt times out after a few attempts.</summary>
+    public static int EarlyTimeouts { get; set; }
+
     /// <summary>For each such fault in force, whether a leader answers a write with an unknown outcome.</summary>
     public static List<Func<OperationId, bool>> Doubts { get; } = [];
 
@@ -33,7 +36,7 @@ internal static class Knobs
     {
         (s_retainedLogBytes, s_logTailBytes) = dice.Pick((0, 1 << 10), (256 << 10, 1 << 10), (256 << 10, 64 << 10), (64 << 20, 16 << 20));
         (s_logCacheBytes, s_messageBytes) = (dice.Pick(1 << 10, 4 << 20), dice.Pick(4 << 10, 256 << 10));
-        (s_closedLag, Suspicions) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0);
+        (s_closedLag, Suspicions, EarlyTimeouts) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0, 0);
         s_smallTableRows = dice.Pick(2, 2, 1_000);
         Doubts.Clear();
         Detours.Clear();
@@ -74,6 +77,14 @@ internal static class Knobs
     {
         ShardResponse response = await HookAttribute.Original(writes).WriteAsync(request, epoch, cancellationToken).ConfigureAwait(false);
         return Doubts.Exists(isLost => isLost(request.Id)) ? new() { Status = ShardStatus.OutcomeUnknown } : response;
+    }
+
+    // The router takes this error for the end of its time limit.
+    [Hook(typeof(RoutedCall), nameof(RoutedCall.TryEndRound), Kind = HookKind.Observes)]
+    public static void TimeOutEarly(RoutedCall call, IReadOnlyList<string> nodes)
+    {
+        if (EarlyTimeouts > 0 && call is { IsInDoubt: true, RoundCount: > 1 })
+            throw new OperationCanceledException();
     }
 
     [Hook(typeof(PeerNetwork), nameof(PeerNetwork.Register), Kind = HookKind.Wraps)]
