@@ -1,6 +1,9 @@
 using System.Diagnostics;
 using NUnit.Framework;
 using ShardForge.Metadata.Members;
+using ShardForge.Network;
+using ShardForge.Testing;
+using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Metadata;
 
@@ -35,6 +38,24 @@ internal sealed class PeerRefusalsTests
             Assert.That(Add("n3", second), Is.False, $"second {second}");
         Assert.That(_refusals.Add("n3", At(4), otherCount: 3), Is.False, "one of three");
         Assert.That(Add("n3", 5), Is.True, "one of two");
+    }
+
+    [Test]
+    public async Task R38_The_refusals_of_a_client_node_that_has_missed_a_replacement_do_not_count()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(HealthWaits.Mortal);
+        await HealthWaits.EventuallyAsync(() =>
+        {
+            Refuse(cluster[0], by: "web~0123456789ab");
+            Refuse(cluster[1], by: cluster[2].NodeId);
+            return Task.FromResult(cluster[1].Node.Metadata.Rejection is not null);
+        }, "the same refusals of a storage node count");
+
+        Refuse(cluster[0], by: "web~0123456789ab");
+        Assert.That(cluster[0].Node.Metadata.Rejection, Is.Null);
+
+        static void Refuse(ShardForgeCluster node, string by) =>
+            node.Node.Metadata.OnPeerRefused(new(by, null, new(RefusalCode.InstanceConflict, RefusedBy.Peer, "unknown", "unknown", by)));
     }
 
     private static long At(int second) => second * Stopwatch.Frequency;

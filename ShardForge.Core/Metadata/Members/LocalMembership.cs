@@ -120,6 +120,9 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
 
     private bool IsRefusedForGood(string? refusedBy)
     {
+        // A client node that has missed a replacement refuses the new directory until it reaches another node.
+        if (refusedBy is not null && known.State.FindNode(refusedBy) is null)
+            return false;
         int otherCount = Math.Max(1, known.State.NodesExcept(options.NodeId).Count());
         lock (_gate)
             return _refusals.Add(refusedBy ?? "", Stopwatch.GetTimestamp(), otherCount);
