@@ -104,7 +104,9 @@ internal sealed record Plan
             LevelBaseBytes = 64 << 10,
             TableBytes = dice.Pick(16 << 10, 1 << 20),
         }),
-        StorageResources = new() { BlockCacheBytes = dice.Pick(256 << 10, 8 << 20), WriteBufferBytes = 32 << 20 },
+
+        // A larger cache has several parts, and picks a block's part by an address, which differs between runs.
+        StorageResources = new() { BlockCacheBytes = dice.Pick(256 << 10, 1_000 << 10), WriteBufferBytes = 32 << 20 },
         Limits = new() { ScanPageBytesMax = dice.Pick(1_024, 1 << 20), FeedBufferBytesMax = dice.Pick(4_096, 1 << 20) },
     };
 
