@@ -357,6 +357,24 @@ internal sealed class ShardCommitTests
     }
 
     [Test]
+    public async Task A_caller_that_cancels_while_the_primary_is_asked_is_told_of_its_cancellation()
+    {
+        await using TwoShards world = await TwoShards.OpenAsync();
+        using CancellationTokenSource caller = new();
+        world.OnRequest = async request =>
+        {
+            if (request is { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Prewrite } })
+                throw new OutcomeUnknownException("The answer is lost.");
+            if (request.Request is not WriteRequest { Step: WriteStep.Decide } || caller.IsCancellationRequested)
+                return;
+            await caller.CancelAsync();
+            throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
+        };
+        Assert.CatchAsync<OperationCanceledException>(async () =>
+            await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, caller.Token));
+    }
+
+    [Test]
     public async Task R20_A_batch_that_always_meets_other_locks_fails_as_unavailable_and_not_as_a_conflict()
     {
         await using TwoShards world = await TwoShards.OpenAsync();

@@ -353,19 +353,15 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         // The router must know a batch's unanswered prewrites before the caller can write their keys again (R115).
         if (spec.Start is null)
             await attempt.Prewrites.ConfigureAwait(false);
-        if (attempt.Caller.IsCancellationRequested)
+        DecidedTransaction? decided = null;
+        if (!attempt.Caller.IsCancellationRequested)
         {
-            NoteAnswer(null);
-            await LeaveToBackgroundAsync(RollBackAsync(attempt, isCertain: false)).ConfigureAwait(false);
-            throw new OperationCanceledException(
-                "The caller cancelled. The commit was in flight and may still happen.", error, attempt.Caller);
+            TimeSpan left = attempt.Deadline.Remaining + _keptForAsking;
+            TimeSpan limit = left < s_askLimitMin ? s_askLimitMin : left < s_askLimit ? left : s_askLimit;
+            using Deadline asking = context.StartCall(limit, attempt.Caller);
+            decided = await _ending.DecideAsync(default, asking).ConfigureAwait(false);
         }
 
-        DecidedTransaction? decided;
-        TimeSpan left = attempt.Deadline.Remaining + _keptForAsking;
-        TimeSpan limit = left < s_askLimitMin ? s_askLimitMin : left < s_askLimit ? left : s_askLimit;
-        using (Deadline asking = context.StartCall(limit, attempt.Caller))
-            decided = await _ending.DecideAsync(default, asking).ConfigureAwait(false);
         phase = NoteAnswer(decided);
         await LeaveToBackgroundAsync(decided is { } known ? FinishAfterAsync(known, attempt) : RollBackAsync(attempt, isCertain: false))
             .ConfigureAwait(false);
@@ -373,6 +369,8 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         return phase switch
         {
             CommitPhase.Committed => decided!.Value.Commit,
+            CommitPhase.Unknown when attempt.Caller.IsCancellationRequested => throw new OperationCanceledException(
+                "The caller cancelled. The commit was in flight and may still happen.", error, attempt.Caller),
             CommitPhase.Unknown => throw new OutcomeUnknownException(
                 $"{commit}, primary {ByteOrder.Show(_plan.Primary)}: {error.Message} Its primary was not reached. "
                 + "It may or may not have happened.",
