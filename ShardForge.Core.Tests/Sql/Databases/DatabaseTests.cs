@@ -182,7 +182,7 @@ public sealed class DatabaseTests
     }
 
     [Test]
-    public async Task A_session_that_force_has_missed_is_terminated_when_it_notices_the_drop()
+    public async Task A_session_that_force_has_missed_is_terminated_when_it_notices_the_drop([Values] bool readsRows)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         await node.RunAsync("create database missed");
@@ -190,7 +190,8 @@ public sealed class DatabaseTests
         await using ShardForgeConnection holder = await source.OpenConnectionAsync(), writer = await source.OpenConnectionAsync(),
             idle = await source.OpenConnectionAsync(), sleeper = await source.OpenConnectionAsync();
         await holder.RunAsync("create table t (id serial, n int); select pg_advisory_lock(1)");
-        Task writing = writer.RunAsync("insert into t (n) select 1 from pg_advisory_lock(1)");
+        Task writing = writer.RunAsync(
+            $"{(readsRows ? "select nextval('t_id_seq')" : "insert into t (n) select 1")} from pg_advisory_lock(1)");
         Task sleeping = sleeper.RunAsync("select pg_sleep(80)");
         await SqlCalls.UntilAsync(async () => await holder.RunAsync("select count(*) from pg_locks where not granted") == "1", "the wait");
 

@@ -123,8 +123,7 @@ internal sealed class CommandExecution : IDisposable
         }
         catch (Exception error)
         {
-            Exception cause = await DroppedDatabase.ExplainAsync(_session, error, _cancel.Token).ConfigureAwait(false);
-            if (End(cause) is ShardForgeSqlException translated)
+            if (await EndAsync(error).ConfigureAwait(false) is { } translated)
                 ExceptionDispatchInfo.Throw(translated);
             throw;
         }
@@ -142,7 +141,7 @@ internal sealed class CommandExecution : IDisposable
         }
         catch (Exception error)
         {
-            if (Fail(error) is { } translated)
+            if (await FailAsync(error).ConfigureAwait(false) is { } translated)
                 throw translated;
             throw;
         }
@@ -166,12 +165,15 @@ internal sealed class CommandExecution : IDisposable
 
     /// <summary>Ends the execution after an error that occurred while rows were being read.</summary>
     /// <returns>The exception to throw, or null to rethrow the original.</returns>
-    public ShardForgeSqlException? Fail(Exception error)
+    public ValueTask<ShardForgeSqlException?> FailAsync(Exception error)
     {
         if (_current < _scripts.Length)
             _scripts[_current].Fail();
-        return End(error);
+        return EndAsync(error);
     }
+
+    private async ValueTask<ShardForgeSqlException?> EndAsync(Exception error) =>
+        End(await DroppedDatabase.ExplainAsync(_session, error, _cancel.Token).ConfigureAwait(false));
 
     /// <summary>Skips the remaining texts after an error, and translates the error if it has a SQLSTATE.</summary>
     private ShardForgeSqlException? End(Exception error)

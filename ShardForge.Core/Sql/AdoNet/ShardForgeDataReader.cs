@@ -149,7 +149,7 @@ public sealed class ShardForgeDataReader : DbDataReader, IDbColumnSchemaGenerato
         {
             _hasEnded = true;
             _batches = null;
-            if (_texts!.Fail(error) is { } translated)
+            if (await _texts!.FailAsync(error).ConfigureAwait(false) is { } translated)
                 throw translated;
             throw;
         }
