@@ -18,6 +18,9 @@ internal sealed record Plan
 
     public required bool Colocates { get; init; }
 
+    /// <summary>Whether some disks get the in-memory engine, so that snapshots are converted.</summary>
+    public required bool MixesEngines { get; init; }
+
     public required TimeSpan HistoryWindow { get; init; }
 
     public required TimeSpan OperationTimeout { get; init; }
@@ -61,6 +64,7 @@ internal sealed record Plan
             Shards = dice.Pick(1, 2, 2, 3, 3, 4),
             ReplicationFactor = nodes == 5 && dice.OneIn(2) ? 5 : null,
             Colocates = dice.OneIn(2),
+            MixesEngines = dice.OneIn(6),
             HistoryWindow = dice.OneIn(3) ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
             OperationTimeout = TimeSpan.FromSeconds(!isGentle && dice.OneIn(3) ? 1 : dice.Pick(5, 5, 20)),
             MaxShardBytes = dice.OneIn(4) ? 256 * 1024 : null,
@@ -86,7 +90,7 @@ internal sealed record Plan
     /// <summary>
     /// Adds the settings that may differ at each start. Their small sizes make flushes, compactions and snapshots common.
     /// </summary>
-    public ShardForgeConfig Tune(ShardForgeConfig config, Dice dice) => config with
+    public ShardForgeConfig Tune(ShardForgeConfig config, SimulatedDisk disk, Dice dice) => config with
     {
         DataDirectory = SimulatedDisk.DataDirectory,
         Enlist = Workloads.Contains("hosting"),
@@ -95,7 +99,7 @@ internal sealed record Plan
         OperationTimeout = OperationTimeout,
         MaxShardBytes = MaxShardBytes,
         MoveBytesPerSecond = dice.Pick<long?>(null, 1 << 20),
-        StorageEngine = StorageEngines.Lsm(new()
+        StorageEngine = MixesEngines && disk.TakesOtherEngine ? StorageEngines.InMemory() : StorageEngines.Lsm(new()
         {
             MemtableBytes = dice.Pick(16 << 10, 64 << 10, 1 << 20),
             BlockBytes = dice.Pick(256, 4_096),
@@ -112,6 +116,6 @@ internal sealed record Plan
 
     public override string ToString() =>
         $"{StorageNodes} storage nodes ({(UsesList ? "StorageNodes" : "Members")}), {ClientNodes} client nodes, {Shards} shards, "
-        + $"{(Colocates ? "colocated" : "spread")}, {HistoryWindow.TotalSeconds} s of history; "
+        + $"{(Colocates ? "colocated" : "spread")}, {(MixesEngines ? "two engines, " : "")}{HistoryWindow.TotalSeconds} s of history; "
         + $"workloads {string.Join(',', Workloads)}; faults {string.Join(',', Faults.Distinct())}";
 }

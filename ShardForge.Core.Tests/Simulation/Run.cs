@@ -35,6 +35,7 @@ internal sealed class Run(World world, Dice dice)
         Probes.Reset();
         ErrorJudge.Reset();
         Pace.Reset();
+        Interruptions.Reset();
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);

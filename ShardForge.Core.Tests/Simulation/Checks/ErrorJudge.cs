@@ -30,6 +30,12 @@ internal enum Effects
 
     /// <summary>Tables get new storage, which resets their feeds and conflicts with open transactions.</summary>
     Rewrite = 64,
+
+    /// <summary>Statements can be cancelled, also while they commit, and sessions ended.</summary>
+    Interruption = 128,
+
+    /// <summary>A replica can have a corrupt file.</summary>
+    Corruption = 256,
 }
 
 /// <summary>Fails the run if a call or a node fails in a way that the manual does not allow for the faults that were in force.</summary>
@@ -38,12 +44,13 @@ internal static class ErrorJudge
     public const string LostConnection = "08006", UnknownOutcome = "40003", Cancelled = "cancelled";
 
     private const string Stopped = "stopped";
+    private const int CorruptionEvent = 1064;
 
     /// <summary>How long a fault can be felt after its repair. The longest lease is 15 s, and a call may have waited for its end.</summary>
     public static readonly TimeSpan Aftermath = TimeSpan.FromSeconds(30);
 
     // Log events that only a bug explains: unexpected errors of handlers and loops, corruption, and replicas that differ.
-    private static readonly int[] s_bugEvents = [1064, 1068, 2007, 2009, 3021, 3022, 3106, 10001];
+    private static readonly int[] s_bugEvents = [CorruptionEvent, 1068, 2007, 2009, 3021, 3022, 3106, 10001];
 
     private static readonly List<Period> s_periods = [];
 
@@ -76,6 +83,8 @@ internal static class ErrorJudge
 
     public static bool Allows(Client client, CallKind kind, string code, Effects effects, bool wasCancelled) => code switch
     {
+        "57014" or Cancelled or "57P01" or LostConnection or UnknownOutcome when kind.HasFlag(CallKind.Sql)
+            && effects.HasFlag(Effects.Interruption) => code != UnknownOutcome || kind.HasFlag(CallKind.Writes),
         "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.Rewrite),
         "40P01" => kind.HasFlag(CallKind.MayDeadlock) || effects.HasFlag(Effects.Rewrite),
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
@@ -105,6 +114,9 @@ internal static class ErrorJudge
 
     public static void JudgeLog(NodeProcess node, LogLevel level, int id, string text, Exception? error)
     {
+        if ((id == CorruptionEvent || error?.GetBaseException() is CorruptionException)
+            && Since(Scheduler.RunningTime).HasFlag(Effects.Corruption))
+            return;
         bool isBug = s_bugEvents.Contains(id) || error is NullReferenceException or IndexOutOfRangeException or InvalidCastException;
         if (isBug || (level >= LogLevel.Error && !node.IsStopping && !HasDiskFault && !node.MayBeRefused))
             Report.Fail($"{node.Process.Name} logs event {id}, which no fault explains: {text} {error}");

@@ -21,6 +21,15 @@ internal static class Administrator
     public static Task CompactAsync(Nemesis nemesis) =>
         CommandAsync(nemesis, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
 
+    public static Task ChangeSettingAsync(Nemesis nemesis)
+    {
+        (string name, string value) = nemesis.Dice.Pick(
+            ("replication.factor", nemesis.Dice.Pick("3", "5")), ("node.replace-after", nemesis.Dice.Pick("1s", "none")),
+            ("node.drained", nemesis.Dice.Pick("none", nemesis.Dice.Pick(nemesis.World.Members).Name)),
+            ("move.bytes-per-second", nemesis.Dice.Pick("1MiB", "none")));
+        return CommandAsync(nemesis, $"sets {name} to {value}", (db, _) => db.Settings.SetAsync(name, value));
+    }
+
     /// <summary>Finds what is wrong now, before a later write or schema change covers it up.</summary>
     public static Task CheckAsync(Nemesis nemesis) => CommandAsync(nemesis, "checks tables or replicas",
         static (db, dice) => dice.OneIn(2) ? CheckTablesAsync(db) : db.Admin.VerifyAsync());

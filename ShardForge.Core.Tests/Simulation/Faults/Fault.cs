@@ -3,13 +3,13 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Who causes a fault. The faults of different lanes overlap.</summary>
 internal enum Lane
 {
-    /// <summary>Machines, disks, clocks and the network. Up to three of these faults overlap.</summary>
+    /// <summary>Machines, disks, clocks, the network and the application. Up to three of these faults overlap.</summary>
     Environment,
 
     /// <summary>Commands that no client may notice.</summary>
     Administrator,
 
-    /// <summary>Deployments and mistakes, one at a time.</summary>
+    /// <summary>Deployments, mistakes, and whatever destroys a copy of some data, one at a time.</summary>
     Operator,
 
     /// <summary>Faults that strike a healthy cluster after all others, and are not repaired until it has served in spite of them.</summary>
@@ -38,6 +38,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("suspect", Lane.Environment, 3, Misjudgements.SuspectOwnersAsync),
         new("doubt", Lane.Environment, 4, Misjudgements.LoseAnswersAsync),
         new("forget", Lane.Environment, 2, Misjudgements.ForgetHistoryAsync),
+        new("interrupt", Lane.Environment, 3, Interruptions.StrikeAsync),
         new("partition", Lane.Environment, 5, NetworkFaults.CutAsync),
         new("slow-link", Lane.Environment, 3, NetworkFaults.SlowAsync),
         new("connection", Lane.Environment, 3, NetworkFaults.BreakConnectionsAsync),
@@ -46,11 +47,13 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
         new("check", Lane.Administrator, 1, Administrator.CheckAsync),
+        new("tune", Lane.Administrator, 1, Administrator.ChangeSettingAsync),
         new("move", Lane.Administrator, 2, Administrator.MoveDatabaseAsync),
         new("restart", Lane.Operator, 2, Operator.RestartAsync),
         new("stop-all", Lane.Operator, 3, Operator.StopAllAsync),
         new("scale", Lane.Operator, 3, Operator.ScaleAsync),
         new("replace", Lane.Operator, 3, Operator.ReplaceDiskAsync),
+        new("corrupt-file", Lane.Operator, 2, MachineFaults.CorruptFileAsync),
         new("no-volume", Lane.Operator, 1, Mistakes.StartWithoutVolumeAsync),
         new("old-copy", Lane.Operator, 1, Mistakes.StartOldCopyAsync),
         new("restore", Lane.Operator, 2, Mistakes.RestoreAfterOutageAsync),

@@ -133,6 +133,33 @@ internal static class MachineFaults
         machine.CutPower().Dispose();
     }
 
+    /// <summary>Corrupts one of several copies of a shard, which its node must rebuild. Reads may go on meanwhile.</summary>
+    public static async Task CorruptFileAsync(Nemesis nemesis)
+    {
+        World world = nemesis.World;
+        if (!Operator.HasSpareCopies(world))
+            return;
+        Machine machine = nemesis.Dice.Pick(world.Members);
+        await nemesis.QuietlyAsync(() => world.UntilReadyAsync(world.Members));
+        await Administrator.CommandAsync(nemesis, machine, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
+        if (machine.Disk.Corrupt() is not { } path)
+            return;
+        using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.Corruption, $"A bit flips in {path} of {machine.Name}");
+
+        // A restart empties the block cache.
+        if (nemesis.Dice.OneIn(2))
+            machine.Kill();
+        machine.StartIfDue();
+        await nemesis.LastAsync();
+        await World.UntilAsync($"{machine.Name} has rebuilt its replica", async () =>
+        {
+            string? damage = "it does not answer";
+            await Administrator.CommandAsync(nemesis, machine, "verifies its replicas", async (db, _) =>
+                damage = await db.Admin.VerifyAsync() is { IsIntact: false } found ? string.Join("; ", found.Damage) : null);
+            return damage;
+        });
+    }
+
     private static string NamesOf(Machine[] machines) => string.Join(", ", machines.Select(static machine => machine.Name));
 
     private static async Task EndAsync(Nemesis nemesis, Machine[] machines, bool cutsPower = false)

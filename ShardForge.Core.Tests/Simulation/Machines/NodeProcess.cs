@@ -49,7 +49,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         };
         try
         {
-            ShardForgeConfig config = world.Plan.Tune(_settings, dice) with { LoggerFactory = log };
+            ShardForgeConfig config = world.Plan.Tune(_settings, machine.Disk, dice) with { LoggerFactory = log };
             Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
             Report.Watch(WatchLivenessAsync());
             if (!_isStranger)

@@ -13,7 +13,7 @@ internal sealed class SimulatedDisk
 
     public SimulatedDisk(Dice dice)
     {
-        _dice = dice;
+        (_dice, TakesOtherEngine) = (dice, dice.OneIn(2));
         Files = new(_memory, "/.lost", flushInner: false) { BeforeOperation = Delay };
     }
 
@@ -21,6 +21,9 @@ internal sealed class SimulatedDisk
 
     /// <summary>Whether the directory belongs to another cluster.</summary>
     public bool IsForeign { get; init; }
+
+    /// <summary>Whether the directory has the in-memory engine in a run that mixes engines.</summary>
+    public bool TakesOtherEngine { get; private init; }
 
     /// <summary>Whether an fsync has failed since the last boot, so that the page cache has bytes which the disk will never get.</summary>
     public bool NeedsReboot { get; private set; }
@@ -44,6 +47,19 @@ internal sealed class SimulatedDisk
         return new Undo(Files.FailNothing);
     }
 
+    /// <summary>Flips a bit in some SSTable, and returns its path, or null if there is none.</summary>
+    public string? Corrupt()
+    {
+        if (_dice.Some(ListAll(DataDirectory).Where(static file => file.EndsWith(".sst", StringComparison.Ordinal)), 1) is not [string path])
+            return null;
+        using IFile file = _memory.Open(path, FileOpenMode.ReadWrite);
+        (byte[] one, int offset) = (new byte[1], _dice.Below((int)Math.Max(file.Length, 1)));
+        if (file.Read(one, offset) == 0)
+            return null;
+        file.Write([(byte)(one[0] ^ (1 << _dice.Below(8)))], offset);
+        return path;
+    }
+
     /// <summary>Loses or tears what was not fsynced.</summary>
     public void CutPower()
     {
@@ -56,11 +72,14 @@ internal sealed class SimulatedDisk
     /// <summary>Returns a copy of this moment, like a volume snapshot.</summary>
     public SimulatedDisk Copy()
     {
-        SimulatedDisk copy = new(_dice.Split());
+        SimulatedDisk copy = new(_dice.Split()) { TakesOtherEngine = TakesOtherEngine };
         if (_memory.DirectoryExists(DataDirectory))
             CopyDirectory(DataDirectory, copy._memory);
         return copy;
     }
+
+    private IEnumerable<string> ListAll(string path) =>
+        _memory.DirectoryExists(path) ? _memory.ListFiles(path).Concat(_memory.ListDirectories(path).SelectMany(ListAll)) : [];
 
     private void CopyDirectory(string path, InMemoryFileSystem target)
     {

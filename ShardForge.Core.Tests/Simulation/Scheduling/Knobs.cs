@@ -103,7 +103,7 @@ internal static class Knobs
     [Hook(typeof(LevelChecker), nameof(LevelChecker.Verify), Kind = HookKind.Wraps)]
     public static void CheckLevelsSometimes(LsmVersion version, int suffixBytes)
     {
-        if (Scheduler.Randomness.OneIn(16))
+        if (Scheduler.Randomness.OneIn(16) && !ErrorJudge.Since(Scheduler.RunningTime).HasFlag(Effects.Corruption))
             LevelChecker.Verify(HookAttribute.Original(version), suffixBytes);
     }
 

@@ -22,6 +22,9 @@ internal enum CallKind
 
     /// <summary>It runs under <c>statement_timeout</c> or <c>lock_timeout</c>.</summary>
     MayTimeOut = 128,
+
+    /// <summary>It runs SQL statements, which <see cref="Interruptions"/> may give up.</summary>
+    Sql = 256,
 }
 
 /// <summary>One caller inside a process of the application. It traces its calls, and has their errors and times judged.</summary>
@@ -115,11 +118,12 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
     /// </summary>
     public async Task<Outcome> SqlAsync(string what, CallKind kind, Func<ISqlSession, Task> work)
     {
-        Outcome outcome = await CallAsync(what, kind, async _ => await work(_session ??= await OpenSessionAsync()));
+        Outcome outcome = await CallAsync(what, kind | CallKind.Sql, async _ => await work(_session ??= await OpenSessionAsync()));
         if (LastError is not { } error || _session is null)
             return outcome;
         bool isUsable = ErrorJudge.CodeOf(error) is not (ErrorJudge.LostConnection or "57P01") && !node.IsStopping
-            && await CallAsync("rolls back", kind & CallKind.MayTimeOut, _ => _session.QueryAsync("rollback")) == Outcome.Done;
+            && await CallAsync("rolls back", (kind & CallKind.MayTimeOut) | CallKind.Sql, _ => _session.QueryAsync("rollback"))
+                == Outcome.Done;
         if (!isUsable)
             await CloseSessionAsync();
         LastError = error;
@@ -149,6 +153,32 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
         !world.KeepsSessionsLocal && Array.FindAll(world.Serving, static each => each.Node is { IsOpen: true }) is [_, ..] open
             ? dice.Pick(open) : node.Machine;
 
-    private async Task<ISqlSession> OpenSessionAsync() =>
-        UsesWire ? await OpenWireAsync() : new AdoSession(await Db.Sql.OpenConnectionAsync());
+    private async Task<ISqlSession> OpenSessionAsync()
+    {
+        if (!UsesWire)
+            return new AdoSession(await Db.Sql.OpenConnectionAsync(), isImpatient: true);
+        WireSession session = await OpenWireAsync();
+        session.Interrupt = () => Report.Watch(InterruptAsync(session));
+        return session;
+    }
+
+    private async Task InterruptAsync(WireSession session)
+    {
+        string how = dice.Pick("cancels", "cancels", "terminates", "closes");
+        Note($"{how} session {session.ProcessId}");
+        try
+        {
+            await (how switch
+            {
+                "cancels" => session.CancelAsync(node.Transport, ChooseServer().Host),
+                "terminates" => Db.Admin.CancelSessionAsync(session.ProcessId, terminates: true),
+                _ => session.DisposeAsync().AsTask(),
+            });
+        }
+        catch (Exception error) when (error is IOException or ShardForgeException or InvalidOperationException
+            or OperationCanceledException)
+        {
+            Note($"may not have interrupted its session: {error.Message}");
+        }
+    }
 }

@@ -3,10 +3,11 @@ using ShardForge.Sql;
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>Transfers between accounts. Every query and every set of the table's feed must keep the total.</summary>
-internal sealed class TransferWorkload : Workload
+internal sealed class TransferWorkload(Dice dice) : Workload
 {
     private const int Accounts = 8, Balance = 100;
 
+    private readonly string _key = dice.Pick("id", "number");
     private readonly Outcomes _transfers = new("transfer");
 
     public override IEnumerable<Func<Client, Task>> Roles => [TransferAsync, SumAsync, FollowAsync];
@@ -14,7 +15,8 @@ internal sealed class TransferWorkload : Workload
     public override Task PrepareAsync(ShardForgeCluster db, ISqlSession sql) => sql.QueryAsync($"""
         create table accounts (id int primary key, balance int); create index on accounts (balance);
         insert into accounts select i, {Balance} from generate_series(0, {Accounts - 1}) i;
-        create table transfers (id int primary key, source int references accounts, target int references accounts, amount int)
+        create table transfers (id int, source int references accounts, target int references accounts, amount int,
+            number bigint generated always as identity, primary key ({_key}))
         """);
 
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
@@ -67,17 +69,29 @@ internal sealed class TransferWorkload : Workload
         (int id, int amount) = (_transfers.Add(), client.Dice.Between(-9, 9));
         string level = client.Dice.Pick("read committed", "read committed", "repeatable read", "serializable");
         CallKind kind = level == "read committed" ? CallKind.Writes : CallKind.Writes | CallKind.MayConflict;
+        Query[] steps =
+        [
+            new($"begin isolation level {level}"), new("update accounts set balance = balance - $2 where id = $1", pair[0], amount),
+            new("update accounts set balance = balance + $2 where id = $1", pair[1], amount),
+            new("insert into transfers values ($1, $2, $3, $4)", id, pair[0], pair[1], amount), new("commit"),
+        ];
         _transfers[id] = await client.SqlAsync($"makes transfer {id} from {pair[0]} to {pair[1]} at {level}", kind, async sql =>
         {
-            await sql.QueryAsync($"begin isolation level {level}");
-            await sql.QueryAsync("update accounts set balance = balance - $2 where id = $1", pair[0], amount);
-            if (client.Dice.OneIn(5))
-                await sql.QueryAsync($"savepoint s; update accounts set balance = 0 where id = {pair[0]}; rollback to s");
-            await sql.QueryAsync("update accounts set balance = balance + $2 where id = $1", pair[1], amount);
-            await sql.QueryAsync("insert into transfers values ($1, $2, $3, $4)", id, pair[0], pair[1], amount);
-            if (client.Dice.OneIn(5))
-                await client.LingerAsync();
-            await sql.QueryAsync("commit");
+            // A batch takes its locks and numbers ahead (R83).
+            if (client.Dice.OneIn(3))
+            {
+                await sql.RunAsync(level == "read committed" && client.Dice.OneIn(2) ? steps[1..^1] : steps);
+                return;
+            }
+
+            foreach (Query step in steps)
+            {
+                if (step == steps[2] && client.Dice.OneIn(5))
+                    await sql.QueryAsync($"savepoint s; update accounts set balance = 0 where id = {pair[0]}; rollback to s");
+                if (step == steps[^1] && client.Dice.OneIn(5))
+                    await client.LingerAsync();
+                await sql.RunAsync(step);
+            }
         });
     }
 }

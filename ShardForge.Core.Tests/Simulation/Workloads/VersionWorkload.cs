@@ -149,7 +149,17 @@ internal sealed class VersionWorkload(Dice dice) : Workload
         if (client.Dice.OneIn(3))
         {
             Timestamp past = client.Dice.OneIn(2) ? client.Dice.Pick(_moments) : _moments[^1];
-            Take(await ScanAsync(client.Db.ScanAsync(Prefix, new() { AtTimestamp = past, Reverse = client.Dice.OneIn(2) }, token)), past);
+            bool mayBeFuture = client.Dice.OneIn(4);
+            Timestamp at = mayBeFuture ? new(past.Value + ((ulong)client.Dice.Between(1, 50) << Timestamp.CounterBits)) : past;
+            try
+            {
+                Take(await ScanAsync(client.Db.ScanAsync(Prefix, new() { AtTimestamp = at, Reverse = client.Dice.OneIn(2) }, token)), at);
+            }
+            catch (ArgumentOutOfRangeException) when (mayBeFuture)
+            {
+                client.Note($"may not read at {at.Value} yet");
+            }
+
             return;
         }
 

@@ -8,15 +8,20 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>A client of PostgreSQL's protocol on the simulated network. Npgsql cannot be used, because it opens its own sockets.</summary>
 internal sealed class WireSession(Stream stream) : ISqlSession
 {
-    private const int ProtocolVersion = 3 << 16;
+    private const int ProtocolVersion = 3 << 16, CancelCode = (1_234 << 16) | 5_678;
+
+    private byte[] _cancelKey = [];
+
+    public int ProcessId => BinaryPrimitives.ReadInt32BigEndian(_cancelKey);
+
+    /// <summary>How the client gives up a running statement, or null if it never does.</summary>
+    public Action? Interrupt { get; set; }
 
     public static async Task<WireSession> OpenAsync(ITransport transport, Host server, string parameters = "")
     {
         try
         {
-            ITransportConnection connection =
-                await transport.ConnectAsync(SimulatedNetwork.AddressOf(server, World.PostgresPort), CancellationToken.None);
-            WireSession session = new(((SimulatedConnection)connection).AsStream());
+            WireSession session = new(await ConnectAsync(transport, server));
             byte[] startup = Encoding.UTF8.GetBytes($"user\0shardforge\0database\0shardforge\0{parameters}\0");
             await session.ExchangeAsync(Message(' ', [.. Int32(ProtocolVersion), .. startup])[1..]);
             return session;
@@ -27,17 +32,19 @@ internal sealed class WireSession(Stream stream) : ISqlSession
         }
     }
 
-    // Statements with parameters use the extended protocol, with all values as text.
-    public Task<List<string?[]>> QueryAsync(string text, params object[] parameters)
+    // Batches and statements with parameters use the extended protocol, with all values as text.
+    public async Task<List<string?[]>> RunAsync(params Query[] batch)
     {
-        byte[] statement = Encoding.UTF8.GetBytes(text + '\0');
-        IEnumerable<byte> values = parameters.Select(static value => Encoding.UTF8.GetBytes($"{value}"))
-            .SelectMany(static value => Int32(value.Length).Concat(value));
-        return ExchangeAsync(parameters.Length == 0 ? Message('Q', statement) :
-        [
-            .. Message('P', [0, .. statement, 0, 0]), .. Message('B', [0, 0, 0, 0, 0, (byte)parameters.Length, .. values, 0, 0]),
-            .. Message('E', [0, .. Int32(0)]), .. Message('S', []),
-        ]);
+        using IDisposable? interruption = Interrupt is null ? null : Interruptions.Plan(Interrupt);
+        return await ExchangeAsync(batch is [{ Parameters: [] } query] ? Message('Q', Encoding.UTF8.GetBytes(query.Text + '\0'))
+            : [.. batch.SelectMany(Execution), .. Message('S', [])]);
+    }
+
+    /// <summary>Sends a cancel request for this session to any node.</summary>
+    public async Task CancelAsync(ITransport transport, Host server)
+    {
+        await using Stream request = await ConnectAsync(transport, server);
+        await request.WriteAsync(Message(' ', [.. Int32(CancelCode), .. _cancelKey]).AsMemory(1));
     }
 
     /// <summary>Runs START_REPLICATION. For each message, the function gives the position to confirm, or null to end the stream.</summary>
@@ -56,6 +63,21 @@ internal sealed class WireSession(Stream stream) : ISqlSession
     }
 
     public ValueTask DisposeAsync() => stream.DisposeAsync();
+
+    private static async Task<Stream> ConnectAsync(ITransport transport, Host server) =>
+        ((SimulatedConnection)await transport.ConnectAsync(SimulatedNetwork.AddressOf(server, World.PostgresPort), CancellationToken.None))
+            .AsStream();
+
+    private static byte[] Execution(Query query)
+    {
+        IEnumerable<byte> values = query.Parameters.Select(static value => Encoding.UTF8.GetBytes($"{value}"))
+            .SelectMany(static value => Int32(value.Length).Concat(value));
+        return
+        [
+            .. Message('P', [0, .. Encoding.UTF8.GetBytes(query.Text), 0, 0, 0]),
+            .. Message('B', [0, 0, 0, 0, 0, (byte)query.Parameters.Length, .. values, 0, 0]), .. Message('E', [0, .. Int32(0)]),
+        ];
+    }
 
     private static byte[] Int32(int number) => [(byte)(number >> 24), (byte)(number >> 16), (byte)(number >> 8), (byte)number];
 
@@ -98,11 +120,13 @@ internal sealed class WireSession(Stream stream) : ISqlSession
                     rows.Add(ReadRow(body));
                 else if (header[0] == 'd' && answer!(body) is [_, ..] reply)
                     await stream.WriteAsync(reply);
+                else if (header[0] == 'K')
+                    _cancelKey = body;
                 else if (header[0] == 'E')
                     failure ??= ReadError(body);
             }
         }
-        catch (IOException error)
+        catch (Exception error) when (error is IOException or OperationCanceledException)
         {
             await stream.DisposeAsync();
             failure ??= new(ErrorJudge.LostConnection, error.Message);

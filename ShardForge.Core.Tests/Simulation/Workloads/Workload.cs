@@ -16,7 +16,9 @@ internal abstract class Workload
         ("lists", 2, ["suspect", "pause"], static dice => new ListWorkload(dice)),
         ("ledger", 4, ["pause", "freeze"], static dice => new LedgerWorkload(dice)),
         ("locks", 6, ["doubt", "detour"], static dice => new LockWorkload(dice)),
-        ("transfers", 2, ["crash", "partition"], static _ => new TransferWorkload()),
+        ("key-locks", 1, ["detour", "transfer"], static dice => new KeyLockWorkload(dice)),
+        ("transfers", 2, ["crash", "partition"], static dice => new TransferWorkload(dice)),
+        ("tallies", 1, ["doubt", "interrupt"], static dice => new TallyWorkload(dice)),
         ("orders", 3, ["crash", "partition", "check"], static _ => new OrderWorkload()),
         ("families", 2, ["pause", "freeze"], static dice => new FamilyWorkload(dice)),
         ("bookings", 1, ["pause", "partition"], static _ => new BookingWorkload()),
@@ -33,6 +35,7 @@ internal abstract class Workload
         ("jobs", 1, ["pause", "crash"], static _ => new JobWorkload()),
         ("sessions", 2, ["freeze", "partition"], static _ => new SessionWorkload()),
         ("ranges", 1, ["doubt", "split"], static _ => new RangeWorkload()),
+        ("tenants", 1, ["crash", "interrupt"], static dice => new TenantWorkload(dice)),
         ("hosting", 2, ["freeze", "crash"], static _ => new HostingWorkload()),
     ];
 
