@@ -66,6 +66,25 @@ internal sealed class PessimisticLockReadTests
         Assert.That(shard.Leader.PessimisticLockCount, Is.Zero);
     }
 
+    // The log refuses entries while it is full, and during a leadership transfer.
+    [Test]
+    public async Task R20_A_commit_that_the_log_refuses_keeps_its_locks_until_it_is_repeated()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        PessimisticLockRequest holder = new() { Transaction = NewId(), Age = default, Key = Bytes("k"), Start = default, MayMove = true };
+        PessimisticLockRequest next = holder with { Transaction = NewId() };
+        Timestamp start = (await shard.Leader.ExecuteAsync(holder, CancellationToken.None)).Timestamp;
+        WriteRequest commit = Put("guarded", "new") with { Id = holder.Transaction, Start = start };
+
+        shard.Group[shard.Leader.Options.Replica].RefusesProposals = true;
+        Assert.That((await shard.Leader.ExecuteAsync(commit, CancellationToken.None)).Status, Is.EqualTo(ShardStatus.NotLeader));
+        Assert.That(shard.Leader.TryLockNow(next, default), Is.Null, "the next holder would miss the commit");
+
+        shard.Group[shard.Leader.Options.Replica].RefusesProposals = false;
+        Assert.That((await shard.Leader.ExecuteAsync(commit, CancellationToken.None)).Status, Is.EqualTo(ShardStatus.Ok));
+        Assert.That(shard.Leader.TryLockNow(next, default), Is.Not.Null);
+    }
+
     /// <summary>A timestamp source that runs a hook on its n-th use.</summary>
     private sealed class HookedSource(ITimestampSource inner) : ITimestampSource
     {

@@ -241,13 +241,13 @@ internal sealed class ShardWrites(
 
     private ShardResponse AnswerOf(RegisteredWrite write, ShardShape shape, CommandOutcome fate)
     {
-        // A single-shard transaction ends here, so release its locks.
-        if (write.Request is { Step: WriteStep.Commit, Start: not null })
+        // A single-shard transaction ends here. A commit that was not appended is sent again, and needs its locks until then.
+        if (write.Request is { Step: WriteStep.Commit, Start: not null } && fate == CommandOutcome.Applied)
         {
             write.Leader.PessimisticLocks.Release(write.Request.Id);
 
             // The locks of staged writes end with their record, or the first waiter would be sent to the back of its queue.
-            if (fate == CommandOutcome.Applied && locks.Staged.Find(write.Request.Id) is null)
+            if (locks.Staged.Find(write.Request.Id) is null)
                 write.Leader.RowLocks?.End(write.Request.Id);
         }
 
