@@ -5,6 +5,8 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Replication;
+using ShardForge.Replication.Leaders;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Writes;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows.Locks;
@@ -28,6 +30,7 @@ internal static class KnownBugs
         ["DeadlockWhileSettling"] = [nameof(HideSettling), nameof(KeepEdgesToSettling)],
         ["MutualPolling"] = [nameof(PollSameMember)],
         ["ForgottenLogEnds"] = [nameof(ForgetLogEnd)],
+        ["EarlyUnlock"] = [nameof(UnlockAtAnyAnswer)],
     };
 
     private static readonly (string Name, object Rules, PropertyInfo Switch)[] s_switches =
@@ -125,6 +128,14 @@ internal static class KnownBugs
     [Hook(typeof(MembershipPolicy), nameof(MembershipPolicy.Recall))]
     public static void ForgetLogEnd(object policy, object run)
     {
+    }
+
+    /// <summary>A commit that the log has refused loses its key locks, and is then repeated.</summary>
+    [Hook(typeof(ShardWrites), "AnswerOf", Kind = HookKind.Observes)]
+    public static void UnlockAtAnyAnswer(object writes, RegisteredWrite write, ShardShape shape, CommandOutcome fate)
+    {
+        if (write.Request is { Step: WriteStep.Commit, Start: not null })
+            write.Leader.PessimisticLocks.Release(write.Request.Id);
     }
 
     [UnsafeAccessor(UnsafeAccessorKind.Method)]

@@ -25,7 +25,6 @@ internal static class Administrator
     {
         (string name, string value) = nemesis.Dice.Pick(
             ("replication.factor", nemesis.Dice.Pick("3", "5")), ("node.replace-after", nemesis.Dice.Pick("1s", "none")),
-            ("node.drained", nemesis.Dice.Pick("none", nemesis.Dice.Pick(nemesis.World.Members).Name)),
             ("move.bytes-per-second", nemesis.Dice.Pick("1MiB", "none")));
         return CommandAsync(nemesis, $"sets {name} to {value}", (db, _) => db.Settings.SetAsync(name, value));
     }

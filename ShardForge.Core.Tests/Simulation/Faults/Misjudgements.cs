@@ -34,6 +34,15 @@ internal static class Misjudgements
         Knobs.Doubts.Remove(isLost);
     }
 
+    /// <summary>Makes leaders refuse some writes and go on leading, as under overload or in a leadership transfer that fails.</summary>
+    public static async Task RefuseEntriesAsync(Nemesis nemesis)
+    {
+        using IDisposable fault = nemesis.Begin(Effects.Outage, "Leaders refuse some writes");
+        Knobs.Refusals++;
+        await nemesis.BrieflyAsync();
+        Knobs.Refusals--;
+    }
+
     /// <summary>Raises the history limit past the open snapshots and requests, as if their nodes were gone (R28).</summary>
     public static async Task ForgetHistoryAsync(Nemesis nemesis)
     {

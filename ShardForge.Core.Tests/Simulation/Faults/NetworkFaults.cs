@@ -61,6 +61,18 @@ internal static class NetworkFaults
         Knobs.Detours.Remove(detour);
     }
 
+    /// <summary>Fails single requests, before or after their work, as full queues and handlers without memory do.</summary>
+    public static async Task FailRequestsAsync(Nemesis nemesis)
+    {
+        Dice dice = nemesis.Dice.Split();
+        (PeerService[] services, int oneIn) = (dice.Some(s_unordered, dice.Between(4, s_unordered.Length)), dice.Pick(3, 8));
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"One request in {oneIn} fails: {string.Join(", ", services)}");
+        Func<PeerService, bool> fails = service => services.Contains(service) && dice.OneIn(oneIn);
+        Knobs.Failures.Add(fails);
+        await nemesis.BrieflyAsync();
+        Knobs.Failures.Remove(fails);
+    }
+
     private static async Task ApplyAsync(Nemesis nemesis, string what, LinkFault links)
     {
         using IDisposable fault = nemesis.Begin(Effects.Outage, what);

@@ -50,7 +50,7 @@ internal sealed class SimulatedDisk
     /// <summary>Flips a bit in some SSTable, and returns its path, or null if there is none.</summary>
     public string? Corrupt()
     {
-        if (_dice.Some(ListAll(DataDirectory).Where(static file => file.EndsWith(".sst", StringComparison.Ordinal)), 1) is not [string path])
+        if (_dice.Some(ListAll(DataDirectory).Where(static file => file.EndsWith(".sst", StringComparison.Ordinal)), 1) is not [var path])
             return null;
         using IFile file = _memory.Open(path, FileOpenMode.ReadWrite);
         (byte[] one, int offset) = (new byte[1], _dice.Below((int)Math.Max(file.Length, 1)));

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using ShardForge.Consensus;
+using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Network;
 using ShardForge.Replication;
@@ -26,20 +27,27 @@ internal static class Knobs
     /// <summary>The number of faults in force under which a write that is in doubt times out after a few attempts.</summary>
     public static int EarlyTimeouts { get; set; }
 
+    /// <summary>The number of faults in force under which leaders refuse to queue or to append some writes.</summary>
+    public static int Refusals { get; set; }
+
     /// <summary>For each such fault in force, whether a leader answers a write with an unknown outcome.</summary>
     public static List<Func<OperationId, bool>> Doubts { get; } = [];
 
     /// <summary>For each such fault in force, how long it delays a request to a service of the current node.</summary>
     public static List<Func<PeerService, TimeSpan>> Detours { get; } = [];
 
+    /// <summary>For each such fault in force, whether a request to a service of another node fails.</summary>
+    public static List<Func<PeerService, bool>> Failures { get; } = [];
+
     public static void Choose(Dice dice)
     {
         (s_retainedLogBytes, s_logTailBytes) = dice.Pick((0, 1 << 10), (256 << 10, 1 << 10), (256 << 10, 64 << 10), (64 << 20, 16 << 20));
         (s_logCacheBytes, s_messageBytes) = (dice.Pick(1 << 10, 4 << 20), dice.Pick(4 << 10, 256 << 10));
-        (s_closedLag, Suspicions, EarlyTimeouts) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0, 0);
+        (s_closedLag, Suspicions, EarlyTimeouts, Refusals) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0, 0, 0);
         s_smallTableRows = dice.Pick(2, 2, 1_000);
         Doubts.Clear();
         Detours.Clear();
+        Failures.Clear();
     }
 
     [Hook(typeof(NodeLogOptions), nameof(NodeLogOptions.Validated), Kind = HookKind.Wraps)]
@@ -79,6 +87,18 @@ internal static class Knobs
         return Doubts.Exists(isLost => isLost(request.Id)) ? new() { Status = ShardStatus.OutcomeUnknown } : response;
     }
 
+    [Hook(typeof(RaftLeadership), "get_" + nameof(RaftLeadership.AcceptsProposals), Kind = HookKind.Wraps)]
+    public static bool AcceptsProposals(RaftLeadership leadership) =>
+        (Refusals == 0 || !Scheduler.Randomness.OneIn(3)) && HookAttribute.Original(leadership).AcceptsProposals;
+
+    [Hook(typeof(Proposals), nameof(Proposals.TryChargeLocked), Kind = HookKind.Wraps)]
+    public static bool TryCharge(Proposals proposals, long bytes, out long chargedBytes)
+    {
+        chargedBytes = 0;
+        return (Refusals == 0 || !Scheduler.Randomness.OneIn(6))
+            && HookAttribute.Original(proposals).TryChargeLocked(bytes, out chargedBytes);
+    }
+
     // The router takes this error for the end of its time limit.
     [Hook(typeof(RoutedCall), nameof(RoutedCall.TryEndRound), Kind = HookKind.Observes)]
     public static void TimeOutEarly(RoutedCall call, IReadOnlyList<string> nodes)
@@ -90,6 +110,22 @@ internal static class Knobs
     [Hook(typeof(PeerNetwork), nameof(PeerNetwork.Register), Kind = HookKind.Wraps)]
     public static void RegisterWithDetours(PeerNetwork network, PeerService service, IPeerRequestHandler handler) =>
         HookAttribute.Original(network).Register(service, new DetouredHandler(service, handler));
+
+    [Hook(typeof(PeerNetwork), nameof(PeerNetwork.SendAsync), Kind = HookKind.Wraps)]
+    public static ValueTask<PeerBuffer> SendOrFailAsync(PeerNetwork network, string nodeId, PeerService service, PeerBuffer payload,
+        PeerPriority priority, TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        bool fails = Failures.Count > 0 && Failures.Exists(each => each(service));
+        if (fails && Scheduler.Randomness.OneIn(3))
+        {
+            payload.Dispose();
+            return ValueTask.FromException<PeerBuffer>(new OverloadedException("The queue is full.") { Reason = OverloadReason.PeerQueue });
+        }
+
+        ValueTask<PeerBuffer> reply =
+            HookAttribute.Original(network).SendAsync(nodeId, service, payload, priority, timeout, cancellationToken);
+        return fails ? LoseReplyAsync(reply.AsTask()) : reply;
+    }
 
     // DDL on a larger table is an online job.
     [Hook(typeof(SchemaChangeService), "get_" + nameof(SchemaChangeService.SmallTableRowsMax))]
@@ -105,6 +141,13 @@ internal static class Knobs
     {
         if (Scheduler.Randomness.OneIn(16) && !ErrorJudge.Since(Scheduler.RunningTime).HasFlag(Effects.Corruption))
             LevelChecker.Verify(HookAttribute.Original(version), suffixBytes);
+    }
+
+    // The request may still be on its way when its sender goes on.
+    private static async ValueTask<PeerBuffer> LoseReplyAsync(Task reply)
+    {
+        await Task.WhenAny(reply, Task.Delay(Scheduler.Randomness.AnyScale(0.5, 20))).ConfigureAwait(false);
+        throw new PeerUnavailableException(PeerFailure.HandlerFailed, mayHaveLeft: true, "The request may have taken effect.");
     }
 
     private sealed class DetouredHandler(PeerService service, IPeerRequestHandler handler) : IPeerRequestHandler
