@@ -164,6 +164,26 @@ public sealed class LostLockTests
         Assert.That(graph.BlockersOf(1), Is.EqualTo([2]));
     }
 
+    [Test]
+    public async Task R104_An_advisory_lock_that_is_released_after_a_settled_commit_causes_no_deadlock()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await node.RunAsync("create table gate ()");
+        await using ShardForgeConnection first = await node.OpenAsync("set deadlock_timeout = 1; begin; select pg_advisory_xact_lock(1)");
+        await using ShardForgeConnection second = await node.OpenAsync("set deadlock_timeout = '1h'; begin; lock table gate");
+        Task waiting = second.RunAsync("select pg_advisory_xact_lock(1)");
+        await SqlCalls.UntilAsync(async () => await node.RunAsync("select count(*) from pg_locks where not granted") == "1", "the wait");
+
+        // The session goes on while its release is held up.
+        TaskCompletionSource release = new();
+        first.Session.Locks.KeepUntil(release.Task);
+        await first.RunAsync("commit");
+        string state = await first.RunAsync("begin; set local lock_timeout = 500; lock table gate").StateAsync();
+        release.SetResult();
+
+        Assert.That((state, await waiting.StateAsync()), Is.EqualTo(("55P03", "done")));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task R102_Two_nodes_that_cannot_reach_each_other_keep_their_locks()

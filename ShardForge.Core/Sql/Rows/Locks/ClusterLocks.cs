@@ -232,7 +232,8 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     private async Task<LockReport> ReportAsync()
     {
         SessionReport?[] sessions = await Task.WhenAll(Local.Sessions.Select(ReportAsync)).ConfigureAwait(false);
-        int[] settling = [.. Local.Sessions.Where(static each => each.IsDetached).Select(static each => each.ProcessId)];
+        int[] settling =
+            [.. Local.Sessions.Where(static each => each.IsDetached).Select(static each => each.ProcessId), .. Advisory.Releases.Values];
         List<WaitEdge> edges = Local.FindEdges();
         List<AdvisoryLockEntry> advisory = [];
         foreach ((object wanted, int waiter, int first) in Queues.ListParked())

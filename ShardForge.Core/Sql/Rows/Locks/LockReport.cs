@@ -42,7 +42,9 @@ internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdg
     /// <summary>The node's waiters for advisory locks that are not in the locks' rows yet (R105), or null if there are none.</summary>
     public List<AdvisoryLockEntry>? ParkedAdvisory { get; init; }
 
-    /// <summary>The node's sessions that have left locks behind with a commit of unknown outcome (R104), or null from older nodes.
+    /// <summary>
+    /// The node's sessions that have left locks behind, with a commit of unknown outcome (R104) or with the release of advisory locks that
+    /// follows it. Null from older nodes.
     /// </summary>
     public int[]? Settling { get; init; }
 }

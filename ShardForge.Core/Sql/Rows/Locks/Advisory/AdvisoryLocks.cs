@@ -32,6 +32,9 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         peers.Register(PeerService.AdvisoryGrants, this);
     }
 
+    /// <summary>The releases that have not ended, each with its session's process id.</summary>
+    public ConcurrentDictionary<object, int> Releases { get; } = new();
+
     /// <summary>
     /// Lists each lock's holders, and then its waiters in queue order. The list is a consistent snapshot of the whole cluster, taken during
     /// the call.

@@ -304,8 +304,16 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
     private async Task ReleaseAfterAsync(Task before, HeldLock[] locks)
     {
-        await before.ConfigureAwait(false);
-        await Cluster.ReleaseAsync(locks.Select(static held => (held.Key, held.Request)), locks[0].Lease).ConfigureAwait(false);
+        Cluster.Releases[locks] = locks[0].Request.Session;
+        try
+        {
+            await before.ConfigureAwait(false);
+            await Cluster.ReleaseAsync(locks.Select(static held => (held.Key, held.Request)), locks[0].Lease).ConfigureAwait(false);
+        }
+        finally
+        {
+            Cluster.Releases.TryRemove(locks, out _);
+        }
     }
 
     private void Release(HeldLock[] locks)
