@@ -33,6 +33,20 @@ internal static class DurableDirectory
         }
     }
 
+    /// <summary>Fsyncs the parents of a directory that a killed process may have created, as far as they allow that.</summary>
+    public static void FlushParents(IFileSystem files, string directory)
+    {
+        try
+        {
+            for (string? at = Path.GetDirectoryName(Path.GetFullPath(directory)); at is not null; at = Path.GetDirectoryName(at))
+                files.FlushDirectory(at);
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // The parent is read-only or not readable, so the directory is not the node's own work.
+        }
+    }
+
     /// <summary>Deletes a directory unless it has entries, or is a link or a mount point.</summary>
     public static void DeleteIfEmpty(IFileSystem files, string directory)
     {

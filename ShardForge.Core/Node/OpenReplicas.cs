@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Apply;
 using ShardForge.Consensus.NodeLog;
@@ -82,12 +83,14 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         ReplicaDescriptor descriptor = ReplicaDescriptor.Decode(core.Directory.Log.GetDescriptor(log.Replica).Span);
         if (descriptor.Shard == ShardId.Metadata)
         {
+            FlushDirectories(core.Disks.Home, log);
             await OpenMetadataAsync(log, record, isNew, cancellationToken).ConfigureAwait(false);
             return;
         }
 
         Disk disk = core.Disks.Locate(log, isNew);
         OutvotedReplica.CheckBeforeOpen(core, descriptor.Shard, disk.DirectoryOf(log.Replica), log.Generation);
+        FlushDirectories(disk, log);
         NewChild? child = children.Take(log.Replica);
         ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with
         {
@@ -127,6 +130,17 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         _groups[descriptor.Shard] = shardGroup;
         replica.Attach(shardGroup);
         gate.Open();
+    }
+
+    // A killed process may have created or renamed entries without an fsync. They are visible, but a power failure would undo them.
+    private void FlushDirectories(Disk disk, IReplicaLog log)
+    {
+        IFileSystem files = core.Location.Files;
+        if (!files.DirectoryExists(disk.DirectoryOf(log.Replica)))
+            return;
+        string[] directories = [disk.DirectoryOf(log.Replica, log.Generation), disk.DirectoryOf(log.Replica), disk.ShardsDirectory];
+        foreach (string directory in directories.Where(files.DirectoryExists))
+            files.FlushDirectory(directory);
     }
 
     private async Task OpenMetadataAsync(IReplicaLog log, ClusterState record, bool isNew, CancellationToken cancellationToken)

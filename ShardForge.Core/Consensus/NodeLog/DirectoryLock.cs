@@ -40,10 +40,13 @@ internal sealed class DirectoryLock : IDisposable
         }
     }
 
-    /// <summary>Sets the permissions of a directory that has nothing but its lock yet, even if the operator created it.</summary>
+    /// <summary>Makes a directory that has nothing but its lock yet durable, and sets its permissions, whoever has created it.</summary>
     public void Keep()
     {
-        if (_files is PhysicalFileSystem physical && CountEntries(_path) == 1)
+        if (CountEntries(_path) != 1)
+            return;
+        DurableDirectory.FlushParents(_files, _path);
+        if (_files is PhysicalFileSystem physical)
             physical.Permissions.Apply(_path);
     }
 
