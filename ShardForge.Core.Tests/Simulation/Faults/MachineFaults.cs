@@ -153,10 +153,8 @@ internal static class MachineFaults
         await nemesis.LastAsync();
         await World.UntilAsync($"{machine.Name} has rebuilt its replica", async () =>
         {
-            string? damage = "it does not answer";
-            await Administrator.CommandAsync(nemesis, machine, "verifies its replicas", async (db, _) =>
-                damage = await db.Admin.VerifyAsync() is { IsIntact: false } found ? string.Join("; ", found.Damage) : null);
-            return damage;
+            await Administrator.CommandAsync(nemesis, machine, "verifies its replicas", static (db, _) => db.Admin.VerifyAsync());
+            return machine.Disk.FindCorruptFile();
         });
     }
 

@@ -10,6 +10,7 @@ internal sealed class SimulatedDisk
 
     private readonly InMemoryFileSystem _memory = new();
     private readonly Dice _dice;
+    private byte[] _corrupt = [];
 
     public SimulatedDisk(Dice dice)
     {
@@ -50,15 +51,18 @@ internal sealed class SimulatedDisk
     /// <summary>Flips a bit in some SSTable, and returns its path, or null if there is none.</summary>
     public string? Corrupt()
     {
-        if (_dice.Some(ListAll(DataDirectory).Where(static file => file.EndsWith(".sst", StringComparison.Ordinal)), 1) is not [var path])
+        if (_dice.Some(ListTables(DataDirectory), 1) is not [string path] || Read(path) is not [_, ..] bytes)
             return null;
+        int offset = _dice.Below(bytes.Length);
+        bytes[offset] ^= (byte)(1 << _dice.Below(8));
         using IFile file = _memory.Open(path, FileOpenMode.ReadWrite);
-        (byte[] one, int offset) = (new byte[1], _dice.Below((int)Math.Max(file.Length, 1)));
-        if (file.Read(one, offset) == 0)
-            return null;
-        file.Write([(byte)(one[0] ^ (1 << _dice.Below(8)))], offset);
+        file.Write(bytes.AsSpan(offset, 1), offset);
+        _corrupt = bytes;
         return path;
     }
+
+    /// <summary>Returns a path of the corrupt SSTable, which a split may have linked under another, or null if it is gone.</summary>
+    public string? FindCorruptFile() => ListTables(DataDirectory).FirstOrDefault(path => Read(path).AsSpan().StartsWith(_corrupt));
 
     /// <summary>Loses or tears what was not fsynced.</summary>
     public void CutPower()
@@ -78,8 +82,16 @@ internal sealed class SimulatedDisk
         return copy;
     }
 
-    private IEnumerable<string> ListAll(string path) =>
-        _memory.DirectoryExists(path) ? _memory.ListFiles(path).Concat(_memory.ListDirectories(path).SelectMany(ListAll)) : [];
+    private IEnumerable<string> ListTables(string path) => !_memory.DirectoryExists(path) ? [] : _memory.ListFiles(path)
+        .Where(static file => file.EndsWith(".sst", StringComparison.Ordinal)).Concat(_memory.ListDirectories(path).SelectMany(ListTables));
+
+    private byte[] Read(string path)
+    {
+        using IFile file = _memory.Open(path, FileOpenMode.Read);
+        byte[] bytes = new byte[file.Length];
+        file.Read(bytes, 0);
+        return bytes;
+    }
 
     private void CopyDirectory(string path, InMemoryFileSystem target)
     {
@@ -88,10 +100,8 @@ internal sealed class SimulatedDisk
             CopyDirectory(directory, target);
         foreach (string file in _memory.ListFiles(path))
         {
-            using IFile from = _memory.Open(file, FileOpenMode.Read), to = target.Open(file, FileOpenMode.CreateNew);
-            byte[] bytes = new byte[from.Length];
-            from.Read(bytes, 0);
-            to.Write(bytes, 0);
+            using IFile to = target.Open(file, FileOpenMode.CreateNew);
+            to.Write(Read(file), 0);
         }
     }
 
