@@ -63,7 +63,7 @@ internal sealed class ClientTransaction
         _age = age;
         _begun = begun;
         _locks = new TransactionLocks(context, _id, age, context.TimeLeft(options, begun)) { Owner = this };
-        Lease = new TransactionLease(context, this);
+        Lease = new TransactionLease(context, this, begun);
     }
 
     private enum State

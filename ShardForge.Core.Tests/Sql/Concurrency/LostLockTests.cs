@@ -2,6 +2,7 @@ using ShardForge.Sql;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
@@ -162,6 +163,26 @@ public sealed class LostLockTests
 
         Assert.That(graph.FindCycleToEnd(1) is null, Is.EqualTo(isSettling));
         Assert.That(graph.BlockersOf(1), Is.EqualTo([2]));
+    }
+
+    // The cleanup after a rewrite deletes all rows of the old storage, as the other session does here.
+    [Test]
+    public async Task R121_A_statement_that_has_lost_its_locks_does_not_report_a_missing_row()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(new() { ShardCount = 1 });
+        await cluster[0].RunAsync("create table t (id int primary key, n int); insert into t values (1, 0)");
+        await using ShardForgeConnection other = await cluster[0].OpenAsync("begin; delete from t");
+        await using ShardForgeConnection paused = await cluster[1].OpenAsync("begin");
+        Task updating = paused.RunAsync("update t set n = 1 where id = 1");
+        await SqlCalls.UntilAsync(
+            async () => await cluster[0].RunAsync("select count(*) from pg_locks where not granted") == "1", "the wait");
+
+        NodeLockLease lease = cluster[1].Node.Transactions.LockLease!;
+        await lease.EndAsync(lease.All.Live.Where(each => each.NodeId == lease.NodeId));
+        await lease.RefreshAsync();
+        await other.RunAsync("commit");
+
+        Assert.That(await updating.StateAsync(), Is.EqualTo("40001"));
     }
 
     [Test]

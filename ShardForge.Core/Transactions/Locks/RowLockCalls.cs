@@ -57,7 +57,22 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         }
 
         await SendAllAsync(request, results, deadline).ConfigureAwait(false);
+
+        // While this node was paused, another may have rewritten the table and deleted its old storage (R121).
+        if (MissesRow(request, results))
+            await transaction.Lease.ConfirmAsync().ConfigureAwait(false);
         return results;
+    }
+
+    private static bool MissesRow(RowLockRequest request, RowLockResult[] results)
+    {
+        for (int i = 0; i < results.Length; i++)
+        {
+            if (results[i] is { IsPresent: false, IsBlocked: false } && request.Items[i].Keep != RowLockKeep.IfAbsent)
+                return true;
+        }
+
+        return false;
     }
 
     /// <summary>Sends the lock requests whose results are postponed, in parallel by shard, until none is left.</summary>

@@ -1,18 +1,17 @@
-using System.Diagnostics;
 using ShardForge.Common;
 
 namespace ShardForge.Transactions.Locks;
 
 /// <summary>Ties a transaction to the lock lease that its node had when the transaction took its first lock (R100).</summary>
 /// <remarks>Only the transaction's thread takes the lease. Any thread may ask whether it has ended.</remarks>
-internal sealed class TransactionLease(TransactionContext context, ClientTransaction transaction)
+internal sealed class TransactionLease(TransactionContext context, ClientTransaction transaction, long begun)
 {
     // No node loses its lease much sooner than this after it was last heard from.
     private static readonly TimeSpan s_young = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan s_askPause = TimeSpan.FromMilliseconds(100), s_askLimit = TimeSpan.FromMilliseconds(500);
 
     private ulong _number;
-    private long _usedSince;
+    private long _confirmedAt = begun;
 
     /// <summary>The lease's number, or zero if the transaction has taken no lock.</summary>
     public ulong Number => Volatile.Read(ref _number);
@@ -27,7 +26,6 @@ internal sealed class TransactionLease(TransactionContext context, ClientTransac
             return !HasEnded;
         if (context.LockLease is not { } lease)
             return true;
-        _usedSince = Stopwatch.GetTimestamp();
         Volatile.Write(ref _number, lease.Current);
         return _number != 0;
     }
@@ -62,12 +60,17 @@ internal sealed class TransactionLease(TransactionContext context, ClientTransac
         }
     }
 
-    /// <summary>Fails a commit that writes nothing if its locks were lost. No leader sees such a commit, and no data depends on this.
+    /// <summary>Fails an answer that no leader checks, such as a commit without writes, if the locks were lost. No data depends on this.
     /// </summary>
     public async ValueTask ConfirmAsync()
     {
-        if (_number != 0 && Stopwatch.GetElapsedTime(_usedSince) > s_young)
+        if (_number != 0 && context.TimeProvider.GetElapsedTime(_confirmedAt) > s_young)
+        {
+            long asked = context.TimeProvider.GetTimestamp();
             await context.LockLease!.RefreshAsync().ConfigureAwait(false);
+            _confirmedAt = asked;
+        }
+
         ThrowIfEnded();
     }
 
