@@ -3,6 +3,8 @@ using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Session.Databases;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -203,6 +205,9 @@ public sealed class DatabaseTests
 
         Assert.That(await StateAsync(writing), Is.EqualTo("57P01"));
         Assert.That(await StateAsync(sleeping), Is.EqualTo("57P01"));
+        SqlException missing = new(SqlState.UndefinedTable, "the sequence was dropped");
+        Assert.That(
+            await DroppedDatabase.ExplainAsync(idle.Session, missing, new CancellationToken(canceled: true)), Is.Not.SameAs(missing));
         Assert.That(await StateAsync(idle.RunAsync("table t")), Is.EqualTo("57P01"));
     }
 

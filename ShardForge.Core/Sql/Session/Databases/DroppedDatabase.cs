@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Session.Databases;
 /// </remarks>
 internal static class DroppedDatabase
 {
-    /// <returns>57P01 if the error is a result of the drop, and otherwise the error itself.</returns>
+    /// <returns>57P01 if the error is a result of the drop, the error itself if not, or what has kept the node from telling.</returns>
     public static async ValueTask<Exception> ExplainAsync(SqlSession session, Exception error, CancellationToken cancellationToken)
     {
         SqlEngine engine = session.Engine;
@@ -23,7 +23,7 @@ internal static class DroppedDatabase
         }
         catch (Exception other) when (other is ShardForgeException or OperationCanceledException or ObjectDisposedException)
         {
-            return error;
+            return other;
         }
     }
 
