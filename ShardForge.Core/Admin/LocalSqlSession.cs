@@ -149,6 +149,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
 
     private ScriptRun Start(string text, CancellationToken cancellationToken)
     {
+        _session.HasCommittedStatement = false;
         try
         {
             ScriptRun run = _session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, cancellationToken);
@@ -172,7 +173,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         }
     }
 
-    private static async ValueTask<T> GuardAsync<T>(ScriptRun run, ValueTask<T> step)
+    private async ValueTask<T> GuardAsync<T>(ScriptRun run, ValueTask<T> step)
     {
         try
         {
@@ -182,7 +183,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         {
             run.Fail();
             if (ErrorTranslation.Translate(error) is { } translated)
-                throw new ShardForgeSqlException(translated);
+                throw new ShardForgeSqlException(_session.ConsiderCommit(translated));
             throw;
         }
     }

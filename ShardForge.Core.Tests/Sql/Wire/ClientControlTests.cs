@@ -124,6 +124,60 @@ public sealed class ClientControlTests
     }
 
     [Test]
+    public async Task A_listener_hears_of_its_commit_before_it_hears_of_lost_notifications()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using ShardForgeConnection other = await node.Cluster.Sql.OpenConnectionAsync();
+        await other.AskAsync("create table t (id int)");
+        using RawClient client = await LogInAsync(node.Cluster);
+        await AskAsync("listen jobs");
+        await AskAsync("begin; insert into t values (1)");
+
+        // The session takes no notification inside its transaction, so its queue overflows with those of a channel that it leaves.
+        await other.AskAsync("select count(pg_notify('jobs', i || repeat('x', 7000))) from generate_series(1, 1300) i");
+        await using ShardForgeConnection witness = await node.Cluster.Sql.OpenConnectionAsync();
+        await witness.AskAsync("listen marks");
+        await other.AskAsync("notify marks");
+        await witness.WaitForNotificationAsync(CancellationToken.None).AsTask().WaitAsync(Connections.Patience);
+
+        Assert.That(await AskAsync("listen other; unlisten jobs; commit"), Does.EndWith("COMMIT\0ZI"));
+        Assert.That(await client.ReadAsync(), Does.Contain("notifications were lost"));
+
+        async Task<string> AskAsync(string text)
+        {
+            await client.SendAsync(Query(text));
+            return await client.ReadAsync();
+        }
+    }
+
+    [Test]
+    public async Task A_command_that_has_committed_says_so_if_its_rows_cannot_be_read()
+    {
+        FaultyFileSystem files = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = "/data" },
+            new NodeEnvironment { FileSystem = files, LogSegmentBytes = 4 << 20, DiskReserveBytes = 0 }, CancellationToken.None);
+        await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
+        await connection.AskAsync("create table t (id int); set work_mem = '64kB'");
+        await using ShardForgeCommand insert =
+            new("insert into t select generate_series(1, 5000) returning id, lpad(id::text, 2000)", connection);
+        await using (ShardForgeDataReader reader = await insert.ExecuteReaderAsync())
+        {
+            files.FailWhen(static operation => operation.Kind == FileOperationKind.Read);
+            Assert.That(await ReadAllAsync(reader).StateAsync(), Is.EqualTo("40003"));
+            files.FailNothing();
+        }
+
+        Assert.That(await connection.AskAsync("select 1 / 0").StateAsync(), Is.EqualTo("22012"));
+        Assert.That(await connection.AskAsync("select count(*) from t"), Is.EqualTo(5_000));
+
+        static async Task ReadAllAsync(ShardForgeDataReader reader)
+        {
+            while (await reader.ReadAsync())
+                Assert.That(reader.GetInt32(0), Is.Positive);
+        }
+    }
+
+    [Test]
     public async Task No_way_to_change_a_setting_gives_a_role_another_identity()
     {
         await using WireNode node = await WireNode.OpenAsync();

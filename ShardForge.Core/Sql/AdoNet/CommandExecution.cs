@@ -39,7 +39,7 @@ internal sealed class CommandExecution : IDisposable
         _batch = batch;
         _shared = connection.BeginCommand();
         SqlSession session = _session = connection.Session;
-        session.Activity.Command = _cancel;
+        (session.Activity.Command, session.HasCommittedStatement) = (_cancel, false);
         _scripts = new ScriptRun[commands.Length];
         _clock = connection.Clock;
         _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
@@ -182,6 +182,7 @@ internal sealed class CommandExecution : IDisposable
         _current = _scripts.Length;
         if (ErrorTranslation.Translate(error) is not { } translated)
             return null;
+        translated = _session.ConsiderCommit(translated);
 
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (_session.Activity.IsTerminated && translated.SqlState != SqlState.OutcomeUnknown)

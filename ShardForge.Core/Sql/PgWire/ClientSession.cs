@@ -186,9 +186,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             translated = new SqlException(SqlState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
-        // Any other code would say that nothing was written.
-        if (session.HasCommittedStatement)
-            translated = new(SqlState.OutcomeUnknown, $"the statement has committed, but its result was not sent: {translated.Message}");
+        translated = session.ConsiderCommit(translated);
 
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == SqlState.OutcomeUnknown)
@@ -212,7 +210,19 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     {
         (_hasEndedBatch, _skipsToSync, session.HasCommittedStatement) = (true, false, false);
         session.Client!.BecomeIdle();
-        WriteNotifications();
+        try
+        {
+            WriteNotifications();
+        }
+        finally
+        {
+            // Lost notifications end the session, but the client must not take that for the failure of its batch.
+            WriteStatus();
+        }
+    }
+
+    private void WriteStatus()
+    {
         ShowStandby();
         _reports.WriteChanges(_writer);
         _writer.Begin('Z');

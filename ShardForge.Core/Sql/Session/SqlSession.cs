@@ -164,6 +164,10 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>Whether an autocommit statement has committed writes. Whoever sends its result clears this afterwards.</summary>
     public bool HasCommittedStatement { get; set; }
 
+    /// <summary>Turns an error after such a commit into 40003, because any other code would say that nothing was written.</summary>
+    public SqlException ConsiderCommit(SqlException error) => !HasCommittedStatement ? error
+        : new(SqlState.OutcomeUnknown, $"the statement has committed, but its result was not sent: {error.Message}", innerException: error);
+
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public FastPathRun? NewestFastPathRun { get; set; }
 
