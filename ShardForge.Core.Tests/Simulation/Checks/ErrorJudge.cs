@@ -89,7 +89,8 @@ internal static class ErrorJudge
         "40P01" => kind.HasFlag(CallKind.MayDeadlock) || effects.HasFlag(Effects.Rewrite),
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
         "23503" or "23505" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
-        "57P03" when kind.HasFlag(CallKind.Endless) && effects.HasFlag(Effects.LostHistory) => true,    // a listener has lost its feed
+        "57P03" or LostConnection when (kind.HasFlag(CallKind.Endless) || client is { UsesWire: true, Listens: true })
+            && effects.HasFlag(Effects.LostHistory) => true,    // a listener has lost its feed
         "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),
         UnknownOutcome => kind.HasFlag(CallKind.Writes) && (effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.LostHistory)),
         "53100" => effects.HasFlag(Effects.FullDisk),

@@ -31,7 +31,12 @@ internal sealed class BulkWorkload(Dice dice) : Workload
             {
                 await sql.QueryAsync($"begin; update stock set round = {round} where id % 2 = 0");
                 await client.LingerAsync();
-                await sql.QueryAsync("savepoint s; delete from stock where id % 5 = 0; rollback to s");
+                for (int left = client.Dice.Between(1, 3); left > 0; left--)
+                {
+                    string inner = client.Dice.OneIn(3) ? "savepoint t; update stock set round = -1; release t;" : "";
+                    await sql.QueryAsync($"savepoint s; delete from stock where id % 5 = {left}; {inner} rollback to s");
+                }
+
                 await sql.QueryAsync($"update stock set round = {round} where id % 2 = 1");
                 await CheckRowsAsync(sql, round);
                 await sql.QueryAsync(client.Dice.OneIn(5) ? "rollback" : "commit");

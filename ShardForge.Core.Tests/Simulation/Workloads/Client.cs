@@ -44,6 +44,9 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
     /// <summary>Whether the client sends its SQL to some node by PostgreSQL's protocol, and not to its own by ADO.NET.</summary>
     public bool UsesWire { get; init; } = dice.OneIn(3);
 
+    /// <summary>Whether the client's sessions over the wire also listen, so that the loss of their feed ends them.</summary>
+    public bool Listens { get; } = dice.OneIn(8);
+
     /// <summary>The call in progress, or null.</summary>
     public string? Running { get; private set; }
 
@@ -158,6 +161,9 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
         if (!UsesWire)
             return new AdoSession(await Db.Sql.OpenConnectionAsync(), isImpatient: true);
         WireSession session = await OpenWireAsync();
+        _session = session;
+        if (Listens)
+            await _session.QueryAsync("listen quiet");
         session.Interrupt = () => Report.Watch(InterruptAsync(session));
         return session;
     }

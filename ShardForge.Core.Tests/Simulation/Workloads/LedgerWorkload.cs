@@ -29,7 +29,8 @@ internal sealed class LedgerWorkload(Dice dice) : Workload
 
     public override Task PrepareAsync(ShardForgeCluster db, ISqlSession sql) => sql.QueryAsync("""
         create table mutex (id int primary key); insert into mutex values (0), (1); create table gate (); create table door ();
-        create table ledger (id int primary key, kind int, n bigint); create index on ledger (kind, n)
+        create table ledger (id int primary key, kind int, n bigint); create index on ledger (kind, n);
+        create table receipts (entry int, copy int, primary key (entry, copy))
         """);
 
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
@@ -64,6 +65,10 @@ internal sealed class LedgerWorkload(Dice dice) : Workload
                 await LockAsync(client, sql, kind, s_locks[kind].Exclusive);
                 long next = (await sql.NumberAsync("select max(n) from ledger where kind = $1", kind) ?? 0) + 1;
                 await sql.QueryAsync("insert into ledger values ($1, $2, $3)", id, kind, next);
+
+                // The commit then spans shards, often also that of the lock.
+                if (client.Dice.OneIn(2))
+                    await sql.QueryAsync("insert into receipts select $1::int, generate_series(1, 4)", id);
                 await CommitSoonAsync(client, next);
                 await sql.QueryAsync("commit");
                 if (!_acknowledged.TryAdd((kind, next), id))

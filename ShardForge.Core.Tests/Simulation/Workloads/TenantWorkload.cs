@@ -27,7 +27,10 @@ internal sealed class TenantWorkload(Dice dice) : Workload
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
     {
         foreach (Tenant tenant in _tenants)
+        {
+            tenant.WasForced = false;
             await CountAsync(db, tenant);
+        }
     }
 
     private static async Task<ISqlSession> OpenAsync(ShardForgeCluster db, string name) =>
@@ -35,11 +38,13 @@ internal sealed class TenantWorkload(Dice dice) : Workload
 
     private static async Task CountAsync(ShardForgeCluster db, Tenant tenant)
     {
-        (Outcome created, Outcome dropped) = (tenant.Created, tenant.Dropped);
+        (Outcome created, Outcome reloaded, Outcome dropped) = (tenant.Created, tenant.Reloaded, tenant.Dropped);
         try
         {
             await using ISqlSession sql = await OpenAsync(db, tenant.Name);
             string?[] seen = (await sql.QueryAsync("select count(*), max(id), nextval('items_id_seq') from items"))[0];
+            if (long.Parse(seen[1] ?? "0") > Rows ? tenant.Reloaded == Outcome.NotDone : reloaded == Outcome.Done)
+                Report.Fail($"{tenant} has rows with ids up to {seen[1]}.");
             if (seen[0] != $"{Rows}" || long.Parse(seen[1]!) >= long.Parse(seen[2]!) || tenant.Created == Outcome.NotDone
                 || dropped == Outcome.Done)
             {
@@ -47,7 +52,7 @@ internal sealed class TenantWorkload(Dice dice) : Workload
             }
         }
         catch (DbException error) when ((error.SqlState == NoDatabase && created != Outcome.Done)
-            || (error.SqlState is NoDatabase or "57P01" && tenant.Dropped != Outcome.NotDone))
+            || (error.SqlState == NoDatabase && tenant.Dropped != Outcome.NotDone) || (error.SqlState == "57P01" && tenant.WasForced))
         {
             Report.Detail($"finds no database {tenant.Name}");
         }
@@ -70,7 +75,8 @@ internal sealed class TenantWorkload(Dice dice) : Workload
         tenant.Created = await RunAsync(client, $"create database {tenant.Name} template mould");
         if (tenant.Created == Outcome.Done && client.Dice.OneIn(2))
         {
-            await client.CallAsync($"loads {tenant.Name} anew", CallKind.Writes | CallKind.Sql, async _ =>
+            tenant.Reloaded = Outcome.Unknown;
+            tenant.Reloaded = await client.CallAsync($"loads {tenant.Name} anew", CallKind.Writes | CallKind.Sql, async _ =>
             {
                 await using ISqlSession sql = await OpenAsync(client.Db, tenant.Name);
                 await sql.RunAsync(new("begin"), new("truncate items"), new("savepoint empty"), _load);
@@ -82,7 +88,7 @@ internal sealed class TenantWorkload(Dice dice) : Workload
 
         if (tenant.Created != Outcome.Done || client.Dice.OneIn(3))
             return;
-        tenant.Dropped = Outcome.Unknown;
+        (tenant.Dropped, tenant.WasForced) = (Outcome.Unknown, true);
         tenant.Dropped = await RunAsync(client, $"drop database {tenant.Name} with (force)");
     }
 
@@ -93,6 +99,11 @@ internal sealed class TenantWorkload(Dice dice) : Workload
     {
         public Outcome Created { get; set; }
 
+        public Outcome Reloaded { get; set; } = Outcome.NotDone;
+
         public Outcome Dropped { get; set; } = Outcome.NotDone;
+
+        /// <summary>Whether a drop has begun, which ends sessions even if it fails.</summary>
+        public bool WasForced { get; set; }
     }
 }
