@@ -64,11 +64,15 @@ public sealed class HostStopTests
         await using TestHost host = await TestHost.StartAsync(services => services.AddHostedService(_ => worker)
             .AddShardForge(new ShardForgeConfig { ShardCount = 1, LoggerFactory = log })
             .Configure<HostOptions>(options => options.BackgroundServiceExceptionBehavior = behavior));
+
+        // The callbacks run in reverse order, so the host begins to stop before the node's own is called.
+        host.Get<IHostApplicationLifetime>().ApplicationStopping.Register(() => worker.Stopping.Task.Wait(SqlCalls.Limit));
+        Task shutdown = host.Host.WaitForShutdownAsync();
         worker.Work.SetException((Exception)Activator.CreateInstance(exception)!);
         await worker.ExecuteTask!.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!isSaid)
             host.Get<IHostApplicationLifetime>().StopApplication();
-        await host.Host.WaitForShutdownAsync().WaitAsync(SqlCalls.Limit);
+        await shutdown.WaitAsync(SqlCalls.Limit);
         Assert.That(log.With("Node node-1")[^1],
             isSaid ? Does.Match("Worker .* majority .*BackgroundServiceExceptionBehavior") : Does.EndWith("stopped"));
     }
@@ -87,9 +91,19 @@ public sealed class HostStopTests
         Assert.That(await cluster[0].ScanAsync(KeyRange.All).CountAsync(), Is.EqualTo(2));
     }
 
-    private sealed class Worker : BackgroundService
+    private sealed class Worker : BackgroundService, IHostedLifecycleService
     {
         public TaskCompletionSource Work { get; } = new();
+
+        public TaskCompletionSource Stopping { get; } = new();
+
+        public Task StartingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task StartedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task StoppingAsync(CancellationToken cancellationToken) => Task.FromResult(Stopping.TrySetResult());
+
+        public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
         protected override Task ExecuteAsync(CancellationToken stoppingToken) => Work.Task;
     }

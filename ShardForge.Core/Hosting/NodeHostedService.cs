@@ -17,7 +17,8 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     private readonly IServiceProvider _provider = provider;
     private readonly ShardForgeHostingOptions _options = options;
     private ShardForgeCluster? _cluster, _own;
-    private volatile bool _isStopping;
+    private volatile bool _wasStoppedDirectly;
+    private CancellationToken _applicationStopping;
 
     public Task StartingAsync(CancellationToken cancellationToken) => OpenAsync(cancellationToken);
 
@@ -28,7 +29,8 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     // Replicas move while the web server finishes its requests, which may take all of the host's time.
     public Task StoppingAsync(CancellationToken cancellationToken)
     {
-        _isStopping = true;
+        // If the application is stopping already, its callbacks may still be running on another thread.
+        _wasStoppedDirectly = !_applicationStopping.IsCancellationRequested;
         _own?.Node.Departure.Begin();
         return Task.CompletedTask;
     }
@@ -62,7 +64,8 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
         if (_own is { } own && lifetime is not null && !IgnoresExceptions())
         {
             BackgroundService[] services = [.. _provider.GetServices<IHostedService>().OfType<BackgroundService>()];
-            lifetime.ApplicationStopping.Register(() => NoteCauseOfStop(own, services));
+            _applicationStopping = lifetime.ApplicationStopping;
+            _applicationStopping.Register(() => NoteCauseOfStop(own, services));
         }
 
         try
@@ -80,7 +83,7 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     private void NoteCauseOfStop(ShardForgeCluster node, BackgroundService[] services)
     {
         BackgroundService? failed = Array.Find(services, static each => each.ExecuteTask is { IsFaulted: true } or { IsCanceled: true });
-        if (failed is not null && !_isStopping)
+        if (failed is not null && !_wasStoppedDirectly)
             node.Node.Departure.FailedService = failed.GetType().ToString();
     }
 
