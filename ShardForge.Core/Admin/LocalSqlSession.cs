@@ -183,7 +183,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         {
             run.Fail();
             if (ErrorTranslation.Translate(error) is { } translated)
-                throw new ShardForgeSqlException(_session.ConsiderCommit(translated));
+                throw new ShardForgeSqlException(_session.Explain(translated));
             throw;
         }
     }

@@ -1,7 +1,9 @@
 using ShardForge.Sql;
+using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
+using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Sql.Concurrency;
@@ -183,6 +185,26 @@ public sealed class LostLockTests
         await other.RunAsync("commit");
 
         Assert.That(await updating.StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task A_statement_that_waits_for_the_lease_of_a_stopping_node_is_told_of_the_stop()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeConnection session = await node.OpenAsync("select 1");
+
+        // The first lease begins with the end of an earlier one, whose row another transaction has locked.
+        StoreClient client = node.Node.Client;
+        Guid earlier = Guid.NewGuid();
+        await LeaseRows.CreateAsync(client, earlier, node.NodeId, CancellationToken.None);
+        ClientTransaction blocker = await client.BeginTransactionAsync(s_patient, CancellationToken.None);
+        await blocker.GetForUpdateAsync([LeaseRows.GuardOf(earlier)], CancellationToken.None);
+        Task locking = session.RunAsync("select pg_advisory_lock(1)");
+        await SqlCalls.UntilAsync(() => Task.FromResult(session.Session.Engine.Leases.CurrentId is not null), "the lease to begin");
+        await node.DisposeAsync();
+
+        // The stop may also fall between two attempts.
+        await Assert.ThatAsync(() => locking, Throws.InstanceOf<ObjectDisposedException>().Or.Property("SqlState").EqualTo("57P01"));
     }
 
     [Test]

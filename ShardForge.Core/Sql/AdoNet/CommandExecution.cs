@@ -182,7 +182,7 @@ internal sealed class CommandExecution : IDisposable
         _current = _scripts.Length;
         if (ErrorTranslation.Translate(error) is not { } translated)
             return null;
-        translated = _session.ConsiderCommit(translated);
+        translated = _session.Explain(translated);
 
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (_session.Activity.IsTerminated && translated.SqlState != SqlState.OutcomeUnknown)

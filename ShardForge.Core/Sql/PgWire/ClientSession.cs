@@ -186,7 +186,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             translated = new SqlException(SqlState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
-        translated = session.ConsiderCommit(translated);
+        translated = session.Explain(translated);
 
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == SqlState.OutcomeUnknown)
