@@ -50,12 +50,12 @@ internal sealed record Plan
     public static Plan Choose(Dice dice)
     {
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
-        bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(4);
+        bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(3);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
         (string Name, string[] Faults)[] workloads = dice.Some(
             Workload.All.SelectMany(static each => Enumerable.Repeat((each.Name, each.Faults), each.Weight)),
             isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3));
-        bool isAimed = !isGentle && !isOperated && dice.OneIn(2);
+        bool isAimed = !isGentle && !isOperated && !dice.OneIn(3);
         return new()
         {
             StorageNodes = nodes,
