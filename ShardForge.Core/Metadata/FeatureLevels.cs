@@ -20,11 +20,14 @@ internal static class FeatureLevels
     /// </summary>
     public const int MinSupported = Release04;
 
+    /// <summary>Everything that version 0.5 adds. Code does not name this level, but the constant of its feature below.</summary>
+    public const int Release05 = 6;
+
     /// <summary>
-    /// Everything that version 0.5 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
+    /// Everything that version 0.6 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
     /// and an upgraded one gets here when the user finishes the upgrade or asks for such a feature.
     /// </summary>
-    public const int Release05 = 6;
+    public const int Release06 = 7;
 
     /// <summary>Foreign keys that are guarded by locks alone (R51). It stores nothing, so it is enough that all nodes support it.</summary>
     public const int UnmarkedChildren = Release05;
@@ -42,7 +45,7 @@ internal static class FeatureLevels
     public const int LogEnds = Release05;
 
     /// <summary>The highest level that this build supports.</summary>
-    public const int Supported = Release05;
+    public const int Supported = Release06;
 
     /// <summary>Returns the version that a node runs, judged by its level if it has reported none.</summary>
     /// <param name="reported">The version that the node reports, or null.</param>
@@ -53,6 +56,7 @@ internal static class FeatureLevels
         (null, < Release03 and > First) => "0.2.0",
         (null, Release03) => "0.3.0",
         (null, Release04) => "0.4.0",
+        (null, Release05) => "0.5.0",
         _ => reported,
     };
 }
