@@ -1,8 +1,8 @@
 namespace ShardForge.Common;
 
 /// <summary>The registry of a node's background work: recurring tasks by name, running jobs, and the last finished jobs.</summary>
-/// <remarks>The registry only observes recurring tasks; their owners stop them. Thread-safe.</remarks>
-internal sealed class BackgroundTasks(TimeProvider timeProvider, string nodeId = "")
+/// <remarks>It runs the periodic ones (<see cref="RecurringTask"/>), and their owners stop them. Thread-safe.</remarks>
+internal sealed partial class BackgroundTasks(TimeProvider timeProvider, string nodeId = "")
 {
     /// <summary>The number of finished jobs that are kept for each name.</summary>
     private const int FinishedMax = 10;

@@ -57,37 +57,13 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         Start("transaction record cleanup", static () => s_sweepPause, () => SweepRecordsAsync(cancellationToken), cancellationToken));
 
     private Task Start(string name, Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken) =>
-        context.Tasks.Watch(name, RepeatAsync(name, pause, round, cancellationToken));
+        context.Tasks.RepeatAsync(new(name, pause, round) { Clock = context.TimeProvider, OnFailure = LogFailure }, cancellationToken);
 
-    private async Task RepeatAsync(string name, Func<TimeSpan> pause, Func<Task> round, CancellationToken cancellationToken)
+    // An election, as in any deployment, fails a round too. The node's health reports a task that keeps failing.
+    private void LogFailure(Exception error)
     {
-        using PeriodicTimer timer = new(pause(), LoopTime.ForJobs(context.TimeProvider));
-        while (true)
-        {
-            try
-            {
-                if (!await timer.WaitForNextTickAsync(cancellationToken).ConfigureAwait(false))
-                    return;
-                if (pause() is var now && now != timer.Period)
-                    timer.Period = now;
-                await round().ConfigureAwait(false);
-                context.Tasks.NoteSuccess(name);
-            }
-            catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
-            {
-                return;
-            }
-            catch (Exception error)
-            {
-                if (cancellationToken.IsCancellationRequested)
-                    return;
-
-                // An election, as in any deployment, fails a round too. The node's health reports a task that keeps failing.
-                if (error is not (ShardUnavailableException or OperationCanceledException))
-                    LogRoundFailed(logger, error);
-                context.Tasks.NoteFailure(name, error);
-            }
-        }
+        if (error is not (ShardUnavailableException or OperationCanceledException))
+            LogRoundFailed(logger, error);
     }
 
     // The heartbeats are not awaited, so that one unreachable primary does not delay those of other transactions.
