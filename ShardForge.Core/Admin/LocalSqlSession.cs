@@ -3,7 +3,6 @@ using System.Runtime.ExceptionServices;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Planner;
-using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Copying;
@@ -149,10 +148,11 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
 
     private ScriptRun Start(string text, CancellationToken cancellationToken)
     {
-        _session.HasCommittedStatement = false;
+        _session.Outcome.BeginBatch();
         try
         {
             ScriptRun run = _session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, cancellationToken);
+            run.Form = new ResultForm(Formats: default, HasNames: false);
             if (!_session.IsObserver)
                 return run;
 
@@ -182,8 +182,8 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         catch (Exception error)
         {
             run.Fail();
-            if (ErrorTranslation.Translate(error) is { } translated)
-                throw new ShardForgeSqlException(_session.Explain(translated));
+            if (_session.Outcome.Explain(error) is { } translated)
+                throw new ShardForgeSqlException(translated);
             throw;
         }
     }

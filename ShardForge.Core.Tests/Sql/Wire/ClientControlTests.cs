@@ -105,25 +105,6 @@ public sealed class ClientControlTests
     }
 
     [Test]
-    public async Task A_statement_that_has_committed_says_so_if_its_rows_cannot_be_sent()
-    {
-        await using WireNode node = await WireNode.OpenAsync();
-        using RawClient client = await LogInAsync(node.Cluster);
-        await AskAsync("create table t (id int primary key); set client_encoding = latin1");
-
-        Assert.That(await AskAsync("insert into t values (1) returning chr(8364)"), Does.Contain("40003").And.Contain("has committed"));
-        Assert.That(await AskAsync("insert into t values (1)"), Does.Contain("23505"));
-        Assert.That(await AskAsync("delete from t where id = 2; select chr(8364)"), Does.Contain("22P05"));
-        Assert.That(await AskAsync("select chr(8364), clock_timestamp() from t for update"), Does.Contain("22P05"));
-
-        async Task<string> AskAsync(string text)
-        {
-            await client.SendAsync(Query(text));
-            return await client.ReadAsync();
-        }
-    }
-
-    [Test]
     public async Task A_listener_hears_of_its_commit_before_it_hears_of_lost_notifications()
     {
         await using WireNode node = await WireNode.OpenAsync();

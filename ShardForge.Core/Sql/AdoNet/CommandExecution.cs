@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.ExceptionServices;
 using ShardForge.Common;
-using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Session.Databases;
@@ -39,7 +38,8 @@ internal sealed class CommandExecution : IDisposable
         _batch = batch;
         _shared = connection.BeginCommand();
         SqlSession session = _session = connection.Session;
-        (session.Activity.Command, session.HasCommittedStatement) = (_cancel, false);
+        session.Activity.Command = _cancel;
+        session.Outcome.BeginBatch();
         _scripts = new ScriptRun[commands.Length];
         _clock = connection.Clock;
         _waitMax = TimeSpan.FromSeconds(timeoutSeconds);
@@ -180,13 +180,12 @@ internal sealed class CommandExecution : IDisposable
     {
         ShardForgeBatchCommand? failed = _batch?.ElementAtOrDefault(_current);
         _current = _scripts.Length;
-        if (ErrorTranslation.Translate(error) is not { } translated)
+        if (_session.Outcome.Explain(error) is not { } translated)
             return null;
-        translated = _session.Explain(translated);
 
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (_session.Activity.IsTerminated && translated.SqlState != SqlState.OutcomeUnknown)
-            translated = DroppedDatabase.Terminate(_session);
+            translated = _session.Outcome.Explain(DroppedDatabase.Terminate(_session))!;
         _session.CountError(translated.SqlState);
         if (translated.SqlState == SqlState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested
             && !_session.Activity.HasCancelled(_cancel))

@@ -40,6 +40,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
     /// <summary>A token that cancels every wait of the connection.</summary>
     public CancellationToken Aborted => _aborted.Token;
 
+    public static SqlException Terminated() => new(SqlState.AdminShutdown, "terminating connection due to administrator command");
+
     /// <summary>Closes the connection with 57P01 after the current request has been answered.</summary>
     public void Close() => _ = _closing.CancelAsync();
 
@@ -79,8 +81,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             }
             catch (OperationCanceledException) when (Closing.IsCancellationRequested)
             {
-                SqlException error = new(SqlState.AdminShutdown, "terminating connection due to administrator command");
-                await SendFatalErrorAsync(channel, error).ConfigureAwait(false);
+                await SendFatalErrorAsync(channel, Terminated()).ConfigureAwait(false);
             }
         }
         catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException or AuthenticationException

@@ -3,7 +3,6 @@ using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.PgWire.Queries;
 using ShardForge.Sql.PgWire.Streaming;
-using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Databases;
@@ -59,12 +58,14 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         {
             while (true)
             {
-                if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
-                    await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
-
                 // A client takes an error before ReadyForQuery for the failure of its statement, which may have committed.
-                if (_hasEndedBatch || _reader.NextType != 'S')
+                if (_hasEndedBatch || !_reader.HasMessage || _reader.NextType != 'S')
+                {
+                    if (_hasEndedBatch || _writer.IsFull || !_reader.HasMessage)
+                        await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
                     EndOfWaiting.ThrowIfCancellationRequested();
+                }
+
                 if (_hasEndedBatch && !_reader.HasMore && !channel.IsPolled)
                     connection.Poll.Wait();
                 while (!_reader.TryRead(MessageReader.BytesMax))
@@ -85,6 +86,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (_hasEndedBatch)
                 {
                     await _batch.BeginAsync().ConfigureAwait(false);
+                    session.Outcome.BeginBatch();
                     ShowStandby();
                 }
 
@@ -114,6 +116,12 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 WriteReady();
                 _batch.End();
             }
+        }
+        catch (Exception error) when (!_hasEndedBatch && session.Outcome.HasCommitted && error is not IOException)
+        {
+            if (session.Outcome.Explain(error is OperationCanceledException ? ClientConnection.Terminated() : error) is { } explained)
+                throw explained;
+            throw;
         }
         finally
         {
@@ -179,19 +187,17 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     /// <summary>Sends an ErrorResponse, and skips the client's pipelined messages up to the next Sync.</summary>
     private void Fail(Exception error)
     {
-        SqlException? translated = ErrorTranslation.Translate(error);
+        SqlException? translated = session.Outcome.Explain(error);
         if (translated is null)
         {
             context.ReportFault(error);
             translated = new SqlException(SqlState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
-        translated = session.Explain(translated);
-
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == SqlState.OutcomeUnknown)
             throw translated;
-        if (session.Lease.IsTerminated && translated.SqlState == SqlState.AdminShutdown)
+        if (session.Lease.IsTerminated && translated.SqlState is SqlState.AdminShutdown or SqlState.OutcomeUnknown)
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
         session.Transaction.Fail();
@@ -208,7 +214,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
     private void WriteReady()
     {
-        (_hasEndedBatch, _skipsToSync, session.HasCommittedStatement) = (true, false, false);
+        (_hasEndedBatch, _skipsToSync) = (true, false);
         session.Client!.BecomeIdle();
         try
         {

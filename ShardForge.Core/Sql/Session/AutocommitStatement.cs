@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Executor;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
@@ -46,7 +47,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
                 Intent = session.IntentOf(script, index),
             };
             StatementResult result = await retry.RunAsync(AttemptAsync, script.Cancellation).ConfigureAwait(false);
-            session.HasCommittedStatement = _store!.Transaction.Committed > _store.Transaction.Start;
+            session.Outcome.NoteCommit(_store!.Transaction, isResultPending: true);
             if (_store.Mode.SkipsLocks)
                 _store.Instruments.Count(FastPaths.OptimisticAutocommit);
             if (_store.Mode.SkipsLocks && _store.Rows.Guessed is { } guessed)
@@ -98,6 +99,8 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             if (store.Mode.SkipsLocks && store.Rows.Guessed is { } guessed
                 && !transaction.Writes.TryGet(guessed.Item.Key, out _guessedRow))
                 throw new TransactionConflictException("The statement has to read its row at the leader. Nothing was written.");
+            if (result.HasRows && script.Form is { } form && (result.Rows is ReadyRows || script.Returned is not null))
+                await form.RehearseAsync(result, session, cancellationToken).ConfigureAwait(false);
             await session.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
             return result;
         }

@@ -15,6 +15,17 @@ internal static class ClientValues
         type.Format.Read(encoding is null ? bytes : encoding.ConvertBinary(type, bytes, isToClient: false, CatalogOf(context).Types.Find));
 
     public static void Write(
+        ClientEncoding? encoding, SqlType type, SqlValue value, bool isBinary, IBufferWriter<byte> output, EvaluationContext context)
+    {
+        if (encoding is not null)
+            Convert(encoding, type, value, isBinary, output, context);
+        else if (isBinary)
+            type.Format.Write(value, output);
+        else
+            type.Format.WriteText(value, output, context);
+    }
+
+    private static void Convert(
         ClientEncoding encoding, SqlType type, SqlValue value, bool isBinary, IBufferWriter<byte> output, EvaluationContext context)
     {
         ArrayBufferWriter<byte> utf8 = new();

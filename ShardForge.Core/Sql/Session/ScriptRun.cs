@@ -66,6 +66,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     /// <summary>The description that the client received when it prepared the statement, or null.</summary>
     public StatementDescription? PreparedDescription { get; set; }
 
+    /// <summary>How the results are sent, or null if the caller takes their values as they are.</summary>
+    public ResultForm? Form { get; set; }
+
     /// <summary>The read-only transaction of an autocommit query, which stays open while its rows are read.</summary>
     public ClientTransaction? Reading { get; set; }
 
@@ -165,6 +168,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         if (isAlone && !session.Settings.View.HasModes && statement is not Copy)
         {
             _settingsBefore = run._settingsBefore = session.Settings.Current;
+            run.Form = Form;
             return session.RunAutocommitAsync(run, index);
         }
 

@@ -272,6 +272,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
                 // A cancellation error promises that nothing was written, so a commit that has begun is not cancelled.
                 cancellationToken.ThrowIfCancellationRequested();
                 await store.Transaction.CommitAsync(CancellationToken.None).ConfigureAwait(false);
+                session.Outcome.NoteCommit(store.Transaction, isResultPending: false);
             }
 
             _restoreSession = null;

@@ -161,23 +161,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         TableLocks.Shared.Transaction = null;
     }
 
-    /// <summary>Whether an autocommit statement has committed writes. Whoever sends its result clears this afterwards.</summary>
-    public bool HasCommittedStatement { get; set; }
-
-    /// <summary>Returns the error that the client gets in place of the one that its statement has thrown.</summary>
-    public SqlException Explain(SqlException error)
-    {
-        // Any other code would say that nothing was written.
-        if (HasCommittedStatement)
-        {
-            return new(SqlState.OutcomeUnknown, $"the statement has committed, but its result was not sent: {error.Message}",
-                innerException: error);
-        }
-
-        // A stop cancels the node's own work, for which the statement may have been waiting.
-        return error.SqlState == SqlState.Cancelled && Engine.Client.Context.Stopping.IsCancellationRequested
-            ? new(SqlState.AdminShutdown, "the node is stopping", innerException: error) : error;
-    }
+    public BatchOutcome Outcome => field ??= new BatchOutcome(Engine.Client.Context.Stopping);
 
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public FastPathRun? NewestFastPathRun { get; set; }

@@ -21,6 +21,6 @@ internal sealed class StatementResult
     /// <summary>The number of changed rows, or -1 for a query, whose rows are not counted in advance.</summary>
     public long ChangedCount { get; init; } = -1;
 
-    /// <summary>The rows in batches. They can be read only once, and only before the session's next statement.</summary>
+    /// <summary>The rows in batches. Those of a query can be read only once, and all only before the next statement.</summary>
     public IAsyncEnumerable<List<SqlValue[]>> Rows { get; init; } = AsyncEnumerable.Empty<List<SqlValue[]>>();
 }

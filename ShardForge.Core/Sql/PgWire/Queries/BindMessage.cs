@@ -20,7 +20,7 @@ internal readonly struct BindMessage
         MessageBody body = new(message, encoding);
         PortalName = body.ReadText();
         StatementName = body.ReadText();
-        _formats = FormatCodes.Read(ref body);
+        _formats = ReadFormats(ref body);
         _count = body.ReadInt16();
         _rest = message[^body.Length..];
         if (!_formats.Fits(_count))
@@ -61,7 +61,7 @@ internal readonly struct BindMessage
                 : new StatementParameter(type, ReadText(body.Take(length))) { IsText = type != SqlTypes.Unknown };
         }
 
-        FormatCodes resultFormats = FormatCodes.Read(ref body);
+        FormatCodes resultFormats = ReadFormats(ref body);
         body.CheckEnd();
         return new Portal(statement, parameters, resultFormats);
     }
@@ -72,4 +72,20 @@ internal readonly struct BindMessage
         index < statement.ParameterTypes.Count ? statement.ParameterTypes[index] : SqlTypes.Unknown;
 
     private static SqlException Violation(string message) => new(SqlState.ProtocolViolation, message);
+
+    private static FormatCodes ReadFormats(ref MessageBody body)
+    {
+        int count = body.ReadInt16();
+        if (count == 0)
+            return default;
+        bool[] areBinary = new bool[count];
+        for (int i = 0; i < count; i++)
+        {
+            int code = body.ReadInt16();
+            areBinary[i] = code is 0 or 1
+                ? code == 1 : throw new SqlException(SqlState.InvalidParameterValue, $"unsupported format code: {code}");
+        }
+
+        return new FormatCodes(areBinary);
+    }
 }

@@ -188,6 +188,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
             if (portal.Script is null)
             {
                 ScriptRun script = Begin(portal, maySuspend: rowsMax > 0, cancellationToken);
+                script.Form = new ResultForm(portal.Formats, HasNames: described == portal);
                 portal.Open((await script.NextAsync().ConfigureAwait(false))!);
                 if (described == portal)
                     WriteColumns(portal.Result!.HasRows ? portal.Result.Columns : null, portal.Formats);

@@ -82,12 +82,7 @@ internal sealed class ResultCursor(StatementResult result, FormatCodes formats) 
             }
 
             int part = writer.BeginPart();
-            if (encoding is not null)
-                ClientValues.Write(encoding, result.Columns[i].Type, row[i], formats.IsBinary(i), writer, context);
-            else if (formats.IsBinary(i))
-                result.Columns[i].Type.Format.Write(row[i], writer);
-            else
-                result.Columns[i].Type.Format.WriteText(row[i], writer, context);
+            ClientValues.Write(encoding, result.Columns[i].Type, row[i], formats.IsBinary(i), writer, context);
             writer.EndPart(part);
         }
 

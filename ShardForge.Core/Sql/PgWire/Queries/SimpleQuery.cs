@@ -13,6 +13,7 @@ internal sealed class SimpleQuery(SqlSession session, MessageWriter writer, Runn
         {
             using ScriptRun script = session.Start(text, [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true,
                 running.Begin(session.Settings.View.StatementTimeout));
+            script.Form = new ResultForm(Formats: default, HasNames: true);
             if (script.IsAtEnd)
                 writer.Write('I');
             bool isRunning = true;

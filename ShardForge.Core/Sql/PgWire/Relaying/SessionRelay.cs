@@ -18,6 +18,7 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
 
     private static readonly TimeSpan s_answerLimit = TimeSpan.FromSeconds(5), s_overloadPause = TimeSpan.FromMilliseconds(50);
 
+    private readonly AnswerTracker _answers = new();
     private long _sent;
 
     /// <summary>Starts a session on the database's leader, with the startup message that the channel has just read.</summary>
@@ -72,7 +73,9 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
             _ = CloseAsync();
         }
 
-        closing.ThrowIfCancellationRequested();
+        // The input may have ended inside a batch, after a commit. A session that has sent its own fatal error needs no second one.
+        if (_answers.IsBetweenBatches)
+            closing.ThrowIfCancellationRequested();
     }
 
     /// <returns>Whether the client is still there.</returns>
@@ -113,6 +116,7 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
             using PeerBuffer answer = await CallAsync(RelayStep.Read, default, 2 * RelayMessage.WaitMax, ended).ConfigureAwait(false);
             if (ReadAnswer(answer) == RelayAnswer.Ended)
                 return;
+            _answers.Add(answer.Span[1..]);
             await client.WriteAsync(answer.Memory[1..], ended).ConfigureAwait(false);
         }
     }

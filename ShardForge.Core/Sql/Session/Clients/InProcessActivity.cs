@@ -52,7 +52,11 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
     public void Begin(ClusterClients clients, string query, long begun, SessionSettings settings)
     {
         (_query, _begun, _settings, _login, _isActive) = (query, begun, settings.Values, settings.Login, true);
-        if (!IsListed && !_isTerminated)
+
+        // A termination between two statements of a command has found nothing to cancel.
+        if (_isTerminated)
+            Cancel();
+        else if (!IsListed)
             clients.Add(this);
     }
 
