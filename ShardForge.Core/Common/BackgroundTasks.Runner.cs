@@ -11,6 +11,10 @@ internal sealed partial class BackgroundTasks
     /// <returns>A task that ends after the last round, and never fails. The owner awaits it when it stops.</returns>
     public Task RepeatAsync(RecurringTask task, CancellationToken stopping) => Watch(task.Name, RunRoundsAsync(task, stopping));
 
+    /// <summary>Runs work that has an end or its own waits, and starts it again a second after an exception.</summary>
+    public Task RunToEndAsync(string name, Func<Task> work, CancellationToken stopping, Action<Exception>? onFailure = null) => RepeatAsync(
+        new(name, TimeSpan.FromSeconds(1), work) { StartsAtOnce = true, IsDone = static () => true, OnFailure = onFailure }, stopping);
+
     private async Task RunRoundsAsync(RecurringTask task, CancellationToken stopping)
     {
         using PeriodicTimer? timer = task.Clock is null ? null : new(task.Pause(), LoopTime.ForJobs(task.Clock));
@@ -33,8 +37,11 @@ internal sealed partial class BackgroundTasks
                 await task.Round().ConfigureAwait(false);
                 if (!task.NotesSuccess)
                     NoteSuccess(task.Name);
-                if (task.IsDone?.Invoke() == true)
-                    return;
+                if (task.IsDone?.Invoke() != true)
+                    continue;
+                lock (_gate)
+                    FindLocked(task.Name).IsDone = true;
+                return;
             }
             catch (Exception error)
             {
@@ -42,8 +49,8 @@ internal sealed partial class BackgroundTasks
                     return;
                 Report(task, error);
 
-                // No timer could be made, as when the heap is full. Sleeping needs no memory, and keeps this loop from spinning.
-                if (!hasPaused)
+                // The next pause may fail too, or be a wait inside the round. Sleeping needs no memory, and keeps this loop from spinning.
+                if (!hasPaused || error is OutOfMemoryException)
                     Thread.Sleep(10);
             }
         }

@@ -38,7 +38,7 @@ internal sealed partial class BackgroundTasks(TimeProvider timeProvider, string 
         get
         {
             lock (_gate)
-                return [.. _loops.Select(loop => Describe(loop.Key, loop.Value))];
+                return [.. _loops.Where(static loop => !loop.Value.IsDone).Select(loop => Describe(loop.Key, loop.Value))];
         }
     }
 
@@ -233,6 +233,9 @@ internal sealed partial class BackgroundTasks(TimeProvider timeProvider, string 
         public DateTimeOffset StartedAt { get; init; }
 
         public Task? Work { get; set; }
+
+        /// <summary>Whether the task has nothing more to do, so that it is no longer listed.</summary>
+        public bool IsDone { get; set; }
 
         public string? Error { get; set; }
 

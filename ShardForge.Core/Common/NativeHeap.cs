@@ -40,12 +40,14 @@ internal static class NativeHeap
 
     /// <summary>Returns the allocator's free pages to the operating system whenever the process has grown, until cancelled.</summary>
     /// <remarks>glibc keeps freed memory in the arena that it came from, so each thread would keep as much as it ever had.</remarks>
-    public static async Task TrimAsync(CancellationToken cancellationToken)
+    public static Task TrimAsync(BackgroundTasks tasks, CancellationToken cancellationToken)
     {
-        for (long resident = 0, before = -1; s_trim != 0 && !cancellationToken.IsCancellationRequested;)
+        (long resident, long before) = (0, -1);
+        RecurringTask task = new("native memory trim", () => resident - before > GrowthBytesMax / 8 ? s_trimPause : s_idlePause, LookAsync);
+        return s_trim == 0 ? Task.CompletedTask : tasks.RepeatAsync(task, cancellationToken);
+
+        async Task LookAsync()
         {
-            await LoopTime.NextRoundAsync(resident - before > GrowthBytesMax / 8 ? s_trimPause : s_idlePause, cancellationToken)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             (before, resident) = (resident, Environment.WorkingSet);
             long lowest = Volatile.Read(ref s_lowestResident);
             if (resident < lowest)

@@ -21,7 +21,7 @@ internal sealed record RecurringTask(string Name, Func<TimeSpan> Pause, Func<Tas
     /// <summary>The clock on which rounds begin at a fixed rate, without wake-ups. If null, each round is followed by a real pause.</summary>
     public TimeProvider? Clock { get; init; }
 
-    /// <summary>Returns true once the task has nothing more to do. It is asked after every round that has not thrown.</summary>
+    /// <summary>Returns true once the task has nothing more to do, and leaves the list. It is asked after a round that returns.</summary>
     public Func<bool>? IsDone { get; init; }
 
     /// <summary>Selects the errors that count neither as a failure nor as a success, because the status reports their cause.</summary>

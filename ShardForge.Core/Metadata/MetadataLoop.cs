@@ -1,11 +1,11 @@
 namespace ShardForge.Metadata;
 
-/// <summary>Runs the metadata service's background loops, and logs their errors.</summary>
+/// <summary>Runs the steps of placement in the background, and logs their errors.</summary>
 internal static class MetadataLoop
 {
     /// <summary>
-    /// Runs a loop until the node stops. The task never faults: an error ends the loop and is logged, and the node continues with the state
-    /// that it has.
+    /// Runs a step. The task never faults: an error ends the step and is logged, and a later round starts the step again if it is still
+    /// needed.
     /// </summary>
     public static async Task RunAsync(MetadataOptions options, Func<Task> loop, CancellationToken stop)
     {

@@ -522,7 +522,7 @@ internal sealed class MetadataService : IAsyncDisposable
             _options.EnterAsClient is null ? RunAsync("node registration", _registration.RunAsync) : Task.CompletedTask,
             RunAsync("metadata updates", follower.RunAsync),
             RunAsync("metadata cache", _files.RunAsync), RunAsync("clock check", _clock.RunAsync),
-            MetadataLoop.RunAsync(_options, _addresses.LookForMovedAsync, _stop.Token));
+            RunAsync("peer search", _addresses.LookForMovedAsync));
         _formed.TrySetResult(record);
     }
 
@@ -569,7 +569,7 @@ internal sealed class MetadataService : IAsyncDisposable
     }
 
     private Task RunAsync(string name, Func<Task> loop) =>
-        MetadataLoop.RunAsync(_options, () => _options.Tasks.Watch(name, loop()), _stop.Token);
+        _options.Tasks.RunToEndAsync(name, loop, _stop.Token, error => MetadataLog.UpkeepFailed(_options.Logger, NodeId, error));
 
     private async Task EndLoopsAsync()
     {

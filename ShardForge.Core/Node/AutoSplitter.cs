@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Replication;
@@ -20,40 +19,32 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
     private static readonly TimeSpan s_sizeInterval = TimeSpan.FromSeconds(2);
 
     /// <summary>Runs the loop. It never throws: errors are logged and the step is retried.</summary>
-    public async Task RunAsync()
+    public Task RunAsync() =>
+        core.Tasks.RepeatAsync(new(TaskName, s_sizeInterval, RunRoundAsync) { StartsAtOnce = true, NotesSuccess = true }, core.Stopping);
+
+    private async Task RunRoundAsync()
     {
-        while (!core.Stopping.IsCancellationRequested)
+        bool hasFailed = false;
+        foreach (ShardReplica replica in replicas.Shards)
         {
-            bool hasFailed = false;
-            foreach (ShardReplica replica in replicas.Shards)
+            try
             {
-                try
-                {
-                    await TendAsync(replica).ConfigureAwait(false);
-                }
-                catch (OperationCanceledException) when (core.Stopping.IsCancellationRequested)
-                {
-                    return;
-                }
-                catch (ObjectDisposedException)
-                {
-                    // The replica was closed.
-                }
-                catch (Exception error)
-                {
-                    if (core.Stopping.IsCancellationRequested)
-                        return;
-                    core.Logger.LogNotTended(core.NodeId, replica.Shard, error);
-                    core.Tasks.NoteFailure(TaskName, error);
-                    hasFailed = true;
-                }
+                await TendAsync(replica).ConfigureAwait(false);
             }
-
-            if (!hasFailed)
-                core.Tasks.NoteSuccess(TaskName);
-
-            await LoopTime.NextRoundAsync(s_sizeInterval, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            catch (ObjectDisposedException)
+            {
+                // The replica was closed.
+            }
+            catch (Exception error) when (!core.Stopping.IsCancellationRequested)
+            {
+                core.Logger.LogNotTended(core.NodeId, replica.Shard, error);
+                core.Tasks.NoteFailure(TaskName, error);
+                hasFailed = true;
+            }
         }
+
+        if (!hasFailed)
+            core.Tasks.NoteSuccess(TaskName);
     }
 
     private async Task TendAsync(ShardReplica replica)

@@ -1,4 +1,4 @@
-using ShardForge.Common;
+using System.Runtime.ExceptionServices;
 using ShardForge.Replication;
 
 namespace ShardForge.Node;
@@ -13,39 +13,33 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
     private bool NeedsSpace => !core.Directory.HasRoom || core.Disks.Present.Any(static disk => !disk.HasRoom);
 
     /// <summary>Runs a round every second of real time, until the node stops.</summary>
-    public async Task RunAsync()
-    {
-        while (true)
-        {
-            await LoopTime.NextRoundAsync(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (core.Stopping.IsCancellationRequested)
-                return;
-            bool hasPurged = false;
-            Exception? failure = null;
-            foreach (ShardReplica replica in replicas.Shards)
-            {
-                try
-                {
-                    hasPurged |= await replica.PurgeErasedAsync(NeedsSpace, core.Stopping).ConfigureAwait(false);
-                }
-                catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException)
-                {
-                    // The replica has closed, or a snapshot has replaced its engine.
-                }
-                catch (Exception error)
-                {
-                    // A replica that has no room to flush may get it from the next one.
-                    failure = error;
-                }
-            }
+    public Task RunAsync() => core.Tasks.RepeatAsync(TaskName, s_round, RunRoundAsync, core.Stopping);
 
-            // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
-            if (hasPurged && NeedsSpace)
-                release.WantAll();
-            if (failure is null)
-                core.Tasks.NoteSuccess(TaskName);
-            else
-                core.Tasks.NoteFailure(TaskName, failure);
+    private async Task RunRoundAsync()
+    {
+        bool hasPurged = false;
+        Exception? failure = null;
+        foreach (ShardReplica replica in replicas.Shards)
+        {
+            try
+            {
+                hasPurged |= await replica.PurgeErasedAsync(NeedsSpace, core.Stopping).ConfigureAwait(false);
+            }
+            catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException)
+            {
+                // The replica has closed, or a snapshot has replaced its engine.
+            }
+            catch (Exception error)
+            {
+                // A replica that has no room to flush may get it from the next one.
+                failure = error;
+            }
         }
+
+        // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
+        if (hasPurged && NeedsSpace)
+            release.WantAll();
+        if (failure is not null)
+            ExceptionDispatchInfo.Throw(failure);
     }
 }

@@ -57,48 +57,45 @@ internal sealed class IdleShardMaintenance(NodeCore core, OpenReplicas replicas,
     /// The background loop. It flushes a shard that has a large memtable but few writes since the last check, and releases pooled buffers
     /// when all shards are idle.
     /// </summary>
-    public async Task RunAsync(Func<TimeSpan> historyWindow)
+    public Task RunAsync(Func<TimeSpan> historyWindow)
     {
         Dictionary<ReplicaId, long> written = [];
         Dictionary<ReplicaId, (long CollectedAt, Timestamp GrewAt)> grown = [];
-        try
+        RecurringTask task = new(TaskName, () => LookAfter(historyWindow()), LookAsync)
         {
-            using PeriodicTimer timer = new(LookAfter(historyWindow()), LoopTime.ForJobs(core.Config.TimeProvider));
-            while (await timer.WaitForNextTickAsync(core.Stopping).ConfigureAwait(false))
-            {
-                bool isQuiet = true;
-                long growthOfAll = 0;
-                foreach (ShardReplica shard in replicas.Shards)
-                {
-                    if (shard.EngineStatistics is not { } engine)
-                        continue;
-                    long growth = engine.UserBytesWritten - written.GetValueOrDefault(shard.Replica);
-                    growthOfAll += Math.Max(0, growth);
-                    bool isLeftAlone = growth is >= 0 and <= QuietGrowthMax;
-                    if (isLeftAlone && engine.MemtableBytes >= QuietMemtableBytesMin)
-                        release.Want(shard.Replica);
-                    isQuiet &= isLeftAlone;
-                    written[shard.Replica] = engine.UserBytesWritten;
-                    (long collectedAt, Timestamp grewAt) = grown.GetValueOrDefault(shard.Replica);
-                    if (!isLeftAlone)
-                        grown[shard.Replica] = (Math.Min(collectedAt, engine.UserBytesWritten), core.Metadata.Timestamps.LastKnown);
-                    else if (shard.HistoryLimit > grewAt && engine.UserBytesWritten - collectedAt is var grew && grew > QuietGrowthMax
-                        && grew >= (engine.DiskBytes + engine.ColdBytes) / CollectedShare)
-                        grown[shard.Replica] = (await CollectAsync(shard, grewAt).ConfigureAwait(false) ? engine.UserBytesWritten : collectedAt,
-                            grewAt);
-                }
+            Clock = core.Config.TimeProvider,
+            NotesSuccess = true,
+        };
+        return core.Tasks.RepeatAsync(task, core.Stopping);
 
-                Written.Add(core.Config.TimeProvider.GetUtcNow(), growthOfAll);
-                if (isQuiet)
-                    core.Resources.ReleaseUnused();
-                Interlocked.Increment(ref _lookCount);
-                if (LookAfter(historyWindow()) is var look && look != timer.Period)
-                    timer.Period = look;
-            }
-        }
-        catch (OperationCanceledException)
+        async Task LookAsync()
         {
-            // The node stops.
+            bool isQuiet = true;
+            long growthOfAll = 0;
+            foreach (ShardReplica shard in replicas.Shards)
+            {
+                if (shard.EngineStatistics is not { } engine)
+                    continue;
+                long growth = engine.UserBytesWritten - written.GetValueOrDefault(shard.Replica);
+                growthOfAll += Math.Max(0, growth);
+                bool isLeftAlone = growth is >= 0 and <= QuietGrowthMax;
+                if (isLeftAlone && engine.MemtableBytes >= QuietMemtableBytesMin)
+                    release.Want(shard.Replica);
+                isQuiet &= isLeftAlone;
+                written[shard.Replica] = engine.UserBytesWritten;
+                (long collectedAt, Timestamp grewAt) = grown.GetValueOrDefault(shard.Replica);
+                if (!isLeftAlone)
+                    grown[shard.Replica] = (Math.Min(collectedAt, engine.UserBytesWritten), core.Metadata.Timestamps.LastKnown);
+                else if (shard.HistoryLimit > grewAt && engine.UserBytesWritten - collectedAt is var grew && grew > QuietGrowthMax
+                    && grew >= (engine.DiskBytes + engine.ColdBytes) / CollectedShare)
+                    grown[shard.Replica] = (await CollectAsync(shard, grewAt).ConfigureAwait(false) ? engine.UserBytesWritten : collectedAt,
+                        grewAt);
+            }
+
+            Written.Add(core.Config.TimeProvider.GetUtcNow(), growthOfAll);
+            if (isQuiet)
+                core.Resources.ReleaseUnused();
+            Interlocked.Increment(ref _lookCount);
         }
     }
 

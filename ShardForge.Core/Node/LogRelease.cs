@@ -1,4 +1,5 @@
 using System.Threading.Channels;
+using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Replication;
 
@@ -31,35 +32,31 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
     }
 
     /// <summary>The background loop that performs the requested flushes, one at a time.</summary>
-    public async Task RunAsync()
+    public Task RunAsync()
     {
+        // The round itself waits for the next request.
+        RecurringTask task = new(TaskName, TimeSpan.Zero, ReleaseNextAsync) { StartsAtOnce = true };
+        return core.Tasks.RepeatAsync(task, core.Stopping);
+    }
+
+    private async Task ReleaseNextAsync()
+    {
+        (ReplicaId wanted, LogIndex upTo) = await _releases.Reader.ReadAsync(core.Stopping).ConfigureAwait(false);
         try
         {
-            await foreach ((ReplicaId wanted, LogIndex upTo) in _releases.Reader.ReadAllAsync(core.Stopping).ConfigureAwait(false))
+            if (core.Metadata.Replica is { } metadata && metadata.Replica == wanted)
+                await metadata.FlushAsync().ConfigureAwait(false);
+            foreach (ShardReplica shard in replicas.Shards)
             {
-                try
-                {
-                    if (core.Metadata.Replica is { } metadata && metadata.Replica == wanted)
-                        await metadata.FlushAsync().ConfigureAwait(false);
-                    foreach (ShardReplica shard in replicas.Shards)
-                    {
-                        if (shard.Replica == wanted)
-                            await shard.ReleaseLogAsync(upTo, core.Stopping).ConfigureAwait(false);
-                    }
-
-                    core.Tasks.NoteSuccess(TaskName);
-                }
-                catch (Exception error) when (error is not OperationCanceledException || !core.Stopping.IsCancellationRequested)
-                {
-                    // The log will ask again, and meanwhile keeps the entries that the replica needs.
-                    core.Logger.LogNotReleased(core.NodeId, wanted, error);
-                    core.Tasks.NoteFailure(TaskName, error);
-                }
+                if (shard.Replica == wanted)
+                    await shard.ReleaseLogAsync(upTo, core.Stopping).ConfigureAwait(false);
             }
         }
-        catch (OperationCanceledException)
+        catch (Exception error) when (error is not OperationCanceledException || !core.Stopping.IsCancellationRequested)
         {
-            // The node stops.
+            // The log will ask again, and meanwhile keeps the entries that the replica needs.
+            core.Logger.LogNotReleased(core.NodeId, wanted, error);
+            throw;
         }
     }
 

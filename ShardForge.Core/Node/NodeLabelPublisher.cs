@@ -6,17 +6,12 @@ namespace ShardForge.Node;
 /// <summary>Publishes this node's labels to the cluster metadata if they have changed since its last start.</summary>
 internal sealed class NodeLabelPublisher(NodeCore core)
 {
-    public async Task RunAsync()
+    public Task RunAsync() => core.Tasks.RunToEndAsync("label registration", PublishAsync, core.Stopping);
+
+    private async Task PublishAsync()
     {
         string labels = NodeLabels.Write(core.Config.Labels);
-        try
-        {
-            if (core.Metadata.State.FindNode(core.NodeId) is { } node && node.Labels != labels)
-                await core.Metadata.ProposeAsync(new LabelNodeCommand(core.NodeId, labels), core.Stopping).ConfigureAwait(false);
-        }
-        catch (OperationCanceledException)
-        {
-            // The node stops.
-        }
+        if (core.Metadata.State.FindNode(core.NodeId) is { } node && node.Labels != labels)
+            await core.Metadata.ProposeAsync(new LabelNodeCommand(core.NodeId, labels), core.Stopping).ConfigureAwait(false);
     }
 }

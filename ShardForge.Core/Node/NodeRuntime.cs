@@ -271,7 +271,7 @@ internal sealed class NodeRuntime
             });
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
         _core.StartLinks();
-        _saying = _core.Tasks.Watch("readiness logging", _status.RunAsync());
+        _saying = _status.RunAsync();
         Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds, Repair) { Cold = Cold };
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
@@ -446,31 +446,31 @@ internal sealed class NodeRuntime
         Task ofEveryNode = Task.WhenAll(
             transactions.RunAsync(_core.Stopping),
             Transactions.LockLease!.BeginAsync(),
-            NativeHeap.TrimAsync(_core.Stopping),
+            NativeHeap.TrimAsync(_core.Tasks, _core.Stopping),
             Sql.SweepLeasesAsync(),
             Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
-            _core.Tasks.Watch(NodeMonitor.TaskName, Monitor.RunAsync()),
+            Monitor.RunAsync(),
             _core.Check.RunAsync(),
-            _core.Tasks.Watch(ClientMembership.TaskName, _clients.RunAsync(Monitor.Peers)),
-            _core.Tasks.Watch("idle scan check", _snapshotWatch.RunAsync(_core.Stopping)));
+            _clients.RunAsync(Monitor.Peers),
+            _snapshotWatch.RunAsync(_core.Tasks, _core.Stopping));
         if (_core.IsClient)
             return ofEveryNode;
         HomeBalancer homes = new(_core, _replicas, Monitor, Sql);
         Task loops = Task.WhenAll(
-            _core.Tasks.Watch(LogRelease.TaskName, _release.RunAsync()),
-            _core.Tasks.Watch(IdleShardMaintenance.TaskName, _quiet.RunAsync(historyWindow)),
-            _core.Tasks.Watch(ErasedRangePurge.TaskName, new ErasedRangePurge(_core, _replicas, _release).RunAsync()),
+            _release.RunAsync(),
+            _quiet.RunAsync(historyWindow),
+            new ErasedRangePurge(_core, _replicas, _release).RunAsync(),
             Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
-            _core.Tasks.Watch(ReplicaHosting.TaskName, _hosting.RunAsync(record)),
+            _hosting.RunAsync(record),
             Repair.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
             _list.RunAsync(),
             _core.LogEnds.RunAsync(),
             Monitor.CatchUp.RunAsync(),
-            _core.Tasks.Watch("backup schedule", Scheduler.RunAsync()),
-            _core.Tasks.Watch(LeadershipEvacuation.TaskName, Monitor.Evacuation.RunAsync()),
-            _core.Tasks.Watch(HomeBalancer.TaskName, homes.RunAsync()),
-            _core.Tasks.Watch(AutoSplitter.TaskName, new AutoSplitter(_core, _replicas).RunAsync()),
+            Scheduler.RunAsync(),
+            Monitor.Evacuation.RunAsync(),
+            homes.RunAsync(),
+            new AutoSplitter(_core, _replicas).RunAsync(),
             ofEveryNode);
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead, () => homes.Load);
         return loops;

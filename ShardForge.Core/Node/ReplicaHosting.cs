@@ -34,31 +34,30 @@ internal sealed class ReplicaHosting(
     private readonly SemaphoreSlim _turn = new(1, 1);       // held during a round, and while a replica's files are replaced
 
     /// <summary>Runs the loop. It never throws: errors are logged and the step is retried.</summary>
-    public async Task RunAsync(ClusterState record)
+    public Task RunAsync(ClusterState record)
     {
-        while (!core.Stopping.IsCancellationRequested)
+        // A round that has succeeded waits for the next change itself, so only a failed one is followed by a pause.
+        TimeSpan pause = TimeSpan.Zero;
+        RecurringTask task = new(TaskName, () => pause, RunRoundAsync)
         {
+            StartsAtOnce = true,
+            NotesSuccess = true,
+            OnFailure = error => core.Logger.LogNotHosted(core.NodeId, error),
+        };
+        return core.Tasks.RepeatAsync(task, core.Stopping);
+
+        async Task RunRoundAsync()
+        {
+            pause = s_hostInterval;
             Task localNews = signal.Next;
             ClusterState state = core.Metadata.State;
-            try
-            {
-                await WithTurnAsync(() => ReconcileAsync(state, record)).ConfigureAwait(false);
-                core.Tasks.NoteSuccess(TaskName);
+            await WithTurnAsync(() => ReconcileAsync(state, record)).ConfigureAwait(false);
+            core.Tasks.NoteSuccess(TaskName);
 
-                // On shutdown this wait is cancelled before the metadata service stops.
-                await Task.WhenAny(core.Metadata.NextRoundAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
-                    .WaitAsync(core.Stopping).ConfigureAwait(false);
-            }
-            catch (OperationCanceledException) when (core.Stopping.IsCancellationRequested)
-            {
-                break;
-            }
-            catch (Exception error)
-            {
-                core.Logger.LogNotHosted(core.NodeId, error);
-                core.Tasks.NoteFailure(TaskName, error);
-                await Task.Delay(s_hostInterval, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            }
+            // On shutdown this wait is cancelled before the metadata service stops.
+            await Task.WhenAny(core.Metadata.NextRoundAsync(state.Version, faults.UntilNext(s_hostInterval)), localNews)
+                .WaitAsync(core.Stopping).ConfigureAwait(false);
+            pause = TimeSpan.Zero;
         }
     }
 

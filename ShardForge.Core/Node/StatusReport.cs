@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.Net;
-using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.History;
@@ -55,38 +54,33 @@ internal sealed class StatusReport(
     /// <summary>
     /// Periodically logs what the node is waiting for while it is not a member or some shard has no leader. A brief election is not logged.
     /// </summary>
-    public async Task RunAsync()
+    public Task RunAsync()
     {
-        int looks = 1;
-        long saidAt = 0;
-        try
+        (int looks, long saidAt, bool isStarting, TimeSpan pause) = (1, 0, true, s_firstLook);
+        return core.Tasks.RepeatAsync(new("readiness logging", () => pause, LookAsync), core.Stopping);
+
+        Task LookAsync()
         {
-            bool isStarting = true;
-            for (TimeSpan pause = s_firstLook; ; pause = s_nextLook)
+            pause = s_nextLook;
+            bool isUp = core.BroughtUp.Task.IsCompletedSuccessfully && maps.Current is not null;
+            if (isUp && maps.Current!.Shards.All(
+                shard => router.GetLeader(shard.Shard) is not null || clusterProblems.Links.IsRelayed(shard.Shard, out _)))
             {
-                await LoopTime.NextRoundAsync(pause, core.Stopping).ConfigureAwait(false);
-                bool isUp = core.BroughtUp.Task.IsCompletedSuccessfully && maps.Current is not null;
-                if (isUp && maps.Current!.Shards.All(
-                    shard => router.GetLeader(shard.Shard) is not null || clusterProblems.Links.IsRelayed(shard.Shard, out _)))
-                {
-                    looks = 0;
-                    (saidAt, isStarting) = (0, false);
-                }
-                else if (isStarting && looks < StartLooksMax)
-                {
-                    if (++looks == 2 && DescribeProblems() is var problems)
-                        core.Logger.LogWaitsAtStart(core.NodeId, problems);
-                }
-                else if (++looks >= 2 && (saidAt == 0 || Stopwatch.GetElapsedTime(saidAt) > s_saidAgain))
-                {
-                    saidAt = Stopwatch.GetTimestamp();
-                    core.Logger.LogWaits(core.NodeId, DescribeProblems());
-                }
+                looks = 0;
+                (saidAt, isStarting) = (0, false);
             }
-        }
-        catch (OperationCanceledException)
-        {
-            // The node stops.
+            else if (isStarting && looks < StartLooksMax)
+            {
+                if (++looks == 2 && DescribeProblems() is var problems)
+                    core.Logger.LogWaitsAtStart(core.NodeId, problems);
+            }
+            else if (++looks >= 2 && (saidAt == 0 || Stopwatch.GetElapsedTime(saidAt) > s_saidAgain))
+            {
+                saidAt = Stopwatch.GetTimestamp();
+                core.Logger.LogWaits(core.NodeId, DescribeProblems());
+            }
+
+            return Task.CompletedTask;
         }
     }
 

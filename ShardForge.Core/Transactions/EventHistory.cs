@@ -109,24 +109,14 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     }
 
     /// <summary>Deletes the oldest stored events now and then, until the node stops.</summary>
-    public async Task RunAsync()
+    public Task RunAsync()
     {
-        while (true)
+        RecurringTask task = new("event cleanup", s_trimEvery, TrimAsync)
         {
-            await Volatile.Read(ref _trimWanted).Task.WaitAsync(s_trimEvery, Context.Stopping)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (Context.Stopping.IsCancellationRequested)
-                return;
-            Volatile.Write(ref _trimWanted, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
-            try
-            {
-                await TrimAsync().ConfigureAwait(false);
-            }
-            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
-            {
-                // The next round deletes them.
-            }
-        }
+            WakeUp = () => Volatile.Read(ref _trimWanted).Task,
+            IsExpected = RecurringTask.IsOutage,
+        };
+        return Context.Tasks.RepeatAsync(task, Context.Stopping);
     }
 
     private async Task TrimAsync()
@@ -157,7 +147,7 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     {
         transaction.PutOwned(key, JsonSerializer.SerializeToUtf8Bytes(happened, EventJson.Default.ClusterEvent));
         if (Interlocked.Increment(ref _writeCount) % WritesBetweenTrims == 0)
-            Volatile.Read(ref _trimWanted).TrySetResult();
+            Interlocked.Exchange(ref _trimWanted, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
     }
 
     private void Note(string key, ClusterEvent happened)

@@ -51,39 +51,37 @@ internal sealed partial class BackupScheduler(
     {
         CancellationToken stopping = client.Context.Stopping;
         Task backup = Task.CompletedTask;
-        while (!stopping.IsCancellationRequested)
+        TimeSpan pause = s_round;
+        RecurringTask task = new("backup schedule", () => pause, RunRoundAsync)
         {
-            TimeSpan pause = s_round;
-            Task woken = Volatile.Read(ref _woken).Task;
-            try
-            {
-                BackupSchedule current = schedule();
-                if (!_changes.IsSettled(out ShardPosition? position) || MayHaveWork(current))
-                {
-                    _changes.Settle(null);
-                    ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
-                    if (current.Store is not null)
-                        await ThreadPoolYield.OffLoop();        // the store may be the application's
-                    NamedStore? store = FindStore(current);
-                    bool archives = store is not null && current.IsArchiving;
-                    await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
-                        .ConfigureAwait(false);
-                    if (store is not null && backup.IsCompleted && !IsPausing(current))
-                        backup = BackUpIfDueAsync(current, record!, store, position, stopping);
-                }
-
-                pause = current.Interval < pause ? current.Interval : pause;
-            }
-            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
-            {
-                // The cluster is unavailable, which its health reports. The next round tries again.
-            }
-
-            await LoopTime.NextRoundAsync(pause, woken, stopping).ConfigureAwait(false);
-        }
-
+            StartsAtOnce = true,
+            WakeUp = () => Volatile.Read(ref _woken).Task,
+            IsExpected = RecurringTask.IsOutage,
+        };
+        await client.Context.Tasks.RepeatAsync(task, stopping).ConfigureAwait(false);
         await _archive.EndAsync(flushes: false).ConfigureAwait(false);
         await backup.ConfigureAwait(false);
+
+        async Task RunRoundAsync()
+        {
+            pause = s_round;
+            BackupSchedule current = schedule();
+            if (!_changes.IsSettled(out ShardPosition? position) || MayHaveWork(current))
+            {
+                _changes.Settle(null);
+                ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
+                if (current.Store is not null)
+                    await ThreadPoolYield.OffLoop();        // the store may be the application's
+                NamedStore? store = FindStore(current);
+                bool archives = store is not null && current.IsArchiving;
+                await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
+                    .ConfigureAwait(false);
+                if (store is not null && backup.IsCompleted && !IsPausing(current))
+                    backup = BackUpIfDueAsync(current, record!, store, position, stopping);
+            }
+
+            pause = current.Interval < pause ? current.Interval : pause;
+        }
     }
 
     /// <summary>Archives the pending changes before a graceful stop.</summary>

@@ -54,7 +54,9 @@ internal sealed class NodeRegistration(
     {
         membership.Rejected += rejection => _ = _takingPart.CancelAsync();
         await RegisterRunAsync().ConfigureAwait(false);
-        await Task.WhenAll(TellOthersAsync(), ReportLogEndsAsync()).ConfigureAwait(false);
+        await Task.WhenAll(
+            options.Tasks.RunToEndAsync("address registration", TellOthersAsync, stop),
+            options.Tasks.RunToEndAsync("log end reports", ReportLogEndsAsync, stop)).ConfigureAwait(false);
     }
 
     /// <summary>Raises the cluster's feature level, after which older builds are refused. Retries until the token is cancelled.</summary>

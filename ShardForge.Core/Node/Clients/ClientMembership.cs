@@ -73,24 +73,21 @@ internal sealed class ClientMembership : IPeerRequestHandler
 
     /// <summary>Runs until the node stops.</summary>
     /// <param name="health">Asks the storage nodes which groups they lead.</param>
-    public async Task RunAsync(PeerHealth health)
+    public Task RunAsync(PeerHealth health)
     {
-        Task woken = Task.CompletedTask;
-        while (!_core.Stopping.IsCancellationRequested)
+        Task before = Task.CompletedTask, woken = Task.CompletedTask;
+        RecurringTask task = new(TaskName, s_round, RunRoundAsync)
         {
-            Task before = woken;
-            woken = _signal.Next;
-            try
-            {
-                await (_core.IsClient ? StayAsync(before.IsCompleted, health) : SweepAsync()).ConfigureAwait(false);
-                _core.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
-            {
-                // The metadata group has no leader, which the status reports. The next round tries again.
-            }
+            StartsAtOnce = true,
+            WakeUp = () => _signal.Next,
+            IsExpected = RecurringTask.IsOutage,
+        };
+        return _core.Tasks.RepeatAsync(task, _core.Stopping);
 
-            await LoopTime.NextRoundAsync(s_round, woken, _core.Stopping).ConfigureAwait(false);
+        Task RunRoundAsync()
+        {
+            (before, woken) = (woken, _signal.Next);
+            return _core.IsClient ? StayAsync(before.IsCompleted, health) : SweepAsync();
         }
     }
 

@@ -59,7 +59,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
     {
         string prefix = ColdStart.PrefixOf(clusterId, core.Directory.Identity.InstanceId);
         ColdSweep sweep = _sweep = new ColdSweep(core, replicas, store, objects, prefix);
-        return core.Tasks.Watch(TaskName, Task.WhenAll(MoveUntilStoppedAsync(sweep, prefix), WatchAsync(prefix)));
+        return Task.WhenAll(MoveUntilStoppedAsync(sweep, prefix), WatchAsync(prefix));
     }
 
     public IEnumerable<HealthProblem> FindProblems()
@@ -99,19 +99,17 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         return NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan).Start;
     }
 
-    private async Task<bool> PauseAsync(TimeSpan pause)
-    {
-        await Task.Delay(pause, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return !core.Stopping.IsCancellationRequested;
-    }
-
-    private async Task WatchAsync(string prefix)
+    private Task WatchAsync(string prefix)
     {
         bool wasDown = false;
-        for (long round = 0; await PauseAsync(core.ColdRound).ConfigureAwait(false); round++)
+        long round = 0;
+        return core.Tasks.RepeatAsync("cold storage check", core.ColdRound, LookAsync, core.Stopping);
+
+        async Task LookAsync()
         {
+            await ThreadPoolYield.OffLoop();        // the store may be the application's
             core.Resources.Cold!.ForgetUnused();
-            if (objects.Outage is not null || round % RoundsPerProbe == 0)
+            if (round++ % RoundsPerProbe == 0 || objects.Outage is not null)
                 await objects.ProbeAsync(prefix).ConfigureAwait(false);
             string? outage = objects.Outage;
             if (core.Stopping.IsCancellationRequested)
@@ -127,6 +125,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
     private async Task MoveUntilStoppedAsync(ColdSweep sweep, string prefix)
     {
         await MoveAsync(sweep, prefix).ConfigureAwait(false);
+        await ThreadPoolYield.OffLoop();
 
         // The last marker tells earlier snapshots that the directory has moved on. A store that is down must not delay the stop.
         using CancellationTokenSource limit = new(s_stopLimit);
@@ -134,35 +133,34 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
             await sweep.RenewMarkerAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
-    private async Task MoveAsync(ColdSweep sweep, string prefix)
+    private Task MoveAsync(ColdSweep sweep, string prefix)
     {
         int failures = 0;
-        for (TimeSpan pause = core.ColdRound; await PauseAsync(pause).ConfigureAwait(false);)
+        TimeSpan pause = core.ColdRound;
+        return core.Tasks.RepeatAsync(new(TaskName, () => pause, MoveOnceAsync) { NotesSuccess = true, OnFailure = Fail }, core.Stopping);
+
+        async Task MoveOnceAsync()
         {
             pause = core.ColdRound;
             if (objects.Outage is not null)
-                continue;
-            try
-            {
-                if (await RunRoundAsync(sweep, prefix).ConfigureAwait(false))
-                    pause = TimeSpan.Zero;
-                else
-                    Interlocked.Increment(ref _roundCount);
-                (failures, _failure) = (0, null);
-                core.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                if (core.Stopping.IsCancellationRequested)
-                    return;
-                if (failures == 0)
-                    core.Logger.LogColdRoundFailed(core.NodeId, error);
-                if (error is not ObjectStoreUnavailableException)
-                    objects.CountError();
-                _failure = error.Message;
-                core.Tasks.NoteFailure(TaskName, error);
-                pause = new Backoff(core.ColdRound, BackoffRoundsMax * core.ColdRound).After(++failures);
-            }
+                return;
+            await ThreadPoolYield.OffLoop();
+            if (await RunRoundAsync(sweep, prefix).ConfigureAwait(false))
+                pause = TimeSpan.Zero;
+            else
+                Interlocked.Increment(ref _roundCount);
+            (failures, _failure) = (0, null);
+            core.Tasks.NoteSuccess(TaskName);
+        }
+
+        void Fail(Exception error)
+        {
+            pause = new Backoff(core.ColdRound, BackoffRoundsMax * core.ColdRound).After(++failures);
+            if (failures == 1)
+                core.Logger.LogColdRoundFailed(core.NodeId, error);
+            if (error is not ObjectStoreUnavailableException)
+                objects.CountError();
+            _failure = error.Message;
         }
     }
 

@@ -25,28 +25,15 @@ internal sealed class HomeBalancer(NodeCore core, OpenReplicas replicas, NodeMon
     /// <summary>The load as of the last round, or null if this node has not led the metadata group for a round yet.</summary>
     public ClusterLoad? Load => _load;
 
-    public async Task RunAsync()
+    public Task RunAsync() =>
+        core.Tasks.RepeatAsync(new(TaskName, s_round, RunRoundAsync) { IsExpected = RecurringTask.IsOutage }, core.Stopping);
+
+    private async Task RunRoundAsync()
     {
-        while (!core.Stopping.IsCancellationRequested)
-        {
-            await LoopTime.NextRoundAsync(s_round, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            try
-            {
-                if (replicas.FindGroup(ShardId.Metadata) is { Status.IsLeader: true } && core.Metadata.State.Nodes.Count > 1)
-                    await MoveAsync(_load = await CollectAsync().ConfigureAwait(false)).ConfigureAwait(false);
-                else
-                    (_load, _wantedSince) = (null, null);
-                core.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ShardForgeException)
-            {
-                // A leader is missing or the node stops. The next round decides again.
-            }
-            catch (Exception error)
-            {
-                core.Tasks.NoteFailure(TaskName, error);
-            }
-        }
+        if (replicas.FindGroup(ShardId.Metadata) is { Status.IsLeader: true } && core.Metadata.State.Nodes.Count > 1)
+            await MoveAsync(_load = await CollectAsync().ConfigureAwait(false)).ConfigureAwait(false);
+        else
+            (_load, _wantedSince) = (null, null);
     }
 
     private async Task<ClusterLoad> CollectAsync()

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
@@ -55,24 +54,8 @@ internal sealed class LeadershipEvacuation(NodeCore core, OpenReplicas replicas,
         return true;
     }
 
-    public async Task RunAsync()
-    {
-        while (!core.Stopping.IsCancellationRequested)
-        {
-            Task woken = _signal.Next;
-            try
-            {
-                await EvacuateAsync().ConfigureAwait(false);
-                core.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                core.Tasks.NoteFailure(TaskName, error);
-            }
-
-            await LoopTime.NextRoundAsync(s_interval, woken, core.Stopping).ConfigureAwait(false);
-        }
-    }
+    public Task RunAsync() => core.Tasks.RepeatAsync(
+        new(TaskName, s_interval, EvacuateAsync) { StartsAtOnce = true, WakeUp = () => _signal.Next }, core.Stopping);
 
     private async Task EvacuateAsync()
     {

@@ -79,36 +79,29 @@ internal sealed class NodeMonitor
         Peers.Of(node.NodeId)?.Problems.Any(static problem => problem.Kind == HealthProblemKinds.DiskFull) == true);
 
     /// <summary>Runs a round every second of real time, until the node stops.</summary>
-    public async Task RunAsync()
+    public Task RunAsync()
     {
-        for (long round = 0; !_core.Stopping.IsCancellationRequested; round++)
-        {
-            await LoopTime.NextRoundAsync(s_round, _core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            try
-            {
-                _core.Stopping.ThrowIfCancellationRequested();
-                _disk.Review();
-                _lag.Review();
-                WarmUp.OfProcess.Sample();
-                _majority.Review();
-                if (round % RoundsPerLoadSample == 0)
-                    _load.Sample();
-                if (round % RoundsPerCertificateLoad == 0)
-                {
-                    await ThreadPoolYield.OffLoop();        // the application's functions may provide the certificates
-                    Own.LoadCertificates();
-                }
+        long round = 0;
+        return _core.Tasks.RepeatAsync(TaskName, s_round, () => RunRoundAsync(round++), _core.Stopping);
+    }
 
-                await Task.WhenAll(_services.TellAsync(_core.Metadata.State), Peers.PollAsync(_core.Metadata.State)).ConfigureAwait(false);
-                Upgrade.Review(_core.Metadata.State);
-                await _links.ProbeAsync(_core.Metadata.State).ConfigureAwait(false);
-                _core.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                _core.Tasks.NoteFailure(TaskName, error);
-            }
+    private async Task RunRoundAsync(long round)
+    {
+        _disk.Review();
+        _lag.Review();
+        WarmUp.OfProcess.Sample();
+        _majority.Review();
+        if (round % RoundsPerLoadSample == 0)
+            _load.Sample();
+        if (round % RoundsPerCertificateLoad == 0)
+        {
+            await ThreadPoolYield.OffLoop();        // the application's functions may provide the certificates
+            Own.LoadCertificates();
         }
+
+        await Task.WhenAll(_services.TellAsync(_core.Metadata.State), Peers.PollAsync(_core.Metadata.State)).ConfigureAwait(false);
+        Upgrade.Review(_core.Metadata.State);
+        await _links.ProbeAsync(_core.Metadata.State).ConfigureAwait(false);
     }
 
     /// <summary>Reports this node's health from memory.</summary>

@@ -36,8 +36,7 @@ internal sealed class NodeRepair(
         return Task.WhenAll(
             RunLoopAsync(DiskWatch.TaskName, WatchAsync),
             hasFiles ? RunLoopAsync(ReplicaMover.TaskName, mover.RunRoundAsync) : Task.CompletedTask,
-            hasFiles && core.Config.ScrubBytesPerSecond is not null
-                ? core.Tasks.Watch(Scrubber.TaskName, Scrubber.RunAsync()) : Task.CompletedTask);
+            hasFiles && core.Config.ScrubBytesPerSecond is not null ? Scrubber.RunAsync() : Task.CompletedTask);
     }
 
     /// <summary>Ends what other nodes are still reading. Call this after the node was told to stop.</summary>
@@ -110,28 +109,12 @@ internal sealed class NodeRepair(
         return watch.RunRoundAsync();
     }
 
-    private Task RunLoopAsync(string name, Func<Task> round)
+    private async Task RunLoopAsync(string name, Func<Task> round)
     {
-        return core.Tasks.Watch(name, LoopAsync());
-
-        async Task LoopAsync()
-        {
-            // The first round must not run on the thread that opens the node.
-            await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-            while (!core.Stopping.IsCancellationRequested)
-            {
-                Task woken = signal.Next;
-                try
-                {
-                    await round().ConfigureAwait(false);
-                }
-                catch (Exception error)
-                {
-                    core.Tasks.NoteFailure(name, error);
-                }
-
-                await LoopTime.NextRoundAsync(s_round, woken, core.Stopping).ConfigureAwait(false);
-            }
-        }
+        // The first round must not run on the thread that opens the node.
+        core.Tasks.NoteSuccess(name);
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        RecurringTask task = new(name, s_round, round) { StartsAtOnce = true, WakeUp = () => signal.Next, NotesSuccess = true };
+        await core.Tasks.RepeatAsync(task, core.Stopping).ConfigureAwait(false);
     }
 }

@@ -50,31 +50,26 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
         Interlocked.Read(ref _endedAt) is > 0 and long ticks ? new DateTimeOffset(ticks, TimeSpan.Zero) : null;
 
     /// <summary>Runs passes until the node stops.</summary>
-    public async Task RunAsync()
+    public Task RunAsync()
     {
-        (long comparedAt, TimeSpan compareAfter) = (Stopwatch.GetTimestamp(), s_firstComparison);
-        for (TimeSpan pause = s_pauseMin; !core.Stopping.IsCancellationRequested;)
+        (long comparedAt, TimeSpan compareAfter, long begun) = (Stopwatch.GetTimestamp(), s_firstComparison, 0);
+        return core.Tasks.RepeatAsync(new(TaskName, Pause, RunRoundAsync) { NotesSuccess = true }, core.Stopping);
+
+        TimeSpan Pause() => begun == 0 ? s_pauseMin
+            : new TimeSpan(Math.Clamp(PauseFactor * Stopwatch.GetElapsedTime(begun).Ticks, s_pauseMin.Ticks, s_pauseMax.Ticks));
+
+        async Task RunRoundAsync()
         {
-            await Task.Delay(pause, core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            long begun = Stopwatch.GetTimestamp();
-            try
-            {
-                core.Stopping.ThrowIfCancellationRequested();
-                await RunPassAsync(core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
-                bool isDue = Stopwatch.GetElapsedTime(comparedAt) > compareAfter;
+            begun = Stopwatch.GetTimestamp();
+            await ThreadPoolYield.OffLoop();
+            await RunPassAsync(core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
+            bool isDue = Stopwatch.GetElapsedTime(comparedAt) > compareAfter;
 
-                // A difference that no majority has decided is compared again after every pass.
-                foreach (ShardReplica each in replicas.Shards.Where(it => (isDue && it.IsServing) || it.Handle.Divergence is not null))
-                    await comparison.RunAsync(each.Shard, core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
-                if (isDue)
-                    (comparedAt, compareAfter) = (Stopwatch.GetTimestamp(), s_comparisonInterval);
-            }
-            catch (Exception error)
-            {
-                core.Tasks.NoteFailure(TaskName, error);
-            }
-
-            pause = new TimeSpan(Math.Clamp(PauseFactor * Stopwatch.GetElapsedTime(begun).Ticks, s_pauseMin.Ticks, s_pauseMax.Ticks));
+            // A difference that no majority has decided is compared again after every pass.
+            foreach (ShardReplica each in replicas.Shards.Where(it => (isDue && it.IsServing) || it.Handle.Divergence is not null))
+                await comparison.RunAsync(each.Shard, core.Config.ScrubBytesPerSecond, core.Stopping).ConfigureAwait(false);
+            if (isDue)
+                (comparedAt, compareAfter) = (Stopwatch.GetTimestamp(), s_comparisonInterval);
         }
     }
 

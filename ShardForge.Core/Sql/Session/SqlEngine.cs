@@ -86,12 +86,11 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     }
 
     /// <summary>Ends the leases of dead nodes, until this node stops.</summary>
-    public Task SweepLeasesAsync() => Client.Context.Tasks.Watch(LeaseSweep.TaskName, new LeaseSweep(this).RunAsync());
+    public Task SweepLeasesAsync() => new LeaseSweep(this).RunAsync();
 
     /// <summary>Finishes schema changes, rebuilds outdated indexes, analyzes tables and trims events, until the node stops.</summary>
     public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(
-        SchemaChanges.RunAsync(logger), Client.Context.Tasks.Watch(OutdatedIndexes.TaskName, new OutdatedIndexes(this, logger).RunAsync()),
-        Client.Context.Tasks.Watch(AutoAnalyze.TaskName, AutoAnalyze.RunAsync()),
+        SchemaChanges.RunAsync(logger), new OutdatedIndexes(this, logger).RunAsync(), AutoAnalyze.RunAsync(),
         Client.Events.RunAsync(), MissingLanguages.ReportAsync(this, logger));
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId.Value) & (ClusterClients.FirstProcessId - 1);

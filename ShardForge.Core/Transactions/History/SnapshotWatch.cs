@@ -27,16 +27,16 @@ internal sealed partial class SnapshotWatch(OpenSnapshots snapshots, string node
     /// <summary>Returns the SQL session that has the oldest snapshot, or null if that belongs to none.</summary>
     public ISnapshotOwner? FindOldestOwner() => snapshots.Review().OldestOwner;
 
-    public async Task RunAsync(CancellationToken cancellationToken)
+    public Task RunAsync(BackgroundTasks tasks, CancellationToken cancellationToken) =>
+        tasks.RepeatAsync("idle scan check", s_pause, TellAsync, cancellationToken);
+
+    private Task TellAsync()
     {
-        while (!cancellationToken.IsCancellationRequested)
-        {
-            (_, string? problem) = Look();
-            if (problem is not null && !_isTold)
-                LogStandsStill(logger, $"{problem} {Remedy}");
-            _isTold = problem is not null;
-            await LoopTime.NextRoundAsync(s_pause, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        }
+        (_, string? problem) = Look();
+        if (problem is not null && !_isTold)
+            LogStandsStill(logger, $"{problem} {Remedy}");
+        _isTold = problem is not null;
+        return Task.CompletedTask;
     }
 
     private string? Describe(SnapshotReview review) => review.StillCount == 0 ? null

@@ -35,39 +35,36 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     private static readonly TimeSpan s_secondSweepAfter = TransactionOptions.PatientTimeoutMax + TimeSpan.FromHours(1);
 
     private readonly StoreClient _client = service.Client;
-    private volatile TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile bool _isWanted;
 
     /// <summary>Returns the key of the note that is due immediately. The note's value is the prefix.</summary>
     public static byte[] NoteOf(byte[] prefix) => NoteOf(prefix, dueMilliseconds: 0);
 
     /// <summary>Wakes the background loop, because a note was written.</summary>
-    public void Wake() => _woken.TrySetResult();
+    public void Wake()
+    {
+        _isWanted = true;
+        Interlocked.Exchange(ref _woken, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
+    }
 
-    public async Task RunAsync()
+    public Task RunAsync()
     {
         CancellationToken stopping = _client.Context.Stopping;
 
         // Each rise of the history limit changes the shard, so a round follows it, and finds the notes that have become due.
         ShardChanges changes = service.WatchSystemTables();
-        while (!stopping.IsCancellationRequested)
-        {
-            await LoopTime.NextRoundAsync(4 * service.Round, _woken.Task, stopping).ConfigureAwait(false);
-            try
-            {
-                if (!changes.IsSettled(out ShardPosition? position) || _woken.Task.IsCompleted || _client.Context.IsAnyDiskFull())
-                {
-                    changes.Settle(null);
-                    await RunRoundAsync(stopping).ConfigureAwait(false);
-                    changes.Settle(position);
-                }
+        RecurringTask task = new(TaskName, () => 4 * service.Round, LookAsync) { WakeUp = () => Volatile.Read(ref _woken).Task };
+        return _client.Context.Tasks.RepeatAsync(task, stopping);
 
-                _client.Context.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                // The notes remain for the next round, on this node or another.
-                _client.Context.Tasks.NoteFailure(TaskName, error);
-            }
+        // After a failure, the notes remain for the next round, on this node or another.
+        async Task LookAsync()
+        {
+            if (changes.IsSettled(out ShardPosition? position) && !_isWanted && !_client.Context.IsAnyDiskFull())
+                return;
+            changes.Settle(null);
+            await RunRoundAsync(stopping).ConfigureAwait(false);
+            changes.Settle(position);
         }
     }
 
@@ -75,9 +72,9 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     {
         try
         {
-            if (!_woken.Task.IsCompleted && !service.LeadsCatalogShard)
+            if (!_isWanted && !service.LeadsCatalogShard)
                 return;
-            _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            _isWanted = false;
             await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
                 .ConfigureAwait(false);
         }

@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Logging;
-using ShardForge.Common;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
@@ -19,32 +18,21 @@ internal sealed partial class JobRecovery(SchemaChangeService service, ILogger l
     private readonly ShardChanges _changes = service.WatchSystemTables();
     private Dictionary<JobRow, int> _seen = [];
 
-    public async Task RunAsync()
-    {
-        while (!_stopping.IsCancellationRequested)
-        {
-            try
-            {
-                await LoopTime.NextRoundAsync(service.Round, _stopping).ConfigureAwait(false);
-                List<JobRow> jobs = _changes.IsSettled(out ShardPosition? position) || !service.LeadsCatalogShard ? []
-                    : await JobRows.ReadAllAsync(service.Client, _stopping).ToListAsync(_stopping).ConfigureAwait(false);
-                if (jobs.Count == 0)
-                    _changes.Settle(position);
-                _seen = jobs.ToDictionary(static job => job, job => _seen.GetValueOrDefault(job) + 1);
-                foreach (JobRow job in jobs.Where(job => _seen[job] > SilentRoundsMax))
-                {
-                    if (await service.EndJobAsync(job.Id).ConfigureAwait(false))
-                        LogRolledBack(logger, job.Id);
-                }
+    // Jobs cannot write their heartbeats during an outage either, so after a failure the missed heartbeats are counted from zero again.
+    public Task RunAsync() => service.Client.Context.Tasks.RepeatAsync(
+        new(TaskName, () => service.Round, RunRoundAsync) { OnFailure = _ => _seen.Clear() }, _stopping);
 
-                service.Client.Context.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                // Jobs could not write their heartbeats during the outage either, so the missed heartbeats are counted from zero again.
-                _seen.Clear();
-                service.Client.Context.Tasks.NoteFailure(TaskName, error);
-            }
+    private async Task RunRoundAsync()
+    {
+        List<JobRow> jobs = _changes.IsSettled(out ShardPosition? position) || !service.LeadsCatalogShard ? []
+            : await JobRows.ReadAllAsync(service.Client, _stopping).ToListAsync(_stopping).ConfigureAwait(false);
+        if (jobs.Count == 0)
+            _changes.Settle(position);
+        _seen = jobs.ToDictionary(static job => job, job => _seen.GetValueOrDefault(job) + 1);
+        foreach (JobRow job in jobs.Where(job => _seen[job] > SilentRoundsMax))
+        {
+            if (await service.EndJobAsync(job.Id).ConfigureAwait(false))
+                LogRolledBack(logger, job.Id);
         }
     }
 

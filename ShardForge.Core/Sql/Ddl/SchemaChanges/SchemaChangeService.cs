@@ -68,7 +68,5 @@ internal sealed class SchemaChangeService
     }
 
     /// <summary>Removes the rows of dropped tables and ends the jobs of dead nodes, until the node stops.</summary>
-    public Task RunAsync(ILogger logger) => Task.WhenAll(
-        Client.Context.Tasks.Watch(DroppedRangeSweeper.TaskName, Dropped.RunAsync()),
-        Client.Context.Tasks.Watch(JobRecovery.TaskName, new JobRecovery(this, logger).RunAsync()));
+    public Task RunAsync(ILogger logger) => Task.WhenAll(Dropped.RunAsync(), new JobRecovery(this, logger).RunAsync());
 }

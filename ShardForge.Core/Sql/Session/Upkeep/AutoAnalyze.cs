@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
@@ -48,19 +47,20 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
     {
         _changes.OnAnalyzed = engine.Statistics.Expire;
         Task analyzing = Task.CompletedTask;
-        for (long round = 0; !_context.Stopping.IsCancellationRequested; round++)
+        long round = -1;
+        await _context.Tasks.RepeatAsync(new(TaskName, () => Round, RunRoundAsync) { NotesSuccess = true }, _context.Stopping)
+            .ConfigureAwait(false);
+        await analyzing.ConfigureAwait(false);
+
+        async Task RunRoundAsync()
         {
-            await LoopTime.NextRoundAsync(Round, _context.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (_context.Stopping.IsCancellationRequested)
-                break;
+            round++;
             await engine.Monitor.Cluster.ShareChangesAsync().ConfigureAwait(false);
             if (!analyzing.IsCompleted)
-                continue;
+                return;
             _secondsLeft = Math.Min(_secondsLeft + (Round.TotalSeconds * TimeShare), BurstSeconds);
             analyzing = IsWanted ? AnalyzeDueAsync(round) : analyzing;
         }
-
-        await analyzing.ConfigureAwait(false);
     }
 
     private async Task AnalyzeDueAsync(long round)

@@ -28,26 +28,18 @@ internal sealed class LeaseSweep(SqlEngine engine)
     /// <summary>Sweeps once per round until the node stops.</summary>
     public async Task RunAsync()
     {
-        while (!_stopping.IsCancellationRequested)
-        {
-            try
-            {
-                await LoopTime.NextRoundAsync(engine.Leases.Round, _stopping).ConfigureAwait(false);
-                await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
-                if (engine.SchemaChanges.LeadsCatalogShard)
-                    await SweepAsync().ConfigureAwait(false);
-                else
-                    _seen = null;
-                _client.Context.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                _seen = null;
-                _client.Context.Tasks.NoteFailure(TaskName, error);
-            }
-        }
-
+        RecurringTask task = new(TaskName, () => engine.Leases.Round, RunRoundAsync) { OnFailure = _ => _seen = null };
+        await _client.Context.Tasks.RepeatAsync(task, _stopping).ConfigureAwait(false);
         await Task.WhenAll(_dropping, _keepingSlots, engine.Leases.DrainAsync()).ConfigureAwait(false);
+    }
+
+    private async Task RunRoundAsync()
+    {
+        await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
+        if (engine.SchemaChanges.LeadsCatalogShard)
+            await SweepAsync().ConfigureAwait(false);
+        else
+            _seen = null;
     }
 
     private async Task SweepAsync()

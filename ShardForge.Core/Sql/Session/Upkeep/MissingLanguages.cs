@@ -1,5 +1,6 @@
 using System.Text;
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -15,28 +16,24 @@ internal static partial class MissingLanguages
 {
     public const string TaskName = "text search language check";
 
-    public static async Task ReportAsync(SqlEngine engine, ILogger logger)
+    public static Task ReportAsync(SqlEngine engine, ILogger logger)
     {
         TransactionContext context = engine.Client.Context;
-        while (!context.Stopping.IsCancellationRequested)
+        RecurringTask task = new(TaskName, () => engine.SchemaChanges.Round, LookAsync)
         {
-            try
-            {
-                await Task.Delay(engine.SchemaChanges.Round, context.TimeProvider, context.Stopping).ConfigureAwait(false);
-                CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
-                foreach (string name in catalog.Databases.All.Where(each => MayUseAny(catalog, each.Id))
-                    .SelectMany(each => FindUsed(engine.Catalogs.Visit(catalog, each.Id))).Distinct(StringComparer.Ordinal)
-                    .Where(static name => Language.Find(name) is null))
-                    LogMissing(logger, name);
+            Clock = context.TimeProvider,
+            IsDone = static () => true,
+        };
+        return context.Tasks.RepeatAsync(task, context.Stopping);
 
-                context.Tasks.NoteSuccess(TaskName);
-                return;
-            }
-            catch (Exception error)
-            {
-                // The next round tries again.
-                context.Tasks.NoteFailure(TaskName, error);
-            }
+        async Task LookAsync()
+        {
+            await ThreadPoolYield.OffLoop();
+            CatalogImage catalog = await OutdatedIndexes.ReadCatalogAsync(engine).ConfigureAwait(false);
+            foreach (string name in catalog.Databases.All.Where(each => MayUseAny(catalog, each.Id))
+                .SelectMany(each => FindUsed(engine.Catalogs.Visit(catalog, each.Id))).Distinct(StringComparer.Ordinal)
+                .Where(static name => Language.Find(name) is null))
+                LogMissing(logger, name);
         }
     }
 

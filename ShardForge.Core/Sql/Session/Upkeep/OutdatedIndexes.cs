@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Logging;
-using ShardForge.Common;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -27,28 +26,19 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     private readonly Dictionary<(DatabaseId, long), (long Rounds, long Left)> _pauses = [];
     private CatalogImage? _upToDate;
 
-    public async Task RunAsync()
+    public Task RunAsync() =>
+        _context.Tasks.RepeatAsync(new(TaskName, () => _service.Round, RunRoundAsync) { NotesSuccess = true }, _context.Stopping);
+
+    private async Task RunRoundAsync()
     {
-        while (!_context.Stopping.IsCancellationRequested)
-        {
-            try
-            {
-                await LoopTime.NextRoundAsync(_service.Round, _context.Stopping).ConfigureAwait(false);
-                (Table, TableIndex)[] outdated = _changes.IsSettled(out ShardPosition? position) || !_service.LeadsCatalogShard ? []
-                    : FindAll(await ReadCatalogAsync(engine).ConfigureAwait(false));
-                if (outdated.Length == 0)
-                    _changes.Settle(position);
-                foreach ((Table table, TableIndex index) in outdated)
-                    await HandleAsync(table, index).ConfigureAwait(false);
-                if (!outdated.Any(each => _pauses.ContainsKey((each.Item1.Catalog!.Database, each.Item2.Oid))))
-                    _context.Tasks.NoteSuccess(TaskName);
-            }
-            catch (Exception error)
-            {
-                // The next round tries again.
-                _context.Tasks.NoteFailure(TaskName, error);
-            }
-        }
+        (Table, TableIndex)[] outdated = _changes.IsSettled(out ShardPosition? position) || !_service.LeadsCatalogShard ? []
+            : FindAll(await ReadCatalogAsync(engine).ConfigureAwait(false));
+        if (outdated.Length == 0)
+            _changes.Settle(position);
+        foreach ((Table table, TableIndex index) in outdated)
+            await HandleAsync(table, index).ConfigureAwait(false);
+        if (!outdated.Any(each => _pauses.ContainsKey((each.Item1.Catalog!.Database, each.Item2.Oid))))
+            _context.Tasks.NoteSuccess(TaskName);
     }
 
     // Finding out binds the index expressions, so only the tables that have changed since the last round without a finding are checked.
