@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using System.Data.Common;
 using System.Transactions;
 using Microsoft.Extensions.DependencyInjection;
@@ -14,7 +13,7 @@ internal sealed record LeaderConsumerName(string Name);
 
 /// <summary>Runs a consumer on the elected copy, with its position in the same transaction as its effects (R156).</summary>
 /// <remarks><code>
-/// note "consumer/{database}/{name}"  | position 9 | the table's OID 4, big-endian |
+/// note "consumer/{database}/{name}"  a TablePosition
 /// </code>
 /// A transaction locks the note first, and goes on only if it has the position from which its set continues. So an attempt whose outcome
 /// was unknown is never applied twice. Notes are in no backup, so a consumer starts with a reset in a cluster that was restored.
@@ -22,7 +21,7 @@ internal sealed record LeaderConsumerName(string Name);
 internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerRegistration registration)
     : TableFollower(provider, registration.Name, isElected: true, registration.Table, registration.Options.Database)
 {
-    private const int AttemptsMax = 10, NoteBytes = FeedPosition.Bytes + sizeof(uint);
+    private const int AttemptsMax = 10;
 
     private static readonly Backoff s_retries = new(TimeSpan.FromMilliseconds(5), TimeSpan.FromMilliseconds(500));
     private static readonly TimeSpan s_idleStoreMax = TimeSpan.FromSeconds(10);
@@ -43,19 +42,19 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
         }
 
         _stored = await new SystemNotes(Node.Node.Client).ReadAsync(NoteName, ended).ConfigureAwait(false);
-        await FollowAsync(Read(_stored), entry, ended).ConfigureAwait(false);
+        await FollowAsync(TablePosition.Read(_stored), entry, ended).ConfigureAwait(false);
     }
 
     protected override async Task HandleAsync(TableChangeSet set, ServiceEntry entry, CancellationToken ended)
     {
         // The position of an idle table is stored only often enough to stay inside the history window.
-        if (set.IsProgress && set.CommittedAt - Read(_stored)?.Position.Timestamp.Time is { } age
+        if (set.IsProgress && set.CommittedAt - TablePosition.Read(_stored)?.Position.Timestamp.Time is { } age
             && age < s_idleStoreMax && age < Node.Node.ClusterState.HistoryWindow / 4)
         {
             return;
         }
 
-        byte[] note = Write(TablePosition.Of(set));
+        byte[] note = TablePosition.Of(set).ToBytes();
         for (int attempt = 1; ; attempt++)
         {
             try
@@ -101,7 +100,12 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
         await using (scope.ConfigureAwait(false))
         {
             if (!set.IsProgress)
+            {
+                // The consumer opens its connections by name. If that still means the set's database afterwards, they have reached it.
+                await set.Version.Database.RequireNameAsync(ended).ConfigureAwait(false);
                 await ConsumeAsync(set, transaction, scope.ServiceProvider, ended).ConfigureAwait(false);
+                await set.Version.Database.RequireNameAsync(ended).ConfigureAwait(false);
+            }
 
             // The commit blocks, which it must not do on the thread that waits for the sockets.
             await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
@@ -156,15 +160,4 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
             ambient.Complete();
         }
     }
-
-    private static byte[] Write(TablePosition position)
-    {
-        byte[] note = [.. position.Position.ToBytes(), .. new byte[sizeof(uint)]];
-        BinaryPrimitives.WriteUInt32BigEndian(note.AsSpan(FeedPosition.Bytes), position.Table);
-        return note;
-    }
-
-    private static TablePosition? Read(byte[]? note) =>
-        note is { Length: >= NoteBytes } && FeedPosition.TryParse(note.AsSpan(0, FeedPosition.Bytes), out FeedPosition position)
-            ? new(position, BinaryPrimitives.ReadUInt32BigEndian(note.AsSpan(FeedPosition.Bytes))) : null;
 }

@@ -22,8 +22,10 @@ internal sealed class LocalConsumerService(IServiceProvider provider, ConsumerRe
     {
         if (!set.IsProgress)
         {
+            await set.Version.Database.RequireNameAsync(ended).ConfigureAwait(false);
+
             // A reset that fails may have discarded the consumer's state, so the next run begins with one.
-            _handled = set.IsReset ? new TablePosition(FeedPosition.Now, set.Version.Oid) : _handled;
+            _handled = set.IsReset ? TablePosition.Of(set) with { Position = FeedPosition.Now } : _handled;
             await ConsumeAsync(set, ended).ConfigureAwait(false);
             entry.NoteProgress();
         }

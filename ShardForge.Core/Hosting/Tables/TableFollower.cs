@@ -6,13 +6,7 @@ using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Hosting.Tables;
 
-/// <summary>A position in a table's feed, with the OID by which the table is found if it has been renamed since.</summary>
-internal sealed record TablePosition(FeedPosition Position, uint Table)
-{
-    public static TablePosition Of(TableChangeSet set) => new(set.Position, set.Version.Oid);
-}
-
-/// <summary>Follows the changes of a table. It waits while the table is missing, and then goes on with a reset.</summary>
+/// <summary>Follows the changes of a table. It waits while the table or its database is missing.</summary>
 internal abstract partial class TableFollower(IServiceProvider provider, string name, bool isElected, string table, string? database)
     : SupervisedService(provider, name, isElected)
 {
@@ -26,6 +20,7 @@ internal abstract partial class TableFollower(IServiceProvider provider, string 
     protected virtual int BatchSize => 1;
 
     /// <summary>Handles a set, which may be a progress mark.</summary>
+    /// <exception cref="DatabaseRenamedException">The set was left out, because its database has lost its name.</exception>
     protected abstract Task HandleAsync(TableChangeSet set, ServiceEntry entry, CancellationToken ended);
 
     /// <summary>Called when the feed has ended, so that changes go unnoticed from now on.</summary>
@@ -38,9 +33,13 @@ internal abstract partial class TableFollower(IServiceProvider provider, string 
     {
         TimeProvider time = Node.Services.Time;
         long? missingSince = null;
-        for (bool isReported = false; ; from = null)
+        for (bool isReported = false; ;)
         {
-            ShardForgeSqlException missing = await FollowWhileThereAsync().ConfigureAwait(false);
+            if (await FollowWhileThereAsync().ConfigureAwait(false) is not { } missing)
+                continue;
+
+            // A database may get its name back, and the position then still holds.
+            from = missing.SqlState == SqlState.UndefinedDatabase ? from : null;
             if (time.GetElapsedTime(missingSince ??= time.GetTimestamp()) >= s_quietWait)
             {
                 string reason = missing.InnerException!.Message;
@@ -52,13 +51,14 @@ internal abstract partial class TableFollower(IServiceProvider provider, string 
 
             await Task.Delay(s_look, time, ended).ConfigureAwait(false);
 
-            async Task<ShardForgeSqlException> FollowWhileThereAsync()
+            async Task<ShardForgeSqlException?> FollowWhileThereAsync()
             {
                 TableFeed feed = new(Source, table, from?.Position ?? FeedPosition.Now, Watching)
                 {
                     Resets = true,
-                    PrefersCapitals = true,
+                    IsHosted = true,
                     Followed = from?.Table ?? 0,
+                    Database = from?.Database,
                 };
                 try
                 {
@@ -78,7 +78,12 @@ internal abstract partial class TableFollower(IServiceProvider provider, string 
                             entry.NoteWait(reason: null);
                         (missingSince, isReported) = (null, false);
                         await HandleAsync(set, entry, ended).ConfigureAwait(false);
+                        from = TablePosition.Of(set);
                     }
+                }
+                catch (DatabaseRenamedException)
+                {
+                    return null;
                 }
                 finally
                 {

@@ -7,7 +7,8 @@ public sealed partial class ShardForgeDataSource
 {
     /// <summary>
     /// Streams the committed changes of a table and its partitions or children (change data capture, CDC), in commit order and in whole
-    /// transactions, until it is cancelled. It follows schema changes, and waits while a shard is unavailable.
+    /// transactions, until it is cancelled. It follows schema changes, and waits while a shard is unavailable. If another database takes
+    /// the name <see cref="Database"/>, it continues there with a reset.
     /// </summary>
     /// <param name="table">The name as in SQL, such as <c>sales.orders</c>. Capitals need no quotes. It may be that of a view that only
     /// selects columns of one table.</param>
@@ -15,7 +16,8 @@ public sealed partial class ShardForgeDataSource
     /// <see cref="FeedPosition.Beginning"/>, the first set only tells the position.</param>
     /// <param name="options">The options, or null for the defaults.</param>
     /// <param name="cancellationToken">Ends the stream with <see cref="OperationCanceledException"/>.</param>
-    /// <exception cref="ShardForgeSqlException">The table does not exist, or was dropped (<c>42P01</c>).</exception>
+    /// <exception cref="ShardForgeSqlException">The table does not exist, or was dropped (<c>42P01</c>), or no database has the
+    /// name (<c>3D000</c>).</exception>
     /// <exception cref="HistoryGoneException">The position is older than the history window.</exception>
     /// <example><code>
     /// await foreach (TableChangeSet set in db.Sql.WatchTableAsync("orders", FeedPosition.Now))

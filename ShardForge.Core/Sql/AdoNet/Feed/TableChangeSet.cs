@@ -27,8 +27,9 @@ public sealed class TableChangeSet
 
     /// <summary>
     /// Whether any row may have changed, although <see cref="Changes"/> is empty. The table was truncated or rewritten, has gained or lost
-    /// a partition with rows, an enum value was renamed, or the changed rows exceed <see cref="Limits.TransactionBytesMax"/>. Discard what
-    /// you have derived from the table, and reload it with <see cref="ReadRowsAsync"/>.
+    /// a partition with rows, another table or database has taken its name, an enum value was renamed, or the changed rows exceed
+    /// <see cref="Limits.TransactionBytesMax"/>. Discard what you have derived from the table, and reload it with
+    /// <see cref="ReadRowsAsync"/>.
     /// </summary>
     public bool IsReset { get; }
 

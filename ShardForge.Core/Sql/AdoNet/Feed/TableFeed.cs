@@ -1,7 +1,9 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -12,10 +14,14 @@ namespace ShardForge.Sql.AdoNet.Feed;
 /// One feed watches the rows and the catalog's version row, so DDL arrives in commit order with the writes. A commit at 70 is decoded with
 /// the catalog at 70, and its old rows are read at 69. If it gives the table other storage, a new feed continues from 70 on that storage.
 /// What an online rewrite has copied there has earlier timestamps, and the sweep of the old storage has later ones, so neither is seen.
+/// A position belongs to one database. If another one has the data source's name, the feed starts anew there with a reset (R143).
 /// </remarks>
 internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPosition from, WatchOptions options) : IAsyncDisposable
 {
     private const int RowsAtOnce = 256, BeginningTriesMax = 3, BatchBytesMax = 8 * 1024 * 1024;
+
+    // Exchanging two databases takes two statements, so a stream gives the second one ten seconds.
+    private const int NameTriesMax = 50;
 
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(200);
 
@@ -24,6 +30,7 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     private WatchedVersion? _version;
     private RowFeed? _rows;
     private Task<TableChangeSet>? _next;
+    private bool _hasLeftDatabase, _isGuessed;
 
     /// <summary>Whether the feed delivers a reset when it starts at the present, and starts there if it cannot go on.</summary>
     public bool Resets { get; init; }
@@ -31,10 +38,13 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     /// <summary>The OID that the table had at the starting position, or 0 if that is not known.</summary>
     public uint Followed { get; init; }
 
-    /// <inheritdoc cref="WatchedTable.PrefersCapitals"/>
-    public bool PrefersCapitals { get; init; }
+    /// <summary>The database of the starting position, or null for the one that had the name at that time.</summary>
+    public DatabaseId? Database { get; init; }
 
-    private StoreClient Client => _table!.Client;
+    /// <summary>Whether the feed serves a cache or a consumer, which itself waits for a missing name, and prefers capitals.</summary>
+    public bool IsHosted { get; init; }
+
+    private StoreClient Client => source.Engine.Client;
 
     private bool HasPosition => !_position.IsNow && !_position.IsBeginning;
 
@@ -54,10 +64,21 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     public static async IAsyncEnumerable<TableRow> ReadAsync(
         ShardForgeDataSource source, string name, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        WatchedTable table = await WatchedTable.OpenAsync(source, name, followed: 0, prefersCapitals: false, cancellationToken)
-            .ConfigureAwait(false);
-        Timestamp at = position.IsNow ? table.OpenedAt : position.Timestamp;
-        WatchedVersion version = await table.GetAsync(at, cancellationToken).ConfigureAwait(false);
+        WatchedDatabase present = await WatchedDatabase.OpenAsync(source, cancellationToken).ConfigureAwait(false);
+        Timestamp at = position.IsNow ? present.OpenedAt : position.Timestamp;
+        WatchedDatabase database = await present.AsOfAsync(at, cancellationToken).ConfigureAwait(false);
+        WatchedVersion version;
+        try
+        {
+            WatchedTable table =
+                await WatchedTable.OpenAsync(database, name, followed: 0, prefersCapitals: false, cancellationToken).ConfigureAwait(false);
+            version = await table.GetAsync(at, cancellationToken).ConfigureAwait(false);
+        }
+        catch (DatabaseRenamedException)
+        {
+            throw new ShardForgeSqlException(DatabaseImage.Missing(source.Database));
+        }
+
         await foreach (TableRow row in version.ReadAsync(at, cancellationToken).ConfigureAwait(false))
             yield return row;
     }
@@ -114,8 +135,14 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
                 await CloseAsync().ConfigureAwait(false);
                 (_position, _table) = (FeedPosition.Now, null);
             }
-            catch (Exception error) when (
-                error is ShardForgeException { IsTransient: true } or ShardForgeSqlException { IsTransient: true })
+            catch (DatabaseRenamedException)
+            {
+                await CloseAsync().ConfigureAwait(false);
+                _table = null;
+            }
+            catch (Exception error) when (error is ShardForgeException { IsTransient: true } or ShardForgeSqlException { IsTransient: true }
+                || (error is ShardForgeSqlException { SqlState: SqlState.UndefinedDatabase }
+                    && !IsHosted && _version is not null && tries++ < NameTriesMax))
             {
                 await CloseAsync().ConfigureAwait(false);
                 await Task.Delay(s_retryPause, cancellationToken).ConfigureAwait(false);
@@ -125,16 +152,33 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
 
     private async Task<RowFeed> OpenAsync(bool hasVersion, CancellationToken cancellationToken)
     {
-        uint followed = _version?.Oid ?? Followed;
-        _table ??= await WatchedTable.OpenAsync(source, name, followed, PrefersCapitals, cancellationToken).ConfigureAwait(false);
-        bool isResumed = Resets && HasPosition && _version is null;
-        if (isResumed && _position.Timestamp > _table.OpenedAt)
-            throw new HistoryGoneException("The position is ahead of the cluster's clock.");
-        if (!hasVersion)
-            _version = await _table.GetAsync(HasPosition ? _position.Timestamp : _table.OpenedAt, cancellationToken).ConfigureAwait(false);
-        if (isResumed && _version!.Oid != followed)
+        _table ??= await OpenTableAsync(cancellationToken).ConfigureAwait(false);
+        bool isResumed = HasPosition && _version is null;
+        if (!hasVersion || _version is null)
+        {
+            _version = await _table.GetAsync(HasPosition ? _position.Timestamp : _table.Database.OpenedAt, cancellationToken)
+                .ConfigureAwait(false);
+        }
+
+        if (isResumed && Resets && _version.Oid != Followed)
             throw new HistoryGoneException("The position belongs to another table.");
-        return new RowFeed(Client, _version!.Parts.Select(static part => part.Rows), _position, options, RowsAtOnce, cancellationToken);
+
+        // No table had the name at the position. So that may be of the table which has the name now, or of one that had lost it.
+        _isGuessed |= isResumed && !Resets && _version is { Root: not null, HasName: false };
+        return new RowFeed(Client, _version.Parts.Select(static part => part.Rows), _position, options, RowsAtOnce, cancellationToken);
+    }
+
+    private async Task<WatchedTable> OpenTableAsync(CancellationToken cancellationToken)
+    {
+        WatchedDatabase database = await WatchedDatabase.OpenAsync(source, cancellationToken).ConfigureAwait(false);
+        if (Resets && HasPosition && _position.Timestamp > database.OpenedAt)
+            throw new HistoryGoneException("The position is ahead of the cluster's clock.");
+        DatabaseId earlier = _version?.Database.Id ?? Database
+            ?? (HasPosition ? await database.AsOfAsync(_position.Timestamp, cancellationToken).ConfigureAwait(false) : database).Id;
+        if (earlier != database.Id)
+            (_position, _version, _hasLeftDatabase, _isGuessed) = (FeedPosition.Now, null, true, false);
+        uint followed = _version?.Oid ?? (_hasLeftDatabase ? 0 : Followed);
+        return await WatchedTable.OpenAsync(database, name, followed, IsHosted, cancellationToken).ConfigureAwait(false);
     }
 
     private async Task<TableChangeSet> TranslateAsync(RowCommit commit, CancellationToken cancellationToken)
@@ -149,14 +193,14 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
             (gone, added) = (Except(earlier.Parts, version.Parts), Except(version.Parts, earlier.Parts));
         }
 
-        bool isReset = set.IsProgress ? Resets && !HasPosition
-            : version != earlier && (version.HasRenamedValueOf(earlier)
+        bool isReset = set.IsProgress ? (Resets || _hasLeftDatabase) && !HasPosition
+            : version != earlier && ((_isGuessed && version.HasName) || version.HasRenamedValueOf(earlier)
                 || await HaveRowsAsync(gone, at.Previous, cancellationToken).ConfigureAwait(false)
                 || await HaveRowsAsync(added, at, cancellationToken).ConfigureAwait(false));
         TableChangeSet? decoded = isReset ? null
             : await DecodeAsync(commit, version, added.Length == 0 ? version.Parts : Except(version.Parts, added), cancellationToken)
                 .ConfigureAwait(false);
-        (_position, _version) = (set.Position, version);
+        (_position, _version, _isGuessed) = (set.Position, version, _isGuessed && !version.HasName);
         if (gone.Length + added.Length > 0)
             await CloseAsync().ConfigureAwait(false);
         return decoded ?? new TableChangeSet(set.Position, changes: null, version);

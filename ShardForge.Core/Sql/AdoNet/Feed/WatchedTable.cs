@@ -1,10 +1,8 @@
 using ShardForge.Common;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
 
 namespace ShardForge.Sql.AdoNet.Feed;
 
@@ -13,7 +11,7 @@ namespace ShardForge.Sql.AdoNet.Feed;
 /// It is the table that has the name, or else the table behind a view of that name that only selects columns, or else the table that was
 /// found last, by its OID. So a feed follows a rename, and the view that keeps an older release working keeps its consumers working too.
 /// </remarks>
-internal sealed class WatchedTable(SqlSession session, string name, Timestamp openedAt)
+internal sealed class WatchedTable(WatchedDatabase database, string name)
 {
     private uint _oid;
     private bool _existedAtOpen;
@@ -21,20 +19,14 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
     /// <summary>Whether <c>Orders</c> means <c>"Orders"</c> although there is a table <c>orders</c> too.</summary>
     public bool PrefersCapitals { get; init; }
 
-    public StoreClient Client => session.Engine.Client;
-
-    public Timestamp OpenedAt => openedAt;
+    public WatchedDatabase Database => database;
 
     /// <summary>Opens a table by its name. <paramref name="followed"/> is the OID that an earlier feed has found for it, or 0.</summary>
     public static async Task<WatchedTable> OpenAsync(
-        ShardForgeDataSource source, string name, uint followed, bool prefersCapitals, CancellationToken cancellationToken)
+        WatchedDatabase database, string name, uint followed, bool prefersCapitals, CancellationToken cancellationToken)
     {
-        Timestamp now = await source.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
-
-        // Only the session's settings are needed later. An open session would keep DROP DATABASE waiting.
-        using SqlSession session = await source.OpenSessionAsync(cancellationToken).ConfigureAwait(false);
-        WatchedTable table = new(session, name, now) { _oid = followed, PrefersCapitals = prefersCapitals };
-        WatchedVersion? present = table.Find(await table.ReadCatalogAsync(now, cancellationToken).ConfigureAwait(false));
+        WatchedTable table = new(database, name) { _oid = followed, PrefersCapitals = prefersCapitals };
+        WatchedVersion? present = table.Find(await database.ReadCatalogAsync(database.OpenedAt, cancellationToken).ConfigureAwait(false));
         (table._existedAtOpen, table._oid) = (present is not null, followed != 0 ? followed : present?.Oid ?? 0);
         return table;
     }
@@ -43,9 +35,9 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
     /// <exception cref="ShardForgeSqlException">42P01: there is no such table then, and none is known to come.</exception>
     public async Task<WatchedVersion> GetAsync(Timestamp at, CancellationToken cancellationToken)
     {
-        CatalogImage? catalog = await ReadCatalogAsync(at, cancellationToken).ConfigureAwait(false);
+        CatalogImage? catalog = await database.ReadCatalogAsync(at, cancellationToken).ConfigureAwait(false);
         if (Find(catalog) is not { } version)
-            return _existedAtOpen && at < openedAt ? new WatchedVersion(Client, oid: 0, root: null, []) : throw Missing(catalog);
+            return _existedAtOpen && at < database.OpenedAt ? new WatchedVersion(database, oid: 0, root: null, []) : throw Missing(catalog);
         _oid = version.Oid;
         return version;
     }
@@ -54,7 +46,7 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
     {
         if (catalog is null)
             return null;
-        EvaluationContext context = session.CreateContext(catalog);
+        EvaluationContext context = database.CreateContext(catalog);
         RelationEntry? named = FindNamed(catalog, context);
         (string Shown, string Stored)[]? columns = named is { Kind: 'v', View: { } view } ? FindPlainColumns(view, catalog) : null;
         RelationEntry? relation = columns is not null ? catalog.Objects.GetRelation(named!.View!.Sources[0])
@@ -64,9 +56,10 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
             return null;
         WatchedPart[] parts = [.. catalog.FamilyOf(relation!.Table!).Where(static each => !each.IsPartitioned)
             .Select(each => new WatchedPart(each, context, columns))];
-        return new WatchedVersion(Client, relation.Oid, new WatchedPart(relation.Table!, context, columns), parts)
+        return new WatchedVersion(database, relation.Oid, new WatchedPart(relation.Table!, context, columns), parts)
         {
             IsHidden = named is not null && named != relation && columns is null,
+            HasName = named == relation || columns is not null,
         };
     }
 
@@ -123,15 +116,11 @@ internal sealed class WatchedTable(SqlSession session, string name, Timestamp op
         written = written[..Math.Min(written.Length, 2 * Identifiers.BytesMax)];
         Table? nearest = catalog?.Tables.Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
             .MinBy(table => Math.Min(Spelling.Distance(table.Name, written), Spelling.Distance($"{table.Schema}.{table.Name}", written)));
-        string advice = catalog is not null && FindNamed(catalog, session.CreateContext(catalog)) is not null
+        string advice = catalog is not null && FindNamed(catalog, database.CreateContext(catalog)) is not null
             ? ". A view can be watched only if it selects plain columns from all rows of one table."
             : nearest is null ? ""
             : $". Did you mean {(nearest.Schema == CatalogImage.PublicSchema ? "" : $"{Identifiers.Quote(nearest.Schema)}.")}"
                 + $"{Identifiers.Quote(nearest.Name)}?";
         return new(new SqlException(SqlState.UndefinedTable, $"table \"{name}\" does not exist{advice}"));
     }
-
-    /// <returns>Null if the database does not exist at that time.</returns>
-    private Task<CatalogImage?> ReadCatalogAsync(Timestamp at, CancellationToken cancellationToken) =>
-        session.Engine.Catalogs.ReadAtAsync(Client, at, cancellationToken);
 }

@@ -10,8 +10,10 @@ using ShardForge.Transactions.Staging;
 namespace ShardForge.Sql.AdoNet.Feed;
 
 /// <summary>A watched table in one version of the catalog. Immutable.</summary>
-internal sealed class WatchedVersion(StoreClient client, uint oid, WatchedPart? root, WatchedPart[] parts)
+internal sealed class WatchedVersion(WatchedDatabase database, uint oid, WatchedPart? root, WatchedPart[] parts)
 {
+    public WatchedDatabase Database => database;
+
     /// <summary>The table's OID, or 0 if it does not exist yet.</summary>
     public uint Oid => oid;
 
@@ -23,6 +25,9 @@ internal sealed class WatchedVersion(StoreClient client, uint oid, WatchedPart? 
 
     /// <summary>Whether the name belongs to a view whose rows are not those of the table, which was followed by its OID.</summary>
     public bool IsHidden { get; init; }
+
+    /// <summary>Whether the table was found by its name, or that of its view, and not by its OID.</summary>
+    public bool HasName { get; init; }
 
     /// <summary>A text that differs between two versions if a query of the same stored rows may return something else.</summary>
     public string Shape => field ??= root is null ? "" : string.Join('\n', (IEnumerable<string>)
@@ -42,6 +47,7 @@ internal sealed class WatchedVersion(StoreClient client, uint oid, WatchedPart? 
     /// <summary>Streams the rows at a timestamp at which this is the table's version.</summary>
     public async IAsyncEnumerable<TableRow> ReadAsync(Timestamp at, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
+        StoreClient client = database.Client;
         using IDisposable history = client.Context.Snapshots.Open(client.Context.Timestamps.LastKnown, at);
         RowSnapshot snapshot = new(client.Context.Reads, at, OwnWrites.None);
         foreach (WatchedPart part in parts)

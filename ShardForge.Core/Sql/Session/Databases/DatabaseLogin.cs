@@ -66,6 +66,14 @@ internal sealed record DatabaseLogin(SqlEngine Engine, DatabaseEntry Database, R
         return (await FindAsync(node, cluster, name, role, cancellationToken).ConfigureAwait(false)).Open();
     }
 
+    /// <summary>Returns a closed session with the settings that the administrator gets in a version of a database's catalog.</summary>
+    public static SqlSession SettingsIn(SqlEngine node, CatalogImage catalog)
+    {
+        DatabaseEntry database = catalog.Databases.Find(catalog.Database)!;
+        using SqlSession session = new DatabaseLogin(node.For(database), database, Role.Administrator, catalog).Open();
+        return session;
+    }
+
     private SqlSession Open()
     {
         SqlSession session = new(Engine);
