@@ -9,19 +9,17 @@ namespace ShardForge.Tests.Backup;
 [Parallelizable(ParallelScope.All)]
 public sealed class RestoredFeatureLevelTests
 {
-    private const string Secret = "create extension vector; create table secret (id int)";
-
     [Test]
     public async Task A_restore_needs_the_feature_level_of_its_source_and_raises_it([Values] bool isInArchive, [Values] bool isOneTable)
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenAsync(), target = await OpenAsync();
-        await source.RunAsync(isInArchive ? "create table plain (id int)" : Secret);
+        await (isInArchive ? source.RunAsync("create table plain (id int)") : CreateAtNewestLevelAsync(source));
         await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
         if (isInArchive)
         {
             await using BackupArchive archive = await source.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
-            await source.RunAsync(Secret);
+            await CreateAtNewestLevelAsync(source);
         }
 
         RestoreOptions options = new() { Chain = "c", Tables = isOneTable ? ["secret"] : [] };
@@ -31,7 +29,7 @@ public sealed class RestoredFeatureLevelTests
         await Assert.ThatAsync(() => target.RestoreAsync(store, options), Throws.TypeOf<FeatureNotReadyException>());
         target.Node.Transactions.Features = present;
         await target.RestoreAsync(store, options);
-        Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Vectors));
+        Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.Supported));
     }
 
     [Test]
@@ -43,6 +41,12 @@ public sealed class RestoredFeatureLevelTests
         await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
         await target.RestoreAsync(store, new RestoreOptions { Chain = "c" });
         Assert.That(target.Node.ClusterState.FeatureLevel, Is.EqualTo(FeatureLevels.MinSupported));
+    }
+
+    private static async Task CreateAtNewestLevelAsync(ShardForgeCluster source)
+    {
+        await source.Admin.FinishUpgradeAsync();
+        await source.RunAsync("create table secret (id int)");
     }
 
     private static Task<ShardForgeCluster> OpenAsync() =>

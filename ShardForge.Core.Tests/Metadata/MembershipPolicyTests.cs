@@ -17,12 +17,20 @@ internal sealed class MembershipPolicyTests
     public void A_member_is_accepted() => Assert.That(Check(Member()), Is.EqualTo(RefusalCode.None));
 
     [Test]
-    public void R195_A_node_before_0_4_is_refused_and_holds_up_the_upgrade_only_if_it_is_a_member()
+    public void R195_A_node_before_0_5_is_refused_and_holds_up_the_upgrade_only_if_it_is_a_member()
     {
-        Assert.That(Check(Member() with { NodeId = "n9", FeatureLevel = 4 }), Is.EqualTo(RefusalCode.FeatureLevel));
+        Assert.That(Check(Member() with { NodeId = "n9", FeatureLevel = 5 }), Is.EqualTo(RefusalCode.FeatureLevel));
         Assert.That(_policy.Unsupported.Describe("n1"), Is.Null);
         Assert.That(Check(Member() with { FeatureLevel = 3, Purpose = HandshakePurpose.Call }), Is.EqualTo(RefusalCode.FeatureLevel));
         Assert.That(_policy.Unsupported.Describe("n1"), Does.Contain("while n2 runs 0.2.0"));
+    }
+
+    [Test]
+    public void R195_A_client_node_before_0_5_is_refused_and_named()
+    {
+        HandshakeHello client = Member() with { NodeId = "web", Role = PeerRole.Client, FeatureLevel = 5 };
+        Assert.That(Check(client), Is.EqualTo(RefusalCode.FeatureLevel));
+        Assert.That(_policy.Unsupported.Describe("n1"), Does.Contain("while web runs 0.4.0"));
     }
 
     [Test]
@@ -145,7 +153,7 @@ internal sealed class MembershipPolicyTests
         InstanceId = new Guid(2, 0, 0, new byte[8]),
         OpenCounter = 1,
         LogEnd = 100,
-        FeatureLevel = 5,
+        FeatureLevel = 6,
         AdvertisedEndPoint = new IPEndPoint(IPAddress.Loopback, 1),
     };
 

@@ -1,4 +1,3 @@
-using ShardForge.Replication.Reads;
 using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Transactions;
@@ -33,24 +32,6 @@ public sealed class ShardFenceTests
             isChanged ? Throws.TypeOf<TransactionConflictException>() : Throws.Nothing);
         (byte[]? row, _) = await client.Context.Reads.AskAsync(Key("row"u8, Lower), readAt: null, CancellationToken.None);
         Assert.That(row, isChanged ? Is.Null : Is.Not.Null);
-    }
-
-    [Test]
-    public async Task R51_A_guard_key_or_child_mark_that_commits_after_the_validated_timestamp_is_a_conflict(
-        [Values] bool isGuard, [Values] bool isMark)
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
-        StoreClient client = node.Sql.Engine.Client;
-        byte[] key = Key([0x7E, 200, isGuard ? (byte)0x7F : (byte)0x80, 7], Upper);
-        ClientTransaction first = await client.BeginTransactionAsync(options: null, CancellationToken.None);
-        ClientTransaction checking = await client.BeginTransactionAsync(options: null, CancellationToken.None);
-        ClientTransaction writer = await client.BeginTransactionAsync(options: null, CancellationToken.None);
-        writer.PutOwned(isMark ? GuardKey.MarkOf(key, writer.Id) : key, value: null);
-        await writer.CommitAsync(CancellationToken.None);
-
-        PlacedRange marks = new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(key)), SlotRange.All);
-        await Assert.ThatAsync(() => checking.ValidateUpToStartAsync([key], isMark ? [marks] : [], first.Start, default).AsTask(),
-            isGuard ? Throws.TypeOf<TransactionConflictException>() : Throws.Nothing);
     }
 
     private static byte[] Key(ReadOnlySpan<byte> name, ushort slot) => NamespaceKey.Create(KeyNamespace.Tables, name, new Slot(slot));

@@ -15,13 +15,13 @@ internal static class FeatureLevels
     /// <summary>Everything that version 0.4 adds, such as lock leases (R100), client nodes and homes.</summary>
     public const int Release04 = 5;
 
+    /// <summary>Everything that version 0.5 adds, such as vectors, publications and replication slots.</summary>
+    public const int Release05 = 6;
+
     /// <summary>
     /// The lowest level at which this build serves. It raises an older cluster to this level first (R195), so no other code asks for it.
     /// </summary>
-    public const int MinSupported = Release04;
-
-    /// <summary>Everything that version 0.5 adds. Code does not name this level, but the constant of its feature below.</summary>
-    public const int Release05 = 6;
+    public const int MinSupported = Release05;
 
     /// <summary>
     /// Everything that version 0.6 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
@@ -29,19 +29,13 @@ internal static class FeatureLevels
     /// </summary>
     public const int Release06 = 7;
 
-    /// <summary>Foreign keys that are guarded by locks alone (R51). It stores nothing, so it is enough that all nodes support it.</summary>
-    public const int UnmarkedChildren = Release05;
-
     /// <summary>The extension vector, with its types and indexes.</summary>
     public const int Vectors = Release05;
 
     /// <summary>Publications and replication slots (R170).</summary>
     public const int Publications = Release05;
 
-    /// <summary>Sessions that another node relays (R190). Only the node that runs such a session has to support this level.</summary>
-    public const int RelayedSessions = Release05;
-
-    /// <summary>A node tells the end of its log to all its peers, and its earlier runs in each handshake (R38).</summary>
+    /// <summary>A node tells its earlier runs in each handshake (R38), also before it has raised the level.</summary>
     public const int LogEnds = Release05;
 
     /// <summary>The highest level that this build supports.</summary>

@@ -255,8 +255,6 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     {
         if (call.Request is WriteRequest write && _rowLocks.IsUnknownFor(write))
             return ExecuteAfterRecoveryAsync(call, cancellationToken);
-        if (call.Request is WriteRequest { Step: WriteStep.Prewrite } prewrite && _core.Leader?.RowLocks is { Count: > 0 } rowLocks)
-            rowLocks.NotePrewrite(prewrite.Id);
 
         // If the shard has no lock now, skip the wait wrapper. A lock that appears meanwhile is simply reported to the sender.
         bool mayMeetLock = LockWaits.Concerns(call.Request)

@@ -60,16 +60,14 @@ public sealed class ParentRewriteTests
     }
 
     [Test]
-    public async Task A_child_that_has_lost_its_locks_leaves_no_orphan(
-        [Values] bool commitsFirst, [Values("1, null", "null, 10")] string keys)
+    public async Task A_child_that_has_lost_its_lease_leaves_no_orphan([Values("1, null", "null, 10")] string keys)
     {
-        _node.ActAsBeside04();
         await using ShardForgeConnection writer = await _node.OpenAsync($"begin; insert into child values ({keys})");
-        await writer.LoseLocksAsync();
+        await writer.LoseLeaseAsync();
         await using ShardForgeConnection migration = await _node.OpenAsync($"begin; {Rewrite}; delete from parent where id = 1");
 
-        await (commitsFirst ? writer : migration).RunAsync("commit");
-        Assert.That(await (commitsFirst ? migration : writer).RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+        Assert.That(await migration.RunAsync("commit").StateAsync(), Is.EqualTo("done"));
     }
 
     [TestCase("update parent set code = 11 where id = 1")]

@@ -325,13 +325,12 @@ public sealed class StagingRuleTests
 
     [Category("Slow")]
     [Test]
-    public async Task R51_A_child_without_a_lease_does_not_commit_beside_a_staged_delete_of_its_parent()
+    public async Task R50_A_child_that_has_lost_its_lease_does_not_commit_beside_a_staged_delete_of_its_parent()
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
-        cluster[0].ActAsBeside04();
         await cluster[0].RunAsync("create table child (id int primary key, parent int references t)");
         await using ShardForgeConnection child = await cluster[0].OpenAsync("begin; insert into child values (1, 7)");
-        await child.LoseLocksAsync();
+        await child.LoseLeaseAsync();
         await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1; delete from t");
         Assert.That(large.Session.Transaction.Store!.UnchangedRanges, Is.Empty, "no range is kept for each parent");
 
@@ -344,11 +343,11 @@ public sealed class StagingRuleTests
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes);
         await cluster[0].RunAsync("create table child (id int primary key, code int references t (code))");
-        cluster[0].ActAsBeside04();
         (cluster[0].Staging().BufferBytes, cluster[0].Staging().RollbackWaitsMax) = (long.MaxValue, int.MaxValue);
 
         // Losing the lock gives the state in which the parent's shard has heard of the rollback, and the guard key's shard has not.
-        await using ShardForgeConnection child = await cluster[0].OpenAsync("begin; insert into child values (1, 7)");
+        await using ShardForgeConnection child =
+            await cluster[0].OpenAsync("begin isolation level serializable; insert into child values (1, 7)");
         await child.LoseLocksAsync();
         await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; delete from t");
         await large.StageAsync();

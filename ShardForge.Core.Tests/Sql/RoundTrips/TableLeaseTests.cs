@@ -83,32 +83,6 @@ public sealed class TableLeaseTests
         Assert.That(granted == 0 || !IsLocked(leader, key));
     }
 
-    [Test]
-    [Category("Slow")]
-    public async Task R51_A_staged_delete_of_a_parent_waits_for_a_child_mark_that_is_prewritten()
-    {
-        _cluster[1].ActAsBeside04();
-        string name = await CreateAsync();
-        await _cluster[0].RunAsync($"create table {name}_child (id int primary key, parent int references {name})");
-        Table table = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == name);
-        byte[] mark = GuardKey.MarkOf(table.Storage.GuardKeyOf(table.PrimaryKey, [SqlValue.From(1L), SqlValue.Null]), new(1, 1));
-        Assert.That(GuardKey.Is(mark) && !GuardKey.Is(table.Storage.KeyOf([SqlValue.From(1L)])));
-        await using ShardForgeConnection parent = await _cluster[1].OpenAsync($"begin; insert into {name} values (13, 1)");
-        Assert.That(await parent.Session.Transaction.Store!.TryStageAsync(default));
-        TableStorage children = (await _cluster[0].UntilLeasedAsync()).Tables.Single(each => each.Name == $"{name}_child").Storage;
-        SqlValue[] child = [SqlValue.From(1L), SqlValue.From(1L)];
-        StoredEntry entry = children.EntryOf(children.Table.Indexes[1], child)!.Value;
-        Func<byte[], byte[]?, Task> prewrite = await _cluster[0].BeginCommitAsync(mark, children.KeyOf(child), entry.Key);
-        await prewrite(mark, null);
-
-        // The child's row arrives after a delete that does not wait would have ended. On a stalled machine the child is rolled back.
-        Task<string> deleting = parent.RunAsync($"delete from {name} where id = 1").StateAsync();
-        await Task.WhenAny(deleting, Task.Delay(TimeSpan.FromMilliseconds(500)));
-        Task writing = Task.WhenAll(prewrite(children.KeyOf(child), children.ValueOf(child, 0)), prewrite(entry.Key, entry.Value));
-        await writing.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        Assert.That($"{await deleting}:{await _cluster[0].RunAsync($"table {name}_child")}", Is.AnyOf("23503:1|1", "done:"));
-    }
-
     [Category("Slow")]
     [Test]
     public Task R81_The_catalog_lease_outlasts_a_pause_between_statements() => SqlCalls.UntilAsync(async () =>

@@ -1,4 +1,3 @@
-using ShardForge.Replication.Reads;
 using ShardForge.Sql;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
@@ -372,17 +371,6 @@ public sealed class RuleTests
     }
 
     [Test]
-    public async Task R50_A_child_writes_no_mark_unless_a_node_may_run_0_4([Values] bool isBeside04)
-    {
-        await _node.RunAsync("create table child (id int primary key references p)");
-        if (isBeside04)
-            _node.ActAsBeside04();
-        await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into child values (1)");
-        Assert.That(child.Session.Transaction.Store!.Transaction.Writes.Keys.Count(static key => GuardKey.Is(key)),
-            Is.EqualTo(isBeside04 ? 1 : 0));
-    }
-
-    [Test]
     public async Task R50_Only_a_rollback_releases_the_lock_of_a_parent()
     {
         const string Take = "select from p where id = 9 for update nowait";
@@ -400,32 +388,6 @@ public sealed class RuleTests
         Assert.That(await _node.RunAsync(Take).StateAsync(), Is.EqualTo("done"));
         await child.RunAsync("insert into t values (6, 9)");
         Assert.That(await _node.RunAsync(Take).StateAsync(), Is.EqualTo("55P03"));
-    }
-
-    [TestCase("delete from p where id = 9", "40001")]
-    [TestCase("update p set n = 1 where id = 9", "done")]
-    public async Task R51_A_child_without_a_lease_requires_its_parent_key_to_exist_until_commit(string meanwhile, string state)
-    {
-        _node.ActAsBeside04();
-        await _node.RunAsync("alter table t add foreign key (a) references p");
-        await _node.RunAsync("insert into p select generate_series(10, 40)");
-        await using ShardForgeConnection child = await _node.OpenAsync("begin; insert into t select i, i from generate_series(6, 40) i");
-        await child.LoseLocksAsync();
-        await _node.RunAsync(meanwhile);
-        Assert.That(await child.RunAsync("commit").StateAsync(), Is.EqualTo(state));
-    }
-
-    [Test]
-    public async Task R51_Deleting_a_parent_fails_if_a_child_was_inserted_after_the_check(
-        [Values("select", "reindex table t")] string change)
-    {
-        _node.ActAsBeside04();
-        await _node.RunAsync("alter table t add foreign key (a) references p");
-        await using ShardForgeConnection parent = await _node.OpenAsync("begin; delete from p where id = 9");
-        await parent.LoseLocksAsync();
-        await _node.RunAsync(change);
-        await _node.RunAsync("begin isolation level serializable; insert into t values (6, 9); commit");
-        Assert.That(await parent.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
 
     [Test]

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql;
 using ShardForge.Transactions.Locks;
 
@@ -49,10 +48,6 @@ internal static class SqlCalls
         connection.Session.TableLocks.ReleaseSince(mark: 0);
         await Task.WhenAll(rows.Released, connection.Session.TableLocks.Released);
     }
-
-    /// <summary>Makes a node act as beside one of version 0.4, whose transactions may have no lease (R51).</summary>
-    public static void ActAsBeside04(this ShardForgeCluster node) => node.Node.Transactions.Features =
-        new(static () => FeatureLevels.Release04, static () => FeatureLevels.Release04, static (_, _) => new(false));
 
     /// <summary>Drops a transaction's locks and ends its lease, as a roll call does after its node has paused (R102).</summary>
     public static async Task LoseLeaseAsync(this ShardForgeConnection connection)

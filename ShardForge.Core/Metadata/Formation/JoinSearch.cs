@@ -7,7 +7,7 @@ namespace ShardForge.Metadata.Formation;
 /// <summary>Finds the members that an empty node asks to admit it, anew for each round of <see cref="ClusterJoin"/>.</summary>
 /// <remarks>
 /// The addresses in the settings decide which cluster that is. Once the node knows the cluster, any member will do. A node that would
-/// replace a data directory which a group still needs asks nobody, because a member of version 0.4 would admit it (R160).
+/// replace a data directory which a group still needs asks nobody, and says what it waits for (R160).
 /// </remarks>
 /// <param name="options">The node's options.</param>
 /// <param name="named">The addresses that the node's settings have, or those of its former peers.</param>
@@ -35,8 +35,6 @@ internal sealed class JoinSearch(MetadataOptions options, IReadOnlyList<EndPoint
 
         SurveyedCluster? cluster = Choose(survey)
             ?? Choose(await _inquiry.SurveyAsync(_members.Except(named), cancellationToken).ConfigureAwait(false));
-
-        // Versions before 0.4 do not answer an inquiry with their state.
         if (cluster?.State is not { } state)
             return Ask([.. named.Union(_members)]);
         _members = [.. state.AddressesExcept(options.NodeId)];

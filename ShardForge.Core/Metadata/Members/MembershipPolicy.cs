@@ -91,10 +91,11 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
 
     private HandshakeVerdict RefuseUnsupported(ClusterState? state, HandshakeHello remote)
     {
-        if (state is null || state.FindNode(remote.NodeId) is { IsRemoved: false })
+        // A client node counts, because the metadata group does not raise the level while an older one is connected.
+        if (state is null || remote.Role == PeerRole.Client || state.FindNode(remote.NodeId) is { IsRemoved: false })
             Unsupported.Note(remote);
         return HandshakeVerdict.Refuse(RefusalCode.FeatureLevel,
-            $"node {nodeId} shares a cluster only with version 0.4 or later, and {remote.NodeId} is older");
+            $"node {nodeId} shares a cluster only with version 0.5 or later, and {remote.NodeId} is older");
     }
 
     private HandshakeVerdict CheckMember(ClusterState state, HandshakeHello remote) => state.FindNode(remote.NodeId) switch

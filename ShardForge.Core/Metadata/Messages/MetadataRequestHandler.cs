@@ -1,6 +1,5 @@
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.History;
-using ShardForge.Metadata.Rebalancing;
 using ShardForge.Metadata.Timestamps;
 
 namespace ShardForge.Metadata.Messages;
@@ -83,10 +82,6 @@ internal sealed class MetadataRequestHandler(
         if (request.Command is RaiseFeatureLevelCommand raise && options.Link?.HasClientBelow(raise.FeatureLevel) == true)
             return new AppliedAnswer(MetadataOutcome.LevelNotKnown);
 
-        // A node of version 0.4 does not ask what a replacement costs (R160).
-        if (request.Command is ReplaceNodeCommand voiding && replica.State.FindNode(voiding.NodeId) is { IsInMemory: false } earlier
-            && earlier.InstanceId == voiding.OldInstance && Replacement.FindNeeded(replica.State, earlier, client.IsReachable).Count > 0)
-            return new NotLeaderAnswer(replica.LeaderNode);
         ProposalResult result = await MetadataClient.ProposeHereAsync(replica, request.Command, cancellationToken).ConfigureAwait(false);
         if (result.Status == ProposalStatus.NotApplied && !request.IsForwarded && replica.LeaderNode is { } leader
             && MayForward(from, leader))

@@ -77,7 +77,7 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
         _told.Write(message);
         foreach (NodeInfo node in core.Metadata.State.NodesExcept(core.NodeId))
         {
-            if (node.SupportedFeatureLevel >= FeatureLevels.LogEnds && core.Network.IsConnected(node.NodeId))
+            if (core.Network.IsConnected(node.NodeId))
                 core.Network.TrySend(node.NodeId, PeerService.LogEnds, PeerBuffer.Copy(message), PeerPriority.Request);
         }
     }

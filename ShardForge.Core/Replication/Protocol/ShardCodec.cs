@@ -410,7 +410,7 @@ internal static class ShardCodec
             Decided = reader.Decided(),
         };
 
-        // Version 0.4 has a flag for a shared lock here. It sets that only below feature level 4, and an exclusive lock serves as well.
+        // Version 0.5 writes and reads a flag for a shared lock here, and never sets it.
         if (IsOfTable(request))
             _ = reader.Boolean();
         return request;

@@ -97,7 +97,7 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
         for (int i = 0; i < reads.Keys.Count; i++)
         {
             ReadOnlyMemory<byte> key = reads.Keys[i];
-            ReadSet read = Bound(reads, key.Span) with { Start = reads.StartOfKey(i) };
+            ReadSet read = reads with { Start = reads.StartOfKey(i) };
             if (mayBeLocked.TryGet(key.Span, out _) && MvccReader.ReadLock(engine, key.Span, snapshot) is { } bytes
                 && CheckLock(LockRecord.Decode(bytes), key.Span, read) is { } locked)
             {
@@ -124,36 +124,30 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
 
         foreach (KeyRange range in reads.Ranges)
         {
-            ReadSet read = Bound(reads, range.Start.Span);
-            StagedTransaction[] committing = staged.Length == 0 ? [] : Committing(staged, range, read.Commit);
-            using LockCursor lockCursor = new(engine, mayBeLocked, range, reverse: false, read.Commit, snapshot, committing);
+            StagedTransaction[] committing = staged.Length == 0 ? [] : Committing(staged, range, reads.Commit);
+            using LockCursor lockCursor = new(engine, mayBeLocked, range, reverse: false, reads.Commit, snapshot, committing);
             while (shape.MoveToOwn(lockCursor))
             {
-                if (CheckLock(lockCursor.Lock!, lockCursor.Key, read) is { } locked)
+                if (CheckLock(lockCursor.Lock!, lockCursor.Key, reads) is { } locked)
                     return locked;
             }
 
             // Avoid scanning a large table if recent writes show that it is unchanged; rows never expire, so only a write can change them.
             // The change buffer is not trusted if the range had a lock, which may leave the engine before its version reaches the buffer.
-            if (IsKnownUnchanged(range, read.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
-                && read.Commit == reads.Commit
-                && committing.Length == 0 && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, read.Start, read.Commit)))
+            if (IsKnownUnchanged(range, reads.Start) || (NamespaceKey.NamespaceOf(range.Start.Span) == KeyNamespace.Tables
+                && committing.Length == 0 && !mayBeLocked.HasAny(range) && changes.IsKnownUnchanged(range, reads.Start, reads.Commit)))
                 continue;
             Func<ReadOnlySpan<byte>, bool>? isHidden = shape.MayHoldForeign ? shape.HidesEngineKey : null;
-            if (MvccReader.HasVersionBetween(engine, range, read.Start, read.Commit, snapshot, isHidden, vacant.Ranges))
+            if (MvccReader.HasVersionBetween(engine, range, reads.Start, reads.Commit, snapshot, isHidden, vacant.Ranges))
             {
                 return Responses.Conflict(
                     range.Start.Span,
-                    $"been scanned as the start of a range that has a new version between {read.Start} and {read.Commit}");
+                    $"been scanned as the start of a range that has a new version between {reads.Start} and {reads.Commit}");
             }
         }
 
         return null;
     }
-
-    // A child of 0.4 validates its guard key before its commit timestamp is known, so for both sides any later commit conflicts (R51).
-    private static ReadSet Bound(ReadSet reads, ReadOnlySpan<byte> key) =>
-        GuardKey.Is(key) ? reads with { Commit = Timestamp.Max } : reads;
 
     // Returns the other transactions whose staged writes may be in the read set, and were not visible at its start.
     private StagedTransaction[] FindStaged(ReadSet reads) => Array.FindAll(locks.Staged.All.ToArray(), each => each.Id != reads.Transaction

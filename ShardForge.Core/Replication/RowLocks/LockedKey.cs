@@ -34,22 +34,6 @@ internal sealed class LockedKey(byte[] key)
             grant = grant.Next;
         return grant;
     }
-
-    /// <summary>Whether the only locks in the way are ones whose release no commit waits for (R98).</summary>
-    public bool IsBlockedOnlyByCommits(OperationId owner, RowLockLevel level)
-    {
-        bool isBlocked = false;
-        for (RowLockGrant? grant = First; grant is not null; grant = grant.Next)
-        {
-            if (grant.Owner.Id == owner || !grant.Level.ConflictsWith(level))
-                continue;
-            if (!grant.Owner.HasPrewritten || !grant.Level.IsWeak)
-                return false;
-            isBlocked = true;
-        }
-
-        return isBlocked;
-    }
 }
 
 /// <summary>One transaction's lock on one key.</summary>
@@ -135,10 +119,4 @@ internal sealed class RowLockOwner(OperationId id)
     public List<(RowLockGrant Grant, RowLockLevel Without, ulong Sequence)>? Imposed { get; set; }
 
     public RowLockWaiter? Waiter { get; set; }
-
-    /// <summary>Whether a prewrite of the transaction has reached the shard, so that its client may know of its commit.</summary>
-    public bool HasPrewritten { get; set; }
-
-    /// <summary>Completes when the locks are released. It is null while nobody waits for that.</summary>
-    public TaskCompletionSource? Ended { get; set; }
 }

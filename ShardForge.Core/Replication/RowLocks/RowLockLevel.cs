@@ -33,9 +33,6 @@ internal readonly record struct RowLockLevel(RowLockMode Mode, bool Writes = fal
     /// <summary>Whether the mode keeps out all other updates and deletes, so that the holder may write without telling (R94).</summary>
     public bool IsExclusive => Mode >= RowLockMode.NoKeyUpdate;
 
-    /// <summary>Whether this is the lock on a parent or on a new key, whose release a commit of 0.4 does not wait for (R98).</summary>
-    public bool IsWeak => Mode <= RowLockMode.KeyShare;
-
     public byte Encoded => (byte)((byte)Mode | (Writes ? WritesFlag : 0) | (FollowsUpdate ? FollowsUpdateFlag : 0));
 
     public static RowLockLevel Decode(byte encoded) => (encoded & ~Flags) <= (byte)RowLockMode.Update

@@ -12,9 +12,6 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
 {
     private const int AnswerBytesMax = 4 * 1024 * 1024, VersionsWalkedMax = 256;
 
-    // The release follows a commit within a round trip, unless the holder's node or another shard has failed.
-    private static readonly TimeSpan s_releaseWait = TimeSpan.FromSeconds(2);
-
     /// <summary>Whether a write has to wait for <see cref="PrepareWriteAsync"/> before it can be checked against the locks.</summary>
     public bool IsUnknownFor(WriteRequest write) =>
         write is { Start: not null, Step: WriteStep.Commit or WriteStep.Prewrite or WriteStep.Stage }
@@ -135,8 +132,6 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         LeaderState leader, RowLockTable table, RowLockRequest request, CancellationToken cancellationToken)
     {
         RowLockResult[] results = new RowLockResult[request.Items.Count];
-        if (request.Step != RowLockStep.Wait && table.FindCommitsInTheWay(request) is { IsCompleted: false } released)
-            await TryWaitAsync(released, s_releaseWait, cancellationToken).ConfigureAwait(false);
         table.TryLock(request, results);
         ShardResponse? refusal = request.Step == RowLockStep.Peek ? PeekStaged(table, request, results)
             : await ReadAllAsync(leader, table, request, results, cancellationToken).ConfigureAwait(false);

@@ -88,7 +88,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 return null;
             return [.. _keys.Values.Where(key => key.Key.AsSpan().StartsWith(request.ListedPrefix)
                 && key.FindConflict(request.Transaction, level) is { } conflict && !IsSilent(conflict.Owner, now)
-                && !key.IsBlockedOnlyByCommits(request.Transaction, level)
                 && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate)).Select(static key => key.Key)];
         }
     }
@@ -241,33 +240,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _owners.GetValueOrDefault(transaction)?.HeardAt = timeProvider.GetTimestamp();
     }
 
-    public void NotePrewrite(OperationId transaction)
-    {
-        lock (_gate)
-            _owners.GetValueOrDefault(transaction)?.HasPrewritten = true;
-    }
-
-    /// <summary>Returns the end of the transactions that may have committed and still block a request (R98).</summary>
-    public Task FindCommitsInTheWay(RowLockRequest request)
-    {
-        List<Task>? ends = null;
-        lock (_gate)
-        {
-            foreach ((byte[] key, RowLockLevel level, _) in HasOthersLocked(request.Transaction) ? request.Items : [])
-            {
-                if (_keys.GetValueOrDefault(key) is not { } locked || !locked.IsBlockedOnlyByCommits(request.Transaction, level))
-                    continue;
-                for (RowLockGrant? grant = locked.First; grant is not null; grant = grant.Next)
-                {
-                    if (grant.Owner.HasPrewritten && grant.Level.ConflictsWith(level))
-                        (ends ??= []).Add((grant.Owner.Ended ??= new(continuations)).Task);
-                }
-            }
-        }
-
-        return ends is null ? Task.CompletedTask : Task.WhenAll(ends);
-    }
-
     /// <summary>Releases the locks of a transaction if its prewrite has taken over from each of them (R95).</summary>
     /// <remarks>An existing row must pass to a waiter. Without a holder, SKIP LOCKED would take it and wait for the commit.</remarks>
     public bool TryEnd(WriteRequest prewrite)
@@ -361,8 +333,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             _isLost = true;
-            woken = [.. _owners.Values.SelectMany(static owner => new[] { owner.Waiter?.Woken, owner.Ended })
-                .OfType<TaskCompletionSource>()];
+            woken = [.. _owners.Values.Select(static owner => owner.Waiter?.Woken).OfType<TaskCompletionSource>()];
             _owners.Clear();
             _keys.Clear();
         }
@@ -552,8 +523,6 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
         owner.Grants.Clear();
         owner.Imposed = null;
-        if (owner.Ended is { } ended)
-            (woken ??= []).Add(ended);
         ForgetIfIdleLocked(owner);
     }
 

@@ -124,9 +124,6 @@ internal readonly struct CommitChecks(TransactionStore store)
             }
 
             store.UnchangedRanges.Add((RowSnapshot.RowsOf(table), since));
-            if (catalog.FindTable(table.Id) is { } moved && moved.StorageId != table.StorageId && catalog.IsReferenced(table.Id)
-                && store.UsesChildMarks)
-                Retire(table);
 
             // CREATE INDEX has left the table's own row, with its next id, until now, because others may have added indexes too (R43).
             if (Transaction.Rows.Find(store.Place(CatalogRows.Of(table.Id, table.PrimaryKey).Key)).IsValidatedUnwritten
@@ -139,12 +136,5 @@ internal readonly struct CommitChecks(TransactionStore store)
 
         if (store.HasChangedCatalog)
             await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs.Versions, cancellationToken).ConfigureAwait(false);
-    }
-
-    /// <summary>Fails the later commits of transactions without a lease that have found a parent in the old storage (R51).</summary>
-    private void Retire(Table parent)
-    {
-        for (int part = 0; part < TableEpoch.PartCount; part++)
-            store.Write(parent.Storage.EpochKeyOf(TableEpoch.PartCount + part), value: null);
     }
 }

@@ -83,7 +83,7 @@ internal sealed class ObjectRunner(DdlContext context)
                 await new EventTriggerDefinitions(context).CreateAsync(create).ConfigureAwait(false);
                 return "CREATE EVENT TRIGGER";
             case CreatePublication create:
-                await new PublicationDefinitions(context).CreateAsync(create).ConfigureAwait(false);
+                new PublicationDefinitions(context).Create(create);
                 return "CREATE PUBLICATION";
             case CreateRange create:
                 RangeDefinitions.Create(context, Begin(create.Name, UserTypeKind.Range), create);

@@ -1,5 +1,4 @@
 using System.Collections.Immutable;
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -17,7 +16,7 @@ internal sealed class PublicationDefinitions(DdlContext context)
 
     private ServerView Server => context.Evaluation.Server!;
 
-    public async ValueTask CreateAsync(CreatePublication create)
+    public void Create(CreatePublication create)
     {
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
         if (create.IsOfAllTables && !Server.User.IsSuperuser)
@@ -27,8 +26,6 @@ internal sealed class PublicationDefinitions(DdlContext context)
         RequireFree(create.Name);
         Publication publication = With(new(context.Change.TakeId(), create.Name) { IsOfAllTables = create.IsOfAllTables }, create.Options);
         publication = With(publication, new ChangeTargets(create.Position, "add", create.Targets));
-        await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.Publications, context.Cancellation, "Publications")
-            .ConfigureAwait(false);
         context.Change.Put(publication);
         context.Change.Finish();
     }

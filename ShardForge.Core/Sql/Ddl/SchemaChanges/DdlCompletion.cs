@@ -53,9 +53,6 @@ internal static class DdlCompletion
         {
             if (old.StorageId != table.StorageId)
                 await context.Locks.RefusePendingEventsAsync(old, context.Command).ConfigureAwait(false);
-            if (old.StorageId != table.StorageId && !work.IsPrivate(old) && context.Store.UsesChildMarks
-                && (change.GetReferences(table.Id).Any() || (old.Parent != 0 && context.Catalog.IsReferenced(old.Parent))))
-                await RequireNoNewChildrenAsync(context, old).ConfigureAwait(false);
 
             // No other transaction has a plan for new storage, so it needs no epoch.
             if (work.IsPrivate(table))
@@ -92,15 +89,6 @@ internal static class DdlCompletion
     private static int LevelOfCall(List<Token> tokens, int at) => !TokenReader.IsName(tokens[at]) || !tokens[at + 1].Is("(")
         || (at > 1 && tokens[at - 1].Is(".") && tokens[at - 2].Text is not (SystemRelation.PgCatalog or SystemRelation.InformationSchema))
             ? 0 : FunctionCatalog.BuiltIn.GetFunctions(tokens[at].Text).Min(static each => (int?)each.Level) ?? 0;
-
-    /// <summary>Fails the commit if a transaction without a lease references a row of the old storage from now on.</summary>
-    /// <remarks>A later delete of that row in this transaction would validate the child marks of the new storage only (R51).</remarks>
-    private static async ValueTask RequireNoNewChildrenAsync(DdlContext context, Table old)
-    {
-        Timestamp now = await context.Store.Client.TakeTimestampAsync(context.Cancellation).ConfigureAwait(false);
-        foreach (TableIndex index in old.Indexes.Where(static index => index.IsKey))
-            context.Store.UnchangedRanges.Add((RowSnapshot.RangeOf(old, old.Storage.GuardPrefixOf(index)), now));
-    }
 
     /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
     public static IEnumerable<long> FindDependents(DdlContext context, Table old, Table table)

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.Session;
@@ -27,7 +26,7 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
         SqlEngine engine, string database, ClientChannel channel, CancellationToken cancellationToken)
     {
         string? leader = await DatabaseLeader.FindAsync(engine, database, cancellationToken).ConfigureAwait(false);
-        if (!engine.Peers.Others.Any(each => each.NodeId == leader && each.SupportedFeatureLevel >= FeatureLevels.RelayedSessions))
+        if (!engine.Peers.Others.Any(each => each.NodeId == leader))
             return null;
         SessionRelay relay = new(
             engine.Peers.Network, leader!, (long)(engine.Client.Context.NextRandom() * long.MaxValue), channel.Stream);

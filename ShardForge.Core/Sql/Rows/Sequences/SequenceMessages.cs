@@ -6,7 +6,7 @@ namespace ShardForge.Sql.Rows.Sequences;
 /// 1 take        | scope 1 | rule 53 | count 8                               run: first 8 | increment 8 | count 8 | zeros 16
 /// 2 last given  | state id 8 | reservation 16 | surrenders 1                number 8
 /// </code>
-/// Version 0.4 expects the zeros, and may offer unused numbers in a request 3, which is ignored.
+/// Version 0.5 expects the zeros. The request 3 is no longer used.
 /// </remarks>
 internal static class SequenceMessages
 {

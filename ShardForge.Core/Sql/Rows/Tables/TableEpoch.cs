@@ -15,8 +15,6 @@ namespace ShardForge.Sql.Rows.Tables;
 /// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, or have
 /// <see cref="Table.Epoch"/> as a value, which only version 0.2 compared. Their format is
 /// <c>21 | 1 | table | part | first slot of the part</c>.
-/// The parts from 256 to 511 are retirement keys, for clusters with nodes of 0.4 (R51). They are written once, when a referenced table
-/// gets new storage, and are validated by the transactions that have found a parent row in the old storage.
 /// </remarks>
 internal static class TableEpoch
 {
@@ -34,7 +32,7 @@ internal static class TableEpoch
         TableKey.AppendPrefix(bytes, TableId, TableIndex.PrimaryId);
         KeyEncoding.AppendInteger(bytes, table);
         KeyEncoding.AppendInteger(bytes, part);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part % PartCount * PartCount)));
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
     }
 
     /// <summary>Returns a part whose key is in the table's home.</summary>

@@ -108,7 +108,7 @@ internal sealed class TableStorage
 
     /// <summary>Returns an epoch key; see <see cref="TableEpoch"/>. The keys are cached, because every commit needs them.</summary>
     public byte[] EpochKeyOf(int part) =>
-        (_epochKeys ??= new byte[]?[2 * TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
+        (_epochKeys ??= new byte[]?[TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
 
     // ---- rows
 
@@ -172,8 +172,8 @@ internal sealed class TableStorage
     }
 
     /// <summary>
-    /// Returns the guard key, which is written only when a row gives up its values in a unique index. A transaction that references the row
-    /// validates this key at commit, so other updates of the row do not conflict.
+    /// Returns the guard key, which is written only when a row gives up its values in a unique index. A serializable transaction that
+    /// references the row validates this key at commit, so other updates of the row do not conflict.
     /// </summary>
     public byte[] GuardKeyOf(TableIndex index, ReadOnlySpan<SqlValue> row)
     {
@@ -185,7 +185,7 @@ internal sealed class TableStorage
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, layout.SlotOf(columns));
     }
 
-    /// <summary>Returns the prefix of an index's guard keys, and of the child marks under them.</summary>
+    /// <summary>Returns the prefix of an index's guard keys.</summary>
     public byte[] GuardPrefixOf(TableIndex index)
     {
         ArrayBufferWriter<byte> bytes = new(18);

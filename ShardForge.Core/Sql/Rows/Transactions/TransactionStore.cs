@@ -1,5 +1,4 @@
 using System.Buffers.Binary;
-using ShardForge.Metadata;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -273,10 +272,6 @@ internal sealed class TransactionStore : StoreView
 
     /// <inheritdoc cref="CommitConditions.ReleasesEarly"/>
     public bool ReleasesEarly { get; private set; }
-
-    /// <summary>Whether foreign keys are also guarded by validation, because a node may run version 0.4 (R51).</summary>
-    /// <remarks>A transaction that began there below feature level 5 has no lease, and can commit after it has lost a lock.</remarks>
-    public bool UsesChildMarks => !Client.Context.Features.AreKnown(FeatureLevels.UnmarkedChildren);
 
     public void ChooseReading(IStatementAccess plan)
     {

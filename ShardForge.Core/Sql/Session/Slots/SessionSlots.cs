@@ -1,5 +1,4 @@
 using System.Buffers;
-using ShardForge.Metadata;
 using ShardForge.Metadata.History;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -84,8 +83,6 @@ internal sealed class SessionSlots(SqlSession session)
                 SqlState.ActiveTransaction, "cannot create logical replication slot in transaction that has performed writes");
         }
 
-        await _client.Context.Features.RequireAsync(FeatureLevels.Publications, cancellationToken, "Replication slots")
-            .ConfigureAwait(false);
         await MakeRoomAsync(name, cancellationToken).ConfigureAwait(false);
 
         // A crash after the hold leaves a hold without a slot, which the upkeep drops.

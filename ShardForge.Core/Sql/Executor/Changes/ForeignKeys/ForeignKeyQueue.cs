@@ -179,7 +179,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
 
     public async ValueTask ProcessAsync(List<ForeignKeyEvent> events, StatementRun run)
     {
-        // The checks may write child marks.
+        // Referential actions may write many rows.
         if (run.Transaction.Transaction.IsStagingDue)
             await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
         foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each => (each.Link, each.IsParentEvent)))
@@ -219,11 +219,6 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             .ToLookup(each => ActionOf(each) == ReferentialAction.NoAction && deferred.IsDeferred(planned.Key, planned.Table.Id));
         deferred.Add(byTime[true]);
         bool changesRows = byTime[false].Any(each => ActionOf(each) >= ReferentialAction.Cascade);
-        // Once the guard keys are staged, no child without a lease can commit, so a snapshot from after that has all children (R51).
-        bool areGuardsStaged = run.Transaction.UsesChildMarks && run.Transaction.Transaction.Writes.Staged is not null
-            && byTime[false].Any() && await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
-        if (areGuardsStaged)
-            await WaitForMarksAsync(planned, byTime[false], run).ConfigureAwait(false);
         if (!byTime[false].Any() || await BeginAsync(planned, changesRows, run).ConfigureAwait(false) is not var (link, latest))
             return;
 
@@ -232,8 +227,6 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         foreach (ForeignKeyEvent each in byTime[false])
         {
             ReferentialAction action = ActionOf(each);
-            if (!areGuardsStaged || (each.Replacement is { } now && UniqueKeys.IsSame(link.GuardKeyOf(each.Row), link.GuardKeyOf(now))))
-                KeepNewChildrenOut(link, each.Row, latest);
             if (action >= ReferentialAction.Cascade)
             {
                 SqlValue[] after = each.Replacement is null ? [] : link.AllValuesOf(each.Replacement);
@@ -247,28 +240,13 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         }
     }
 
-    // A child whose mark was prewritten before the guard was staged may still commit. A read of the marks waits for its outcome.
-    private static async ValueTask WaitForMarksAsync(ForeignKeyLink link, IEnumerable<ForeignKeyEvent> events, StatementRun run)
-    {
-        StoreView now = run.Transaction.At(
-            await run.Transaction.Client.TakeTimestampAsync(run.Cancellation).ConfigureAwait(false), seesOwnWrites: false);
-        foreach (ForeignKeyEvent each in events)
-        {
-            await now.ScanAsync(ParentRows.MarksOf(link.GuardKeyOf(each.Row)), new ScanOptions(), run.Cancellation)
-                .CountAsync(run.Cancellation).ConfigureAwait(false);
-        }
-    }
-
     /// <summary>Runs a deferred NO ACTION check.</summary>
     public static async ValueTask RequireNoneAsync(ForeignKeyLink planned, IEnumerable<ForeignKeyEvent> events, StatementRun run)
     {
         if (await BeginAsync(planned, changesRows: false, run).ConfigureAwait(false) is not var (link, latest))
             return;
         foreach (ForeignKeyEvent each in events)
-        {
-            KeepNewChildrenOut(link, each.Row, latest);
             await RequireNoneAsync(link, each.Row, isRestrict: false, latest).ConfigureAwait(false);
-        }
     }
 
     /// <summary>
@@ -282,13 +260,6 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         return await ParentRows.LockOtherTableAsync(planned, wanted, run).ConfigureAwait(false) is not { } link ? null
             : (link, run.With(await run.Transaction.LatestAsync(run.Cancellation).ConfigureAwait(false))
                 .With(link.AsOwner(run.Context) with { IsReferentialAction = true }));
-    }
-
-    private static void KeepNewChildrenOut(ForeignKeyLink link, SqlValue[] parent, StatementRun latest)
-    {
-        TransactionStore store = latest.Transaction;
-        if (store.UsesChildMarks && !store.Tables!.IsOwn(link.Target) && !store.Tables.IsOwn(link.Table))
-            store.UnchangedRanges.Add((ParentRows.MarksOf(link.GuardKeyOf(parent)), latest.View.ReadAt));
     }
 
     /// <summary>

@@ -1,4 +1,3 @@
-using ShardForge.Replication.Reads;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -12,19 +11,12 @@ using ShardForge.Transactions;
 namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 
 /// <summary>Checks that the parent rows referenced by new child rows exist, and keeps them in place until the commit.</summary>
-/// <remarks>
-/// The parent is locked FOR KEY SHARE (R50). Beside nodes of 0.4, the child also validates the parent's guard key, which a delete of the
-/// parent writes, and leaves a child mark, which that delete validates (R51). A child mark is a tombstone beside the guard key.
-/// </remarks>
+/// <remarks>The parent is locked FOR KEY SHARE (R50).</remarks>
 internal static class ParentRows
 {
     private static readonly RowLockLevel s_keyShare = new(RowLockMode.KeyShare);
 
     private sealed record Parent(byte[] Key, byte[] Guard, SqlValue[] Child);
-
-    public static PlacedRange MarksOf(byte[] guard) =>
-        new(NamespaceKey.Prefix(KeyNamespace.Tables, NamespaceKey.BytesOf(guard)),
-            new SlotRange(NamespaceKey.SlotOf(guard).Value, NamespaceKey.SlotOf(guard).Value));
 
     /// <summary>Locks the table at the other end of a foreign key, which may have been changed since the statement was planned.</summary>
     /// <returns>The foreign key as it is now, or null if it is gone.</returns>
@@ -103,15 +95,9 @@ internal static class ParentRows
             return;
         }
 
-        if (!store.Tables!.IsOwn(link.Target) && store.UsesChildMarks)
-        {
-            store.Transaction.Rows.ValidateFrom(link.Target.Storage.EpochKeyOf(TableEpoch.PartCount + TableEpoch.PartAtHome(link.Target)),
-                Timestamp.Earlier(store.Transaction.Start, store.CatalogAt), evenUnwritten: true);
-        }
-
         foreach (Parent[] some in ListUnchecked(link, rows, run))
         {
-            List<Parent> missing = store.Tables.IsOwn(link.Target)
+            List<Parent> missing = store.Tables!.IsOwn(link.Target)
                 || (store.Snapshot.IsZero && store.Tables.KeepsWritersOutOf(link.Target.Id))
                 ? await ReadAsync(some, run).ConfigureAwait(false)
                 : link.IsToPrimaryKey && store.Snapshot.IsZero ? await LockNewestAsync(link, some, run).ConfigureAwait(false)
@@ -235,9 +221,6 @@ internal static class ParentRows
         store.Transaction.Rows.NoteReference(rowKey);
 
         // The claim on the guard key tells later statements that this parent is locked already.
-        bool isMarked = store.UsesChildMarks;
-        store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: isMarked);
-        if (isMarked)
-            store.WriteDerived(GuardKey.MarkOf(parent.Guard, store.Transaction.Id), value: null);
+        store.Transaction.Rows.ValidateFrom(parent.Guard, Timestamp.Later(written, store.Transaction.Start), evenUnwritten: false);
     }
 }
