@@ -105,8 +105,7 @@ public sealed partial record ShardForgeConfig
                 $"has {name}={value}; names and values are 1 to {LabelLengthMax} letters, digits, or one of -_./");
         }
 
-        static bool IsLabelPart(string? text) => text?.Length is >= 1 and <= LabelLengthMax
-            && text.All(static sign => char.IsAsciiLetterOrDigit(sign) || sign is '-' or '_' or '.' or '/');
+        static bool IsLabelPart(string? text) => text?.Length <= LabelLengthMax && SettingLists.IsLabelPart(text);
     }
 
     /// <summary>Throws if these settings cannot form a new cluster.</summary>

@@ -353,7 +353,7 @@ internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
             SettingValue before = (await host.GetSettingsAsync(cancellationToken).ConfigureAwait(false))
                 .First(static setting => setting.Name == ClusterSetting.DrainedNodes.Name);
             string[] drained = SettingText.ParseList(before.Value);
-            string wanted = SettingText.NormalizeList(
+            string wanted = SettingLists.NormalizeIds(
                 string.Join(',', ends ? drained.Where(other => other != nodeId) : drained.Append(nodeId)));
             changed = await host.SetSettingAsync(ClusterSetting.DrainedNodes, wanted, before.Revision, by: null, cancellationToken)
                 .ConfigureAwait(false);

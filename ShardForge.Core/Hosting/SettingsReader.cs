@@ -121,7 +121,7 @@ internal static class SettingsReader
             config with { LogDirectory = value.IsNull ? null : value.Text() },
         [nameof(ShardForgeConfig.ShardDirectories)] = static (config, value) => config with
         {
-            ShardDirectories = value.List(static text => text, SettingText.SplitPaths),
+            ShardDirectories = value.Checked(SettingLists.WarnAboutPaths).List(static text => text, SettingLists.SplitPaths),
         },
         [nameof(ShardForgeConfig.ScrubBytesPerSecond)] = static (config, value) =>
             config with { ScrubBytesPerSecond = value.IsNone ? null : value.Bytes<long>() },
@@ -135,10 +135,10 @@ internal static class SettingsReader
             config with { ListenEndPoint = value.IsNull ? null : value.Parse(AddressSetting.ParseIP) },
         [nameof(ShardForgeConfig.Labels)] = static (config, value) => config with
         {
-            Labels = value.Pairs(static text => text, SettingText.Split),
+            Labels = value.Pairs(static text => text, SettingLists.SplitLabels),
         },
         [nameof(ShardForgeConfig.Members)] = static (config, value) =>
-            config with { Members = value.Pairs(AddressSetting.Parse, SettingText.SplitAddresses) },
+            config with { Members = value.Checked(SettingLists.WarnAboutBlanks).Pairs(AddressSetting.Parse, SettingLists.SplitAddresses) },
         [nameof(ShardForgeConfig.StorageNodes)] = static (config, value) =>
             config with { StorageNodes = value.IsNull ? null : string.Join(',', value.List(static text => text, static text => [text])) },
         [nameof(ShardForgeConfig.Join)] = static (config, value) =>
@@ -192,7 +192,8 @@ internal static class SettingsReader
 
     private static Func<string[]> Thumbprints(Setting value)
     {
-        string[] thumbprints = value.List(static text => text, SettingText.Split);
+        string[] thumbprints = value.List(static text => text, SettingLists.SplitThumbprints);
+        value.Warn(SettingLists.WarnAboutThumbprints(thumbprints));
         return () => thumbprints;
     }
 
@@ -263,6 +264,20 @@ internal static class SettingsReader
             }
         }
 
+        public void Warn(string? warning)
+        {
+            if (warning is not null)
+                warnings.Add((section.Path, warning));
+        }
+
+        /// <summary>Notes the warning that a list gets if it is given as one string.</summary>
+        public Setting Checked(Func<string, string?> warn)
+        {
+            if (!string.IsNullOrWhiteSpace(section.Value) && Items().Length == 0)
+                Warn(warn(section.Value));
+            return this;
+        }
+
         /// <summary>Reads a list from an array, or from one string such as an environment variable.</summary>
         public T[] List<T>(Func<string, T> parse, Func<string, T[]> parseAll)
         {
@@ -325,12 +340,6 @@ internal static class SettingsReader
         {
             List<(string, string)> shared = warnings;
             return [.. section.GetChildren().Select(child => new Setting(child, shared))];
-        }
-
-        private void Warn(string? warning)
-        {
-            if (warning is not null)
-                warnings.Add((section.Path, warning));
         }
 
         private string? Value() =>

@@ -19,6 +19,14 @@ internal static class SettingWarnings
                 Warn(setting, warning);
         }
 
+        foreach (string path in config.ShardDirectories?.OfType<string>() ?? [])
+        {
+            if (SettingLists.DoubtPath(path) is { } doubt)
+                Warn(nameof(config.ShardDirectories), $"'{path}' was read as one directory, although it {doubt}.");
+        }
+
+        if (config.StorageNodes is { } nodes && SettingLists.WarnAboutBlanks(nodes) is { } blank)
+            Warn(nameof(config.StorageNodes), blank);
         if (config.ClusterSecret is ['<', .., '>'] or ['$', '{' or '(', .., '}' or ')'])
             Warn(nameof(config.ClusterSecret), "It looks like a placeholder, which anybody can guess. Set a long random text.");
 

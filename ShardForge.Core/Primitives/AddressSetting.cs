@@ -44,7 +44,7 @@ internal static class AddressSetting
 
     /// <summary>Parses a list of addresses, which may be empty.</summary>
     /// <exception cref="FormatException">An entry is not a valid address.</exception>
-    public static EndPoint[] ParseList(string text) => Array.ConvertAll(SettingText.SplitAddresses(text), Parse);
+    public static EndPoint[] ParseList(string text) => Array.ConvertAll(SettingLists.SplitAddresses(text), Parse);
 
     private static FormatException Refused(string text, string why) =>
         new($"'{text}' is not a valid node address: {why}. Write 10.0.0.5:7400, [::1]:7400 or node-1.example:7400.");

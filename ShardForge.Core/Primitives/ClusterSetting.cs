@@ -63,7 +63,7 @@ public abstract class ClusterSetting
     /// preferred first, as in <c>zone=a,zone=b</c>.
     /// </summary>
     public static ClusterSetting<string> LeaderPreference { get; } = new("leader.preference", "labels such as zone=a,zone=b, or none",
-        "Which nodes lead where they can.", SettingText.NormalizeList, static text => text,
+        "Which nodes lead where they can.", SettingLists.NormalizeLabels, static text => text,
         AreLabels);
 
     /// <summary>
@@ -71,13 +71,13 @@ public abstract class ClusterSetting
     /// <c>zone=a,zone=b,disk=ssd</c> admits the nodes with an SSD in zone a or b. A value that admits too few nodes is refused.
     /// </summary>
     public static ClusterSetting<string> RequiredLabels { get; } = new("replica.require", "labels such as disk=ssd,zone=a, or none",
-        "Which labels a node must have to hold replicas.", SettingText.NormalizeList, static text => text, AreLabels);
+        "Which labels a node must have to hold replicas.", SettingLists.NormalizeLabels, static text => text, AreLabels);
 
     /// <summary>
     /// <c>replica.forbid</c>: a node with any of these labels holds no replicas of shards. A value that admits too few nodes is refused.
     /// </summary>
     public static ClusterSetting<string> ForbiddenLabels { get; } = new("replica.forbid", "labels such as zone=c, or none",
-        "Which labels keep replicas off a node.", SettingText.NormalizeList, static text => text, AreLabels);
+        "Which labels keep replicas off a node.", SettingLists.NormalizeLabels, static text => text, AreLabels);
 
     /// <summary>
     /// <c>node.replace-after</c>: how long a node may be unreachable before its replicas are rebuilt on other nodes. The node stays a
@@ -91,7 +91,7 @@ public abstract class ClusterSetting
 
     /// <summary><c>node.drained</c>: the ids of drained nodes, which lead no shard as long as another node can.</summary>
     public static ClusterSetting<string> DrainedNodes { get; } = new("node.drained", "ids of nodes, or none",
-        "Which nodes lead nothing, as before maintenance.", SettingText.NormalizeList, static text => text,
+        "Which nodes lead nothing, as before maintenance.", SettingLists.NormalizeIds, static text => text,
         static text => text.Length <= TextLengthMax);
 
     /// <summary>
@@ -185,6 +185,8 @@ public abstract class ClusterSetting
     {
         ClusterSetting<TimeSpan> or ClusterSetting<TimeSpan?> => SettingText.WarnAboutTime(text),
         ClusterSetting<long?> => SettingText.WarnAboutSize(text),
+        _ when this == DrainedNodes => SettingLists.WarnAboutIds(text),
+        _ when this == LeaderPreference || this == RequiredLabels || this == ForbiddenLabels => SettingLists.WarnAboutLabels(text),
         _ => null,
     };
 

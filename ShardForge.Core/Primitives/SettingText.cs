@@ -3,7 +3,7 @@ using System.Numerics;
 
 namespace ShardForge;
 
-/// <summary>Parses and formats durations, sizes, lists and switches, wherever people type them: in files, variables and flags.</summary>
+/// <summary>Parses and formats durations, sizes and switches, wherever people type them: in files, variables and flags.</summary>
 /// <remarks>Invalid text causes a <see cref="FormatException"/> whose message is meant for the user.</remarks>
 internal static class SettingText
 {
@@ -11,8 +11,6 @@ internal static class SettingText
 
     /// <summary>The largest number before a unit. It keeps the product within the range of <see cref="decimal"/>.</summary>
     private const decimal CountMax = 1e15m;
-
-    private static readonly char[] s_separators = [',', ';', '\r', '\n'];
 
     /// <summary>Whether a text turns a setting off. An environment variable or a flag cannot be null.</summary>
     public static bool IsNone(string? text) => text.AsSpan().Trim().Equals(None, StringComparison.OrdinalIgnoreCase);
@@ -91,38 +89,9 @@ internal static class SettingText
             + "variables here, or removes quotes and spaces. Write the full path, and move what is already there."
         : null;
 
-    /// <summary>Splits a list at commas, semicolons and line ends, and leaves out blank entries.</summary>
-    public static string[] Split(string text) =>
-        text.Split(s_separators, StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
-
-    /// <summary>
-    /// Splits a list of paths. A blank entry beside a comma is kept, so that an unset variable is refused and does not retire a disk.
-    /// </summary>
-    public static string[] SplitPaths(string text) =>
-        [.. text.Split(',').SelectMany(static part => part.Trim(' ') is "" ? [""] : Split(part))];
-
-    /// <summary>Splits a list of addresses, also at white space after a port, which is what YAML makes of a line end.</summary>
-    public static string[] SplitAddresses(string text)
-    {
-        char[] marked = text.ToCharArray();
-        bool isPort = false;
-        for (int i = 1; i < text.Length; i++)
-        {
-            if (isPort && char.IsWhiteSpace(text[i]))
-                marked[i] = ',';
-            isPort = char.IsAsciiDigit(text[i]) && (isPort || text[i - 1] == ':');
-        }
-
-        return Split(new string(marked));
-    }
-
     /// <summary>Splits the stored form of a list; <c>none</c> is the empty list.</summary>
     public static string[] ParseList(string text) =>
         text == None ? [] : text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
-
-    /// <summary>The stored form of a list, with commas and without spaces or duplicates.</summary>
-    public static string NormalizeList(string text) =>
-        Split(text).Distinct(StringComparer.Ordinal).ToArray() is { Length: > 0 } parts && !IsNone(text) ? string.Join(',', parts) : None;
 
     /// <summary>Whether a text can name a backup store or chain. An address, which could contain credentials, cannot.</summary>
     public static bool IsName(string text) => text is { Length: > 0 and <= 100 } && text[0] != '.'

@@ -18,7 +18,7 @@ internal sealed record ListedNode(string Name, EndPoint Address, bool IsNamed)
     /// <exception cref="FormatException">The list is empty, or has an invalid or repeated entry.</exception>
     public static ListedNode[] ParseList(string text)
     {
-        ListedNode[] parsed = [.. SettingText.SplitAddresses(text).Select(Parse)];
+        ListedNode[] parsed = [.. SettingLists.SplitAddresses(text).Select(Parse)];
         if (parsed.Length is 0 or > EntriesMax)
             throw new FormatException($"It has {parsed.Length:N0} entries; allowed are 1 to {EntriesMax:N0}.");
 

@@ -41,6 +41,17 @@ internal sealed class DiskPlan
         string[] listed = [.. config.ShardDirectories.Select(static path => Full(Shards, path))];
         if (listed.GroupBy(static path => path, comparer).FirstOrDefault(static same => same.Skip(1).Any()) is { } twice)
             throw Refused(Shards, $"has {twice.Key} twice");
+        foreach ((string path, string full) in config.ShardDirectories.Zip(listed))
+        {
+            // A directory that exists, or that the node has used, keeps whatever name it has.
+            if (SettingLists.DoubtPath(path) is { } doubt && !files.DirectoryExists(full) && !comparer.Equals(full, home)
+                && !Stored.Others.Any(disk => comparer.Equals(disk.Path, full)))
+            {
+                throw Refused(Shards, $"names '{path}', which does not exist and {doubt}. Write the list as an array, or as one string "
+                    + "with commas, such as /disk1/db,/disk2/db. If the directory is to have this name, create it first");
+            }
+        }
+
         string[] paths = [.. listed.Append(log).Except([home], comparer)];
         _disks.Add(new Disk(files, Guid.Empty, home, listed.Length == 0 || listed.Contains(home, comparer)));
         DiskIdentity?[] found = [.. paths.Select(path => ReadIdentity(SettingOf(path), path))];

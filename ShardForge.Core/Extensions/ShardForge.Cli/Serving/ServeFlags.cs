@@ -63,11 +63,12 @@ internal sealed class ServeFlags
         if (settings[$"{Section}:{nameof(ShardForgeConfig.DataDirectory)}"] is null
             && settings[$"{Section}:{nameof(ShardForgeConfig.StorageNodes)}"] is null)
             throw new UsageException($"serve needs a data directory: pass --data, or set {Section}:DataDirectory in --settings.");
-        ShardForgeConfig config = settings.GetShardForgeConfig();
+        ShardForgeConfig config = WithDisks(settings, session.Get(_disks)).GetShardForgeConfig();
         ShardForgeConfig lists = new ConfigurationBuilder()
             .AddInMemoryCollection([KeyValuePair.Create<string, string?>($"{Section}:{nameof(config.NodeId)}", config.NodeId)])
-            .AddInMemoryCollection(ReadPairs(session, _members, nameof(config.Members), SettingText.SplitAddresses))
-            .AddInMemoryCollection(ReadPairs(session, _labels, nameof(config.Labels), SettingText.Split)).Build().GetShardForgeConfig();
+            .AddInMemoryCollection(ReadPairs(session, _members, nameof(config.Members), SettingLists.SplitAddresses))
+            .AddInMemoryCollection(ReadPairs(session, _labels, nameof(config.Labels), SettingLists.SplitLabels))
+            .Build().GetShardForgeConfig();
         PostgresListenerOptions postgres = config.Postgres ?? new PostgresListenerOptions();
         return config with
         {
@@ -75,13 +76,21 @@ internal sealed class ServeFlags
             ShareDirectory = session.Get(_share) || config.ShareDirectory,
             Members = lists.Members.Count > 0 ? lists.Members : config.Members,
             Labels = lists.Labels.Count > 0 ? lists.Labels : config.Labels,
-            ShardDirectories = session.Get(_disks) is { } disks ? SettingText.SplitPaths(disks) : config.ShardDirectories,
             Postgres = postgres with
             {
                 EndPoint = session.Get(_postgres) ?? postgres.EndPoint,
                 TrustLocal = session.Get(_trustLocal) || postgres.TrustLocal,
             },
         };
+    }
+
+    // The flag replaces an array of the file too, which a later source of the configuration would not.
+    private static IConfiguration WithDisks(IConfiguration settings, string? disks)
+    {
+        const string Key = $"{Section}:{nameof(ShardForgeConfig.ShardDirectories)}";
+        return disks is null ? settings : new ConfigurationBuilder().AddInMemoryCollection(settings.AsEnumerable()
+            .Where(static each => !$"{each.Key}:".StartsWith($"{Key}:", StringComparison.OrdinalIgnoreCase))
+            .Append(new(Key, disks))).Build();
     }
 
     private static IConfigurationRoot ReadFile(string file)
