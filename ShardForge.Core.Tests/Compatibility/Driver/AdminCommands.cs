@@ -13,10 +13,14 @@ namespace ShardForge.Tests.Compatibility;
 /// cold                                                                       -> the bytes in cold storage
 /// check               compares indexes and constraints with the rows         -> the problems
 /// finish              finishes the upgrade                                   -> whether that was possible
+/// consume, ...        see FeedCommands
 /// </code></remarks>
 internal sealed class AdminCommands(ShardForgeCluster node) : IAsyncDisposable
 {
     private readonly List<IAsyncDisposable> _archives = [];
+#if HAS_FEEDS
+    private readonly FeedCommands _feeds = new(node);
+#endif
 
     public async Task<object> AnswerAsync(string command, string argument)
     {
@@ -43,6 +47,10 @@ internal sealed class AdminCommands(ShardForgeCluster node) : IAsyncDisposable
             case "finish":
                 return (await node.Admin.FinishUpgradeAsync(dryRun: true)).IsPossible && (await node.Admin.FinishUpgradeAsync()).IsDone;
 #endif
+#if HAS_FEEDS
+            case "consume" or "position" or "changes" or "follow":
+                return await _feeds.AnswerAsync([command, .. argument.Split(' ', StringSplitOptions.RemoveEmptyEntries)]);
+#endif
             default:
                 throw new ArgumentException($"Node {node.NodeId} has no command '{command} {argument}' in this version.");
         }
@@ -50,6 +58,9 @@ internal sealed class AdminCommands(ShardForgeCluster node) : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
+#if HAS_FEEDS
+        await _feeds.DisposeAsync();
+#endif
         foreach (IAsyncDisposable archive in _archives)
             await archive.DisposeAsync();
     }

@@ -1,5 +1,10 @@
 using System.Globalization;
+using System.Runtime.Loader;
 using ShardForge.Tests.Compatibility;
+
+// A released driver has the library's list of dependencies, which lacks the follower and Npgsql.
+AssemblyLoadContext.Default.Resolving += static (context, name) =>
+    Path.Combine(AppContext.BaseDirectory, $"{name.Name}.dll") is var path && File.Exists(path) ? context.LoadFromAssemblyPath(path) : null;
 
 // archive {folder}                               writes the data directories that later builds open
 // write {name} {folder}                          one of them

@@ -29,11 +29,17 @@ internal enum Build
     /// <summary>The program compiled against 0.3.0, run with the current library.</summary>
     Release03Program,
 
-    /// <summary>The program and the library of version 0.4.0, which is the only release that shares a cluster with today's build.</summary>
+    /// <summary>The program and the library of version 0.4.0.</summary>
     Release04,
 
     /// <summary>The program compiled against 0.4.0, run with the current library.</summary>
     Release04Program,
+
+    /// <summary>The program and the library of version 0.5.0, which is the only release that shares a cluster with today's build.</summary>
+    Release05,
+
+    /// <summary>The program compiled against 0.5.0, run with the current library.</summary>
+    Release05Program,
 }
 
 /// <summary>
@@ -49,7 +55,7 @@ public sealed class Builds : IDisposable
 
     /// <summary>The names of the builds of all releases, oldest first.</summary>
     internal static IEnumerable<string> Releases =>
-        [nameof(Build.Released), nameof(Build.SqlRelease), nameof(Build.Release03), nameof(Build.Release04)];
+        [nameof(Build.Released), nameof(Build.SqlRelease), nameof(Build.Release03), nameof(Build.Release04), nameof(Build.Release05)];
 
     /// <summary>Returns the build in which a release's program runs with the current library.</summary>
     internal static Build ProgramOf(Build release) => Enum.Parse<Build>($"{release}Program");
@@ -72,11 +78,13 @@ public sealed class Builds : IDisposable
         s_folders[Build.SqlRelease] = Path.Combine(released, "0.2.0", "driver");
         s_folders[Build.Release03] = Path.Combine(released, "0.3.0", "driver");
         s_folders[Build.Release04] = Path.Combine(released, "0.4.0", "driver");
+        s_folders[Build.Release05] = Path.Combine(released, "0.5.0", "driver");
         s_folders[Build.Present] = AppContext.BaseDirectory;
         AddProgram(Build.ReleasedProgram, Build.Released);
         AddProgram(Build.SqlReleaseProgram, Build.SqlRelease);
         AddProgram(Build.Release03Program, Build.Release03);
         AddProgram(Build.Release04Program, Build.Release04);
+        AddProgram(Build.Release05Program, Build.Release05);
     }
 
     [OneTimeTearDown]

@@ -4,7 +4,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>A cluster from before 0.4 gets feature level 5 before today's build serves it, but not while such a node runs (R195).</summary>
+/// <summary>A cluster from before 0.5 gets feature level 6 before today's build serves it, but not while such a node runs (R195).</summary>
 [Category("Upgrade")]
 public sealed class OldClusterTests
 {
@@ -18,11 +18,11 @@ public sealed class OldClusterTests
         await using MixedCluster cluster = await StartAndWorkAsync(Enum.Parse<Build>(name));
         await cluster.StopAllAsync(isKilled: true);
         await cluster.StartAllAsync(Build.Present, "n1", "n2");
-        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(5));
+        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(6));
         await WorkAndVerifyAsync(cluster);
 
-        // After a kill, version 0.4 has to replay the commands that have raised the level.
-        await cluster.RestartAllAsync(Build.Release04, isKilled: true);
+        // After a kill, version 0.5 has to replay the commands that have raised the level.
+        await cluster.RestartAllAsync(Build.Release05, isKilled: true);
         await WorkAndVerifyAsync(cluster);
 
         await cluster.RestartAllAsync(Build.Present);
@@ -49,7 +49,7 @@ public sealed class OldClusterTests
         foreach (string node in upgraded)
         {
             Assert.That(await cluster[node].TryWaitUntilReadyAsync(),
-                Does.Contain("ConfigurationException").And.Contain("n1 runs 0.").And.Contain("upgrade all nodes to 0.4 first"));
+                Does.Contain("ConfigurationException").And.Contain("n1 runs 0.").And.Contain("upgrade all nodes to 0.5 first"));
             await cluster.StopAsync(node, isKilled: true);
         }
 
@@ -59,23 +59,72 @@ public sealed class OldClusterTests
     }
 
     [Test]
-    public async Task A_cluster_whose_upgrade_to_0_4_was_never_finished_takes_a_rolling_upgrade()
+    public async Task A_cluster_whose_upgrade_to_0_5_was_never_finished_takes_a_rolling_upgrade()
     {
-        await using MixedCluster cluster = await StartAndWorkAsync(Build.Release03);
-        await cluster.RestartAllAsync(Build.Release04);
-        Assert.That(await LevelAsync(cluster["n1"]), Is.LessThan(5));
+        await using MixedCluster cluster = await StartAndWorkAsync(Build.Release04);
+        await cluster.RestartAllAsync(Build.Release05);
+        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(5));
         await cluster.WorkAsync("n1");
         await cluster.WorkAsync("n2");
-        foreach (Build build in (Build[])[Build.Present, Build.Release04])
+        foreach (Build build in (Build[])[Build.Present, Build.Release05])
         {
             await cluster.StopAsync("n3");
             await cluster.RestartAsync("n3", build);
-            Assert.That(await LevelAsync(cluster["n3"]), Is.EqualTo(5));
+            Assert.That(await LevelAsync(cluster["n3"]), Is.EqualTo(6));
             await cluster.WorkAsync("n3");
             await cluster.WaitForWorkAsync(Operations);
         }
 
         await cluster.VerifyAsync();
+    }
+
+    [Test]
+    public async Task A_node_names_the_client_node_of_0_4_that_keeps_it_from_serving()
+    {
+        string[] nodes = ["n1", "n2", "n3"];
+        await using MixedCluster cluster =
+            await MixedCluster.StartAsync(isListed: true, [.. nodes.Select(static node => (node, Build.Release04))]);
+        await cluster.RestartAllAsync(Build.Release05);
+        cluster.List("web", nodes);
+        await cluster.RestartAsync("web", Build.Release04);
+        await cluster.StopAsync("n3");
+        cluster.Start("n3", Build.Present);
+        Assert.That(await cluster["n3"].TryWaitUntilReadyAsync(), Does.Contain("ConfigurationException").And.Contain("web runs 0.4.0"));
+        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(5));
+
+        await cluster.StopAsync("n3", isKilled: true);
+        await cluster.StopAsync("web");
+        await cluster.RestartAsync("web", Build.Release05);
+        await cluster.RestartAsync("n3", Build.Present);
+        await WorkAndVerifyAsync(cluster);
+    }
+
+    /// <summary>While a member is registered with 0.4, 0.5 adds checks to foreign keys in which today's build has no part.</summary>
+    [Test]
+    public async Task Foreign_keys_hold_beside_0_5_while_a_dead_member_is_registered_with_0_4()
+    {
+        await using MixedCluster cluster = await StartAndWorkAsync(Build.Release04);
+        await cluster["n1"].RunAsync(Families.Tables);
+        await cluster.StopAllAsync(isKilled: true);
+        await cluster.StartAllAsync(Build.Release05, "n1", "n2");
+        await Families.WorkAsync(cluster["n1"], cluster["n2"]);
+
+        // These two transactions have made those checks, and meet their opposites on the upgraded node.
+        int port = await cluster["n1"].FindPostgresPortAsync();
+        await using NpgsqlConnection child = await SqlCalls.ConnectAsync(port), parent = await SqlCalls.ConnectAsync(port);
+        await child.RunAsync("begin; insert into child (parent) values (-1)");
+        await parent.RunAsync("begin; delete from parent where id = -2");
+        await cluster.StopAsync("n2");
+        await cluster.RestartAsync("n2", Build.Present);
+        await using NpgsqlConnection newer = await SqlCalls.ConnectAsync(await cluster["n2"].FindPostgresPortAsync());
+        foreach ((NpgsqlConnection older, string opposite) in ((NpgsqlConnection, string)[])
+            [(child, "delete from parent where id = -1"), (parent, "insert into child (parent) values (-2)")])
+        {
+            Assert.That(await newer.AnswerAsync($"set local lock_timeout = '1s'; {opposite}"), Is.EqualTo("55P03"), opposite);
+            Assert.That(await Task.WhenAll(newer.AnswerAsync(opposite), older.AnswerAsync("commit")), Is.EqualTo((string[])["23503", ""]));
+        }
+
+        await Families.WorkAsync(cluster["n1"], cluster["n2"]);
     }
 
     [Test]
@@ -98,21 +147,21 @@ public sealed class OldClusterTests
     public async Task A_backup_of_0_2_is_restored_and_its_pgcrypto_can_be_updated()
     {
         await using MixedCluster source = await MixedCluster.StartAsync(("old", Build.SqlRelease));
-        await RunAsync(source["old"], "create extension pgcrypto; create table t (id serial primary key); insert into t default values");
+        await source["old"].RunAsync("create extension pgcrypto; create table t (id serial primary key); insert into t default values");
         await source["old"].AskAsync<long>($"backup {source.DirectoryOf("store")}");
 
         await using MixedCluster target = await MixedCluster.StartAsync(("new", Build.Present));
         await target["new"].AskAsync<long>($"restore {source.DirectoryOf("store")}");
-        Assert.That(await RunAsync(target["new"], "insert into t default values; select count(distinct id) from t"), Is.EqualTo("2"));
-        await RunAsync(target["new"], "alter extension pgcrypto update");
-        Assert.That(await RunAsync(target["new"], "select length(crypt('a', gen_salt('bf', 4)))"), Is.EqualTo("60"));
+        Assert.That(await target["new"].RunAsync("insert into t default values; select count(distinct id) from t"), Is.EqualTo("2"));
+        await target["new"].RunAsync("alter extension pgcrypto update");
+        Assert.That(await target["new"].RunAsync("select length(crypt('a', gen_salt('bf', 4)))"), Is.EqualTo("60"));
     }
 
     [Test]
     public async Task Databases_of_0_3_stay_spread_until_they_are_colocated()
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.Release03));
-        await RunAsync(cluster["n1"], "create table a (id serial); insert into a default values");
+        await cluster["n1"].RunAsync("create table a (id serial); insert into a default values");
         await cluster.StopAsync("n1");
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
@@ -146,10 +195,4 @@ public sealed class OldClusterTests
     }
 
     private static async Task<int> LevelAsync(DriverProcess node) => (await node.AskAsync<NodeReport>("status")).FeatureLevel;
-
-    private static async Task<string> RunAsync(DriverProcess node, string sql)
-    {
-        await using NpgsqlConnection connection = await SqlCalls.ConnectAsync(await node.FindPostgresPortAsync());
-        return await connection.RunAsync(sql);
-    }
 }

@@ -7,10 +7,20 @@ internal static class SqlCalls
 {
     public static Task<int> FindPostgresPortAsync(this DriverProcess node) => node.AskAsync<int>("postgres");
 
+    /// <summary>Returns a connection string without blanks, which can be a word of a command to the driver.</summary>
+    public static string AddressOf(int port, string user = "shardforge", string database = "postgres") =>
+        $"Host=127.0.0.1;Port={port};Username={user};Database={database};Pooling=false;Timeout=60;CommandTimeout=120";
+
+    /// <summary>Runs statements in a session of their own.</summary>
+    public static async Task<string> RunAsync(this DriverProcess node, string sql)
+    {
+        await using NpgsqlConnection connection = await ConnectAsync(await node.FindPostgresPortAsync());
+        return await connection.RunAsync(sql);
+    }
+
     public static async Task<NpgsqlConnection> ConnectAsync(int port, string user = "shardforge", string database = "postgres")
     {
-        NpgsqlConnection connection =
-            new($"Host=127.0.0.1;Port={port};Username={user};Database={database};Pooling=false;Timeout=60;Command Timeout=120");
+        NpgsqlConnection connection = new(AddressOf(port, user, database));
         await connection.OpenAsync();
         return connection;
     }

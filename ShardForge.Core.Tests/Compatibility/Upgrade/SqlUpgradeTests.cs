@@ -4,6 +4,7 @@ using ShardForge.Admin;
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
 /// <summary>Processes of the newest release are upgraded one after another while SQL clients write through all of them.</summary>
+/// <remarks>A consumer and a slot follow the writes, and resume on whichever node is upgraded.</remarks>
 [Category("Upgrade")]
 public sealed class SqlUpgradeTests
 {
@@ -13,21 +14,28 @@ public sealed class SqlUpgradeTests
     [Category("Compatibility")]
     public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade()
     {
-        const Build Release = Build.Release04, Program = Build.Release04Program;
+        const Build Release = Build.Release05, Program = Build.Release05Program;
         string[] nodes = ["n1", "n2", "n3"];
         await using MixedCluster cluster = await MixedCluster.StartAsync(isListed: true, [.. nodes.Select(static node => (node, Release))]);
         cluster.List("web", nodes);
         await cluster.RestartAsync("web", Release);
         await using SqlClients clients = new();
         await MigrateAsync("n1", SqlClients.Tables);
+        await MigrateAsync("n1", PaymentFeeds.Tables);
+        PaymentFeeds feeds = await PaymentFeeds.CreateAsync(cluster["n1"]);
+        List<string> streamed = [];
         foreach (string node in nodes.Append("web"))
+        {
             clients.Use(node, await cluster[node].FindPostgresPortAsync());
+            await cluster[node].AskAsync<bool>("consume");
+        }
+
         await clients.WaitForPaymentsAsync(Payments);
 
         // While the cluster is mixed, a node of each build changes a table that the clients write.
         await UpgradeAsync("n1", Build.Present, isKilled: false);
         await MigrateAsync("n1", "create index if not exists by_amount on payment (amount)");
-        await RefusesToFinishAsync("n1", "while n2 runs 0.4.0 and n3 runs 0.4.0");
+        await RefusesToFinishAsync("n1", "while n2 runs 0.5.0 and n3 runs 0.5.0");
         await RefusesToFinishAsync("n3", "while n3 runs an older version");
         await UpgradeAsync("n2", Program, isKilled: true);
         await MigrateAsync("n3", "alter table payment add column if not exists note text default 'none'");
@@ -38,9 +46,9 @@ public sealed class SqlUpgradeTests
         await UpgradeAsync("web", Build.Present, isKilled: false);
         await UpgradeAsync("n2", Release, isKilled: false);
         await UpgradeAsync("n2", Program, isKilled: false);
-        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(5));
+        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(6));
         await MixedCluster.UntilAsync(() => cluster["web"].AskAsync<bool>("finish"), "the upgrade is finished");
-        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 6, "has feature level 6");
+        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 7, "has feature level 7");
         await clients.WaitForPaymentsAsync(Payments);
 
         // New tables get the home that the release gave their database.
@@ -53,6 +61,10 @@ public sealed class SqlUpgradeTests
             """);
         await clients.WaitForPaymentsAsync(Payments);
         await clients.VerifyAsync();
+        streamed.AddRange(await feeds.ReadSlotAsync(cluster["n3"]));
+        Assert.That(streamed, Is.EquivalentTo((await cluster["n1"].RunAsync("select id, amount from payment")).Split(' ')
+            .Select(static row => $"insert {row}")));
+        await PaymentFeeds.CheckTotalAsync(cluster["n1"]);
 
         async Task UpgradeAsync(string node, Build build, bool isKilled)
         {
@@ -61,7 +73,9 @@ public sealed class SqlUpgradeTests
             await clients.WaitForPaymentsAsync(Payments);
             await cluster.RestartAsync(node, build);
             clients.Use(node, await cluster[node].FindPostgresPortAsync());
+            await cluster[node].AskAsync<bool>("consume");
             await clients.WaitForPaymentsAsync(Payments);
+            streamed.AddRange(await feeds.ReadSlotAsync(cluster[node]));
             await cluster.UntilAsync(node, static report => report.Problems.Count == 0, "is healthy, as a rollout expects");
         }
 
@@ -89,7 +103,7 @@ public sealed class SqlUpgradeTests
     [Test]
     public async Task Locks_hold_and_deadlocks_are_broken_between_nodes_of_both_builds()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.Release04), ("new", Build.Release04));
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.Release05), ("new", Build.Release05));
         await cluster.StopAsync("new");
         await cluster.RestartAsync("new", Build.Present);
         await using NpgsqlConnection older = await SqlCalls.ConnectAsync(await cluster["old"].FindPostgresPortAsync()),

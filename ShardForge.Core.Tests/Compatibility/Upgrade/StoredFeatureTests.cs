@@ -2,7 +2,7 @@ using Npgsql;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>What 0.3.0 and 0.4.0 can store opens whole in today's build: directories, cold objects, backups and archives.</summary>
+/// <summary>What 0.3.0 and later can store opens whole in today's build: directories, cold objects, backups and archives.</summary>
 [Category("Upgrade")]
 public sealed class StoredFeatureTests
 {
@@ -54,8 +54,10 @@ public sealed class StoredFeatureTests
     [TestCase(nameof(Build.Release03), false)]
     [TestCase(nameof(Build.Release03), true, Category = "Compatibility")]
     [TestCase(nameof(Build.Release04), false)]
-    [TestCase(nameof(Build.Release04), true, Category = "Compatibility")]
-    public async Task A_directory_opens_whole_and_can_go_back_to_0_4(string name, bool isKilled)
+    [TestCase(nameof(Build.Release04), true)]
+    [TestCase(nameof(Build.Release05), false)]
+    [TestCase(nameof(Build.Release05), true, Category = "Compatibility")]
+    public async Task A_directory_opens_whole_and_can_go_back_to_0_5(string name, bool isKilled)
     {
         Build release = Enum.Parse<Build>(name);
         await using MixedCluster cluster = await MixedCluster.StartAsync((Node, release));
@@ -74,14 +76,14 @@ public sealed class StoredFeatureTests
         await cluster.RestartAsync(Node, Builds.ProgramOf(release));
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(released));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
-        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 5, Problems: [] }, "is healthy at level 5");
-        if (release == Build.Release04)
+        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 6, Problems: [] }, "is healthy at level 6");
+        if (release >= Build.Release04)
             await Level5Features.CheckStatisticsAsync(await cluster[Node].FindPostgresPortAsync());
         await UseAsync(cluster[Node]);
         string changed = await AskAsync(cluster, Node);
 
         await cluster.StopAsync(Node, isKilled);
-        await cluster.RestartAsync(Node, Build.Release04);
+        await cluster.RestartAsync(Node, Build.Release05);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(changed), "after the rollback");
 
         await cluster.StopAsync(Node);
@@ -94,36 +96,35 @@ public sealed class StoredFeatureTests
 
     [Test]
     [Category("Compatibility")]
-    public async Task An_upgrade_that_was_never_finished_gets_level_5_and_keeps_the_way_back_to_0_4()
+    public async Task An_upgrade_that_was_never_finished_gets_level_6_and_keeps_the_way_back_to_0_5()
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.Release03));
-        await RunAsync("create table t (id serial primary key, body text); create view v as select count(*), sum(length(body)) from t");
+        await cluster["n1"].RunAsync(
+            "create table t (id serial primary key, body text); create view v as select count(*), sum(length(body)) from t");
         int rows = 0;
-        foreach (Build build in (Build[])[Build.Release04, Build.Present, Build.Release04, Build.Present])
+        foreach ((Build build, int level) in ((Build, int)[])
+            [(Build.Release04, 4), (Build.Release05, 5), (Build.Present, 6), (Build.Release05, 6), (Build.Present, 6)])
         {
             await cluster.RestartAllAsync(build);
             await WriteAsync();
-            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, rows == 1 ? Is.LessThan(5) : Is.EqualTo(5));
+            NodeReport report = await cluster["n1"].AskAsync<NodeReport>("status");
+            Assert.That(report.FeatureLevel, level < 5 ? Is.LessThan(5) : Is.EqualTo(level));
         }
 
         Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.True);
-        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 6, "has feature level 6");
+        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 7, "has feature level 7");
         await WriteAsync();
 
         // From feature level 5, such a value is stored apart from its row.
         async Task WriteAsync() => Assert.That(
-            await RunAsync("insert into t (body) values (repeat('x', 100000)); table v"), Is.EqualTo($"{++rows}|{rows}00000"));
-
-        async Task<string> RunAsync(string sql)
-        {
-            await using NpgsqlConnection connection = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync());
-            return await connection.RunAsync(sql);
-        }
+            await cluster["n1"].RunAsync("insert into t (body) values (repeat('x', 100000)); table v"),
+            Is.EqualTo($"{++rows}|{rows}00000"));
     }
 
-    [Test]
-    [Category("Compatibility")]
-    public async Task A_backup_and_its_archive_are_restored([Values(nameof(Build.Release03), nameof(Build.Release04))] string name)
+    [TestCase(nameof(Build.Release03))]
+    [TestCase(nameof(Build.Release04), Category = "Compatibility")]
+    [TestCase(nameof(Build.Release05), Category = "Compatibility")]
+    public async Task A_backup_and_its_archive_are_restored(string name)
     {
         Build release = Enum.Parse<Build>(name);
         await using MixedCluster source = await MixedCluster.StartAsync(("old", release));
@@ -150,8 +151,10 @@ public sealed class StoredFeatureTests
         await main.RunAsync("create database second");
         await using NpgsqlConnection second = await SqlCalls.ConnectAsync(port, database: "second");
         await second.RunAsync("create table post (id serial, body text); insert into post (body) values ('elsewhere')");
-        if (release == Build.Release04)
+        if (release >= Build.Release04)
             await Level5Features.CreateAsync(port);
+        if (release >= Build.Release05)
+            await Level6Features.CreateAsync(port);
     }
 
     private static async Task<string> AskAsync(MixedCluster cluster, string node)
@@ -164,6 +167,8 @@ public sealed class StoredFeatureTests
         Assert.That(answers.Count(static answer => answer.Length == 0), Is.EqualTo(2), "Only SET and RESET return no row.");
         if (await Level5Features.ExistAsync(main))
             answers.AddRange(await Level5Features.AskAsync(cluster, node));
+        if (await Level6Features.ExistAsync(main))
+            answers.AddRange(await Level6Features.AskAsync(port));
         return string.Join('\n', answers);
     }
 
@@ -174,6 +179,8 @@ public sealed class StoredFeatureTests
             Assert.That(await connection.AnswerAsync(sql), Is.EqualTo(answer), sql);
         if (await Level5Features.ExistAsync(connection))
             await Level5Features.UseAsync(connection.Port);
+        if (await Level6Features.ExistAsync(connection))
+            await Level6Features.UseAsync(connection.Port);
         Assert.That(await node.AskAsync<string[]>("check"), Is.Empty);
     }
 }

@@ -22,7 +22,7 @@ public sealed class WayBackTests
             DirectoryManifest manifest = DirectoryManifest.Read(Path.Combine(folder.FullName, "manifest.json"));
             string directory = Path.Combine(folder.FullName, "n1");
             await CheckAsync(Build.Present);
-            await CheckAsync(Build.Release04);
+            await CheckAsync(Build.Release05);
             await CheckAsync(Build.Present, "finish");
             await CheckAsync(Build.Present);
 
@@ -56,7 +56,7 @@ public sealed class WayBackTests
     [Test]
     public async Task A_member_of_an_upgraded_cluster_can_be_downgraded_until_the_upgrade_is_finished()
     {
-        const Build Release = Build.Release04;
+        const Build Release = Build.Release05;
         await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Release), ("n2", Release), ("n3", Release));
         foreach ((string node, Build build) in ((string, Build)[])
             [("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present), ("n3", Release), ("n3", Build.Present)])
@@ -71,14 +71,14 @@ public sealed class WayBackTests
     }
 
     [Test]
-    public async Task A_stopped_cluster_of_any_release_is_upgraded_and_can_go_back_to_0_4(
+    public async Task A_stopped_cluster_of_any_release_is_upgraded_and_can_go_back_to_0_5(
         [ValueSource(typeof(Builds), nameof(Builds.Releases))] string name)
     {
         Build release = Enum.Parse<Build>(name);
-        await using MixedCluster cluster =
-            await MixedCluster.StartAsync(isListed: release == Build.Release04, ("n1", release), ("n2", release), ("n3", release));
+        await using MixedCluster cluster = await MixedCluster.StartAsync(
+            isListed: release is Build.Release04 or Build.Release05, ("n1", release), ("n2", release), ("n3", release));
         foreach ((Build build, bool isKilled) in
-            ((Build, bool)[])[(Builds.ProgramOf(release), true), (Build.Release04, false), (Build.Present, false)])
+            ((Build, bool)[])[(Builds.ProgramOf(release), true), (Build.Release05, false), (Build.Present, false)])
         {
             await cluster.WorkAsync("n1");
             await cluster.WaitForWorkAsync(Operations);
