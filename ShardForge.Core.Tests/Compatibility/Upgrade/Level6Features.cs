@@ -41,7 +41,8 @@ internal static class Level6Features
     [
         (Nearest, "7 1010 1060"),
         (NearestRough, "280 330"),
-        ($"insert into point values (5000, 'new', '[10.1,20.3,1]', '[30.25,5.375,1]'); {Nearest}; {NearestRough}", "5000 7 1010 5000 280"),
+        ($"insert into point values (5000, 'new', '[10.1,20.3,1]', '[30.25,5.375,1]'); {Nearest}; {NearestRough}",
+            "5000 7 1010 5000 280"),
         ($"delete from point where id = 1010; {Nearest}", "5000 7 1060"),
         ("insert into unkeyed values (1); update unkeyed set n = 2", "55000"),
         ("alter publication points drop table unkeyed; select tablename from pg_publication_tables where pubname = 'points'", "point"),
