@@ -14,8 +14,10 @@ internal sealed class Run(World world, Dice dice)
     /// <summary>Runs the seeds that a <see cref="Worker"/> sends to this process.</summary>
     public static int ServeAll()
     {
+        Branches.Bind(AppContext.BaseDirectory);
         Probes.Load(AppContext.BaseDirectory);
         Probes.Bind();
+        LimitKnobs.Load(AppContext.BaseDirectory);
         Report.WatchProcess();
         while (Console.ReadLine() is { } line)
             Execute(RunOptions.FromLine(line));
@@ -33,6 +35,7 @@ internal sealed class Run(World world, Dice dice)
         RuntimeHooks.Reset();
         LibraryHooks.Reset();
         Probes.Reset();
+        Branches.Reset();
         ErrorJudge.Reset();
         Pace.Reset();
         Interruptions.Reset();
@@ -46,6 +49,7 @@ internal sealed class Run(World world, Dice dice)
             Faults = options.Faults.Length == 0 ? plan.Faults : options.Faults.Split(','),
         };
         Knobs.Choose(dice.Split());
+        LimitKnobs.Choose(dice.Split(), options.Knobs);
         Homes.ColocatesByDefault = () => plan.Colocates;
         StagedOutcomes.DefaultBufferBytes = plan.StagingBytes;
         Report.Begin(options, plan);

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
 
 namespace ShardForge.Tests.Simulation;
@@ -11,7 +12,7 @@ internal static class Report
     /// <summary>An ordinary run has a few hundred thousand events.</summary>
     private const long EventsMax = 20_000_000;
 
-    private static readonly TimeSpan s_batonLimit = TimeSpan.FromMinutes(5);
+    private static readonly TimeSpan s_batonLimit = TimeSpan.FromMinutes(5), s_eventCpuLimit = TimeSpan.FromSeconds(30);
     private static readonly List<Line> s_trace = [];
     private static readonly SortedDictionary<string, long> s_counts = new(StringComparer.Ordinal);
     private static RunOptions s_options = null!;
@@ -60,7 +61,8 @@ internal static class Report
         string? problem = s_problem;
         Scheduler.EventLog?.Dispose();
         if (problem is not null || s_options.KeepsTrace)
-            File.WriteAllLines(s_options.TraceFile, [$"{s_plan}", .. s_trace.Select(static line => line.ToString()), problem ?? "Passed."]);
+            File.WriteAllLines(s_options.TraceFile,
+                [$"{s_plan}", LimitKnobs.Drawn, .. s_trace.Select(static line => line.ToString()), problem ?? "Passed."]);
         if (problem is not null)
         {
             Console.WriteLine($"{problem}\n\nThat was at {Scheduler.Now.TotalSeconds:F6} s, with {s_plan}.\nThe last faults and calls:");
@@ -73,7 +75,9 @@ internal static class Report
         (s_counts["events"], s_counts["simulated seconds"]) = (Scheduler.EventCount, (long)Scheduler.RunningTime.TotalSeconds);
         foreach ((string what, long count) in s_counts)
             Console.WriteLine($"#{what}={count}");
-        Console.WriteLine($"#plan={s_plan}\n#hash={Scheduler.Hash:x16}\n#reached={string.Join(' ', Probes.Reached)}");
+        Console.WriteLine($"#plan={s_plan}\n#hash={Scheduler.Hash:x16}");
+        if (s_options.Bug.Length == 0)
+            Console.WriteLine($"#reached={string.Join(' ', Probes.Reached)}\n#branches={Branches.Encode()}");
         TimeSpan cpu = Environment.CpuUsage.TotalTime;
         Console.WriteLine($"#cpu={(cpu - s_cpu).TotalSeconds}\n#bytes={Environment.WorkingSet}");
         s_cpu = cpu;
@@ -89,15 +93,20 @@ internal static class Report
     // This real thread is outside the simulation. It ends a run that spins, or that waits for something which no hook covers.
     private static void WatchBaton()
     {
-        (RunOptions? Run, long Events) seen = (null, -1);
-        for (; !ReferenceEquals(seen.Run, s_options) || seen.Events != Scheduler.EventCount; Thread.Sleep(s_batonLimit))
+        (RunOptions? Run, long Events, long At, TimeSpan Cpu) seen = (null, -1, 0, default);
+        while (true)
         {
-            if ((seen = (s_options, Scheduler.EventCount)).Events > EventsMax)
+            Thread.Sleep(TimeSpan.FromSeconds(5));
+            if (s_options is null || !ReferenceEquals(seen.Run, s_options) || seen.Events != Scheduler.EventCount)
+                seen = (s_options, Scheduler.EventCount, Stopwatch.GetTimestamp(), Environment.CpuUsage.TotalTime);
+            if (seen.Events > EventsMax)
                 Abort($"The run has not ended after {EventsMax:N0} events.");
+            if (Stopwatch.GetElapsedTime(seen.At) > s_batonLimit || Environment.CpuUsage.TotalTime - seen.Cpu > s_eventCpuLimit)
+            {
+                Abort($"The thread {Scheduler.Current.Real?.Name ?? "of the pool"} of {Scheduler.Current.Process.Name} has kept the baton "
+                    + $"for {Stopwatch.GetElapsedTime(seen.At).TotalSeconds:0} real seconds.");
+            }
         }
-
-        Abort($"The thread {Scheduler.Current.Real?.Name ?? "of the pool"} of {Scheduler.Current.Process.Name} has kept the baton "
-            + $"for {s_batonLimit.TotalSeconds} real seconds.");
     }
 
     private sealed record Line(TimeSpan Time, string Who, string Text)

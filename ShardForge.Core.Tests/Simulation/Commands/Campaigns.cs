@@ -4,7 +4,9 @@ namespace ShardForge.Tests.Simulation;
 
 /// <summary>The commands, each of which runs many seeds and returns the exit code.</summary>
 /// <param name="jobs">How many seeds run at once.</param>
-internal sealed class Campaigns(int jobs)
+/// <param name="journal">The results of an earlier command that this one resumes, or null.</param>
+/// <param name="coverageMin">The share of branches, in percent, that the seeds must take, or null if it is not measured.</param>
+internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
 {
     private const int LengthMax = 200;
 
@@ -17,7 +19,7 @@ internal sealed class Campaigns(int jobs)
         ConcurrentQueue<RunResult> results = [];
         ForEach(runs.TakeWhile(_ => results.Sum(static each => each.CpuSeconds) < cpuSecondsMax), (worker, options) =>
         {
-            RunResult result = worker.Run(options);
+            RunResult result = Run(worker, options);
             results.Enqueue(result);
             Console.WriteLine(result);
         });
@@ -25,38 +27,45 @@ internal sealed class Campaigns(int jobs)
     }
 
     /// <summary>Runs each seed without a bug, and then with each bug that it reaches and no earlier seed has found.</summary>
-    public int Hunt(IReadOnlyList<string> bugs, IEnumerable<RunOptions> runs, double cpuSecondsMax, int repeats)
+    /// <param name="bugs">The known bugs or the mutants, each with its place if it has one.</param>
+    /// <param name="runs">The seeds.</param>
+    /// <param name="cpuSecondsMax">The CPU time that each bug gets. Seeds that do not reach it count too.</param>
+    /// <param name="repeats">How many of the last seeds are then checked for determinism.</param>
+    public int Hunt(IReadOnlyDictionary<string, string> bugs, IEnumerable<RunOptions> runs, double cpuSecondsMax, int repeats)
     {
-        ConcurrentDictionary<string, double> cpu = new(bugs.Select(static bug => KeyValuePair.Create(bug, 0.0)), StringComparer.Ordinal);
+        Prey[] all = [.. bugs.Select(static bug => new Prey(bug.Key, bug.Value))];
         ConcurrentQueue<RunResult> withoutBugs = [];
-        ConcurrentDictionary<string, bool> found = [];
-        Console.WriteLine("| bug | seed | CPU seconds | what failed |\n|---|---|---|---|");
-        ForEach(runs.TakeWhile(_ => bugs.Any(IsOpen)), (worker, options) =>
+        Console.WriteLine("| bug | place | seed | CPU seconds | what failed |\n|---|---|---|---|---|");
+        ForEach(runs.TakeWhile(_ => all.Any(IsOpen)), (worker, options) =>
         {
-            RunResult without = worker.Run(options);
+            RunResult without = Run(worker, options);
             withoutBugs.Enqueue(without);
             Console.Error.WriteLine(without);
-            foreach (string bug in bugs.Where(bug => without.Problem is null && IsOpen(bug)))
+            foreach (Prey bug in all.Where(bug => without.Problem is null && IsOpen(bug)))
             {
-                RunResult result = KnownBugs.IsReached(bug, without) ? worker.Run(options with { Bug = bug }) : without;
-                double spent = cpu.AddOrUpdate(bug, 0, (_, before) => before + result.CpuSeconds);
-                if (result.Problem?.Split('\n')[0] is { } problem && found.TryAdd(bug, true))
-                    Console.WriteLine($"| {bug} | {options.Seed} | {spent:0} | {string.Concat(problem.Take(LengthMax))} |");
+                bool isReached = KnownBugs.IsReached(bug.Name, without);
+                RunResult result = isReached ? Run(worker, options with { Bug = bug.Name }) : without;
+                if (bug.Note(result, isReached, hasActed: result.Hash != without.Hash))
+                {
+                    string problem = string.Concat(result.Problem!.Split('\n')[0].Take(LengthMax));
+                    Console.WriteLine($"| {bug.Name} | {bug.Place} | {options.Seed} | {bug.CpuSeconds:0} | {problem} |");
+                }
+
+                // A bug can leave the library's statics or its native memory corrupt, for which the next one must not get the credit.
+                if (result.Problem is not null && worker.IsRunning && worker.Run(options).Hash != without.Hash)
+                    worker.Dispose();
             }
         });
-        foreach (string bug in bugs.Except(found.Keys))
-            Console.WriteLine($"| {bug} | | over {cpu[bug]:0} | nothing |");
-        Console.WriteLine($"\n{found.Count} of {bugs.Count} bugs were found. The rest is about the same seeds without a bug.");
-        return Conclude([.. withoutBugs], repeats) && found.Count == bugs.Count ? 0 : 1;
 
-        bool IsOpen(string bug) => !found.ContainsKey(bug) && cpu[bug] < cpuSecondsMax;
-    }
+        foreach (Prey bug in all.Where(static bug => !bug.IsFound))
+            Console.WriteLine($"| {bug.Name} | {bug.Place} | | over {bug.CpuSeconds:0} | {bug.DescribeSurvival()} |");
+        int found = all.Count(static bug => bug.IsFound), survivors = all.Count(static bug => bug is { IsFound: false, IsSuspect: true });
+        Console.WriteLine($"\n{found} of {all.Length} bugs were found, and {survivors} that were reached have survived. "
+            + "The rest is about the same seeds without a bug.");
+        bool areAllFound = Array.TrueForAll(all, static bug => bug.IsFound || (Mutants.IsName(bug.Name) && !bug.IsSuspect));
+        return Conclude([.. withoutBugs], repeats) && areAllFound ? 0 : 1;
 
-    private static bool Conclude(RunResult[] results, int repeats)
-    {
-        Summarize(results);
-        bool doRepeat = repeats == 0 || CheckDeterminism([.. Enumerable.Reverse(results).Take(repeats)]);
-        return doRepeat && Array.TrueForAll(results, static each => each.Problem is null);
+        bool IsOpen(Prey bug) => !bug.IsFound && bug.CpuSeconds < cpuSecondsMax && !Mutants.Harmless.ContainsKey(bug.Name);
     }
 
     private static void Summarize(RunResult[] results)
@@ -111,6 +120,19 @@ internal sealed class Campaigns(int jobs)
         return File.ReadLines(events).Zip(File.ReadLines(events + "2")).Index().Where(static each => each.Item.First != each.Item.Second)
             .Select(each => $"Line {each.Index + 1} of {events} is the first that differs:\n  {each.Item.First}\n  {each.Item.Second}")
             .FirstOrDefault("A third run had the same events as the second.");
+    }
+
+    private RunResult Run(Worker worker, RunOptions options) => journal?.Run(worker, options) ?? worker.Run(options);
+
+    private bool Conclude(RunResult[] results, int repeats)
+    {
+        bool isCovered = coverageMin is not { } least || (Branches.Summarize(results) >= least && LimitKnobs.Problems.Count == 0);
+        LimitKnobs.Problems.ForEach(Console.WriteLine);
+        if (!isCovered)
+            Console.WriteLine($"error: the seeds must take {coverageMin} % of the branches, and every knob must work.");
+        Summarize(results);
+        bool doRepeat = repeats == 0 || CheckDeterminism([.. Enumerable.Reverse(results).Take(repeats)]);
+        return isCovered && doRepeat && Array.TrueForAll(results, static each => each.Problem is null);
     }
 
     private void ForEach<T>(IEnumerable<T> items, Action<Worker, T> action) =>

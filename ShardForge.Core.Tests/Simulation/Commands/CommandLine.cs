@@ -29,54 +29,93 @@ internal static class CommandLine
     private static readonly Option<bool> s_trace = new("--trace") { Description = "Writes the trace of a seed that passes, too." };
     private static readonly Option<string> s_workloads = Names("--workloads", Workload.All.Select(static each => each.Name));
     private static readonly Option<string> s_faults = Names("--faults", Fault.All.Select(static each => each.Name));
-    private static readonly Option<string> s_bug = Names("--bug", KnownBugs.Names);
+    private static readonly Option<string> s_bug = Names("--bug", KnownBugs.Names, Mutants.IsName);
+
+    private static readonly Option<string> s_knobs = new("--knobs")
+    {
+        Description = $"The limits of Limits.txt that are small, separated by commas, or {LimitKnobs.Every} or {LimitKnobs.None}.",
+        Validators = { static given => Validate(given, static name => name is LimitKnobs.Every or LimitKnobs.None
+            || LimitKnobs.All.Any(each => each.Name == name)) },
+    };
+
+    private static readonly Option<double?> s_coverage =
+        new("--coverage") { Description = "Lists the branches that no seed takes, and fails if fewer than so many percent are taken." };
+
+    private static readonly Option<bool> s_resume =
+        new("--resume") { Description = "Keeps each result, and uses those that the same build has kept before." };
+
+    private static readonly Option<int> s_mutants =
+        new("--mutants") { Description = "How many mutants are drawn.", DefaultValueFactory = static _ => 200 };
+
+    private static readonly Option<ulong> s_draw = new("--draw") { Description = "The seed that picks the mutants." };
 
     public static int Run(string[] arguments) => new RootCommand("Runs whole clusters under faults, in virtual time.")
     {
-        Command("run", "Runs seeds.", static (given, campaigns) =>
-            campaigns.Run(RunsOf(given), given.GetValue(s_cpu) ?? double.MaxValue, given.GetValue(s_repeat))),
-        Command("bugs", "Puts known bugs back one at a time, and tries seeds on each for ten CPU minutes.", static (given, campaigns) =>
-            campaigns.Hunt(given.GetValue(s_bug)?.Split(',') ?? [.. KnownBugs.Names],
-                [.. RunsOf(given).Select(static each => each with { Bug = "" })], given.GetValue(s_cpu) ?? 600, given.GetValue(s_repeat))),
+        Command("run", "Runs seeds.", [s_bug, s_coverage], static given =>
+            Prepare(given, given.GetValue(s_bug)?.Split(',') ?? [], given.GetValue(s_coverage))
+                .Run(RunsOf(given, given.GetValue(s_bug) ?? ""), given.GetValue(s_cpu) ?? double.MaxValue, given.GetValue(s_repeat))),
+        Command("mutate", "Draws mutants, and tries seeds on each for 100 CPU seconds.", [s_mutants, s_draw], static given =>
+            Hunt(given, Mutants.Draw(given.GetValue(s_mutants), new(given.GetValue(s_draw))), 100)),
+        Command("bugs", "Puts known bugs back one at a time, and tries seeds on each for ten CPU minutes.", [s_bug], static given =>
+            Hunt(given, (given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names).ToDictionary(static bug => bug, static _ => ""), 600)),
     }.Parse(arguments).Invoke();
 
-    private static Command Command(string name, string description, Func<ParseResult, Campaigns, int> run)
+    private static Command Command(string name, string description, Option[] own, Func<ParseResult, int> run)
     {
-        Command command = new(name, description) { s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_bug, s_trace, s_repeat };
+        Command command = new(name, description)
+        {
+            s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_knobs, s_trace, s_repeat, s_resume,
+        };
+        Array.ForEach(own, command.Add);
         command.SetAction(given =>
         {
-            if (!PrivateRuntime.IsSupported)
-            {
-                Console.WriteLine("The simulation needs Linux on x64.");
-                return CannotRunHere;
-            }
-
-            PrivateRuntime.Prepare();
-            Probes.Load(PrivateRuntime.App);
-            return run(given, new(given.GetValue(s_jobs)));
+            if (PrivateRuntime.IsSupported)
+                return run(given);
+            Console.WriteLine("The simulation needs Linux on x64.");
+            return CannotRunHere;
         });
         return command;
     }
 
-    private static RunOptions[] RunsOf(ParseResult given) => Array.ConvertAll(given.GetValue(s_seeds)!, seed => new RunOptions
+    private static int Hunt(ParseResult given, Dictionary<string, string> bugs, double cpuSeconds) =>
+        Prepare(given, bugs.Keys, coverage: null)
+            .Hunt(bugs, RunsOf(given, ""), given.GetValue(s_cpu) ?? cpuSeconds, given.GetValue(s_repeat));
+
+    private static Campaigns Prepare(ParseResult given, IEnumerable<string> bugs, double? coverage)
+    {
+        string[] mutants = [.. bugs.Where(Mutants.IsName)];
+        if (mutants.Length > 0 && coverage is not null)
+            throw new InvalidOperationException("Coverage cannot be measured with a mutant.");
+        PrivateRuntime.Prepare(new(coverage is not null, mutants));
+        Probes.Load(PrivateRuntime.App);
+        Branches.Load(PrivateRuntime.App);
+        LimitKnobs.Load(PrivateRuntime.App);
+        return mutants.FirstOrDefault(static each => !Probes.BugSites.ContainsKey(each)) is { } unknown
+            ? throw new InvalidOperationException($"This build has no mutant {unknown}.")
+            : new(given.GetValue(s_jobs), given.GetValue(s_resume) ? new() : null, coverage);
+    }
+
+    private static RunOptions[] RunsOf(ParseResult given, string bug) => Array.ConvertAll(given.GetValue(s_seeds)!, seed => new RunOptions
     {
         Seed = seed,
         Seconds = given.GetValue(s_seconds),
         Workloads = given.GetValue(s_workloads) ?? "",
         Faults = given.GetValue(s_faults) ?? "",
-        Bug = given.GetValue(s_bug) ?? "",
+        Knobs = given.GetValue(s_knobs) ?? "",
+        Bug = bug,
         KeepsTrace = given.GetValue(s_trace),
     });
 
-    private static Option<string> Names(string option, IEnumerable<string> known)
+    private static Option<string> Names(string option, IEnumerable<string> known, Func<string, bool>? isAlsoKnown = null) => new(option)
     {
-        Option<string> names = new(option) { Description = $"Some of these, separated by commas: {string.Join(", ", known)}." };
-        names.Validators.Add(given =>
-        {
-            foreach (string unknown in given.Tokens.SelectMany(static token => token.Value.Split(',')).Except(known))
-                given.AddError($"{option} does not know '{unknown}'.");
-        });
-        return names;
+        Description = $"Some of these, separated by commas: {string.Join(", ", known)}.",
+        Validators = { given => Validate(given, name => known.Contains(name) || isAlsoKnown?.Invoke(name) == true) },
+    };
+
+    private static void Validate(OptionResult given, Func<string, bool> isKnown)
+    {
+        foreach (string unknown in given.Tokens.SelectMany(static token => token.Value.Split(',')).Where(name => !isKnown(name)))
+            given.AddError($"{given.Option.Name} does not know '{unknown}'.");
     }
 
     private static int[] ParseSeeds(ArgumentResult given)

@@ -63,6 +63,7 @@ internal static class KnownBugs
 
         void Set(bool isBack)
         {
+            Probes.Mutant = isBack && Mutants.IsName(bug) ? Probes.BugSites[bug] : null;
             foreach (string hook in names.SelectMany(static name => s_hooks.GetValueOrDefault(name, [])))
                 Switch(hook, isBack);
             foreach ((_, object rules, PropertyInfo property) in s_switches.Where(each => names.Contains(each.Name)))

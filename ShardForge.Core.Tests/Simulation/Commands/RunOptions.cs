@@ -16,6 +16,10 @@ internal sealed record RunOptions
 
     public string Faults { get; init; } = "";
 
+    /// <summary>The limits that are small; see <see cref="LimitKnobs.Choose"/>.</summary>
+    public string Knobs { get; init; } = "";
+
+    /// <summary>Known bugs, or one mutant.</summary>
     public string Bug { get; init; } = "";
 
     /// <summary>A hook of the runtime that stays off, to show that the test of determinism notices.</summary>
@@ -35,7 +39,7 @@ internal sealed record RunOptions
     /// <summary>The command that repeats this run, from the root of the repository.</summary>
     public string Command => $"dotnet run --project ShardForge.Core.Tests/Simulation -- run {Seed}"
         + Option("seconds", Seconds == DefaultSeconds ? "" : $"{Seconds}") + Option("workloads", Workloads) + Option("faults", Faults)
-        + Option("bug", Bug);
+        + Option("knobs", Knobs) + Option("bug", Bug);
 
     public static RunOptions FromLine(string line) => JsonSerializer.Deserialize<RunOptions>(line)!;
 

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text.Json.Serialization;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -12,6 +13,7 @@ internal sealed record RunResult(RunOptions Options, string? Problem, IReadOnlyD
 
     public string? Hash => Figures.GetValueOrDefault("hash");
 
+    [JsonIgnore]
     public IEnumerable<int> ReachedSites => Figures.GetValueOrDefault("reached", "").Split(' ', StringSplitOptions.RemoveEmptyEntries)
         .Select(static site => int.Parse(site, CultureInfo.InvariantCulture));
 

@@ -18,6 +18,8 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
 
     private Process? _process;
 
+    public bool IsRunning => _process is not null;
+
     public RunResult Run(RunOptions options)
     {
         _process ??= Start();

@@ -30,9 +30,9 @@ internal sealed class Patcher
         _firstSite = Probes.FirstSiteOf(module.Assembly.Name.Name);
     }
 
-    /// <returns>The names of the methods that got probes.</returns>
+    /// <summary>Writes the copy, and for an assembly of the library the lists of its probes, knobs and branches.</summary>
     /// <exception cref="InvalidOperationException">The target of a hook is missing.</exception>
-    public static List<string> Patch(string source, string target, IEnumerable<string> folders)
+    public static void Patch(string source, string target, IEnumerable<string> folders, Variant variant)
     {
         using DefaultAssemblyResolver resolver = new();
         foreach (string folder in folders)
@@ -43,7 +43,7 @@ internal sealed class Patcher
         if (name == HookAttribute.CoreLib)
             patcher.PrepareCoreLib();
         if (patcher._firstSite is not null)
-            patcher.AddProbes();
+            patcher.PatchLibrary(source, Path.GetDirectoryName(target)!, variant);
         foreach ((MethodInfo method, HookAttribute hook) in HookAttribute.All.Where(each => each.Hook.Assembly == name))
             patcher.AddHook(method, hook);
 
@@ -55,7 +55,8 @@ internal sealed class Patcher
         }
 
         module.Write(target);
-        return patcher._probed;
+        if (patcher._firstSite is not null)
+            File.WriteAllLines(Probes.ListOf(Path.GetDirectoryName(target)!, name), patcher._probed);
     }
 
     private static void SetBody(MethodDefinition method, params Instruction[] code)
@@ -114,6 +115,41 @@ internal sealed class Patcher
 
         MethodDefinition Find(string type, string name) => _module.GetType(type)?.Methods.FirstOrDefault(method => method.Name == name)
             ?? throw new InvalidOperationException($"This runtime has no {type}.{name}.");
+    }
+
+    // The probes come before any other change, because they depend on the length of a method, and must be the same in each variant.
+    private void PatchLibrary(string source, string folder, Variant variant)
+    {
+        string name = _module.Assembly.Name.Name;
+        bool isMeasured = variant.NotesBranches || variant.Mutants.Length > 0;
+        List<Statement> statements =
+            SourceMap.Read(_module, source, file => LimitPatch.Concerns(file) || (isMeasured && Scope.Contains(file)));
+        Statement[] measured = [.. statements.GroupBy(static each => each.File, StringComparer.Ordinal)
+            .Where(file => isMeasured && Scope.Contains(file.Key)).SelectMany(static file => file)];
+        Mutation[] mutations =
+            variant.Mutants.Length == 0 ? [] : [.. Mutation.FindAll(measured).Where(each => variant.Mutants.Contains(each.Name))];
+        AddProbes();
+
+        FieldDefinition taken = AddField(Branches.Field, _module.TypeSystem.IntPtr);
+        File.WriteAllLines(Branches.ListOf(folder, name), BranchPatch.Apply(variant.NotesBranches ? measured : [], taken));
+        File.WriteAllLines(LimitKnobs.ListOf(folder, name), LimitPatch.Apply(_module, statements,
+            knob => _table.Fields.FirstOrDefault(each => each.Name == knob) ?? AddField(knob, _module.TypeSystem.Int64)));
+
+        FieldDefinition mutates = AddField(nameof(Probes.Mutates), _module.TypeSystem.IntPtr);
+        CallSite signature = new(_module.TypeSystem.Boolean) { Parameters = { new(_module.TypeSystem.Int32) } };
+        foreach (Mutation mutation in mutations)
+        {
+            mutation.Apply(
+            [
+                Instruction.Create(OpCodes.Ldc_I4, _firstSite!.Value + _probed.Count), Instruction.Create(OpCodes.Ldsfld, mutates),
+                Instruction.Create(OpCodes.Calli, signature),
+            ]);
+            _probed.Add(Probes.BugPrefix + mutation.Name);
+        }
+
+        // The JIT compiler inlines only short methods.
+        foreach (MethodDefinition method in statements.Select(static each => each.Method).Distinct())
+            method.Body.OptimizeMacros();
     }
 
     private void AddProbes()

@@ -22,11 +22,18 @@ internal static class Probes
     private const int SitesPerAssembly = 8_192, PassesPerEventMax = 20_000_000;
 
     private static readonly string[] s_assemblies =
-        ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core"];
+        ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core", "ShardForge.Core.Storage"];
+
     private static readonly bool[] s_isReached = new bool[(s_assemblies.Length + 1) * SitesPerAssembly];
     private static readonly Action<int>?[] s_traps = new Action<int>?[s_isReached.Length];
     private static int s_initializers, s_passes;
     private static long s_event;        // the one whose passes are counted
+
+    /// <summary>The assemblies of the library.</summary>
+    public static IReadOnlyList<string> Assemblies => s_assemblies;
+
+    /// <summary>The site of the mutant that is switched on, or null.</summary>
+    public static int? Mutant { get; set; }
 
     public static IReadOnlyList<string> Namespaces { get; } =
     [
@@ -37,7 +44,7 @@ internal static class Probes
     /// <summary>The name of each site, without the root namespace. It is empty until <see cref="Load"/>.</summary>
     public static SortedDictionary<int, string> Names { get; } = [];
 
-    /// <summary>The site of each switch and hook of <see cref="KnownBugs"/>. No fault is aimed at these.</summary>
+    /// <summary>The site of each mutant, and of each switch and hook of <see cref="KnownBugs"/>. No fault is aimed at these.</summary>
     public static Dictionary<string, int> BugSites { get; } = [];
 
     public static IEnumerable<int> Reached => Names.Keys.Concat(BugSites.Values).Where(static site => s_isReached[site]);
@@ -71,7 +78,10 @@ internal static class Probes
     public static unsafe void Bind()
     {
         foreach (string assembly in s_assemblies)
+        {
             HookAttribute.Bind(assembly, nameof(Pass), (nint)(delegate*<int, void>)&Pass);
+            HookAttribute.Bind(assembly, nameof(Mutates), (nint)(delegate*<int, bool>)&Mutates);
+        }
     }
 
     public static void Reset()
@@ -90,6 +100,12 @@ internal static class Probes
             s_initializers += site == InitializerBegins ? 1 : -1;
         else if (s_traps[site] is { } trap && RuntimeInternals.IsSimulated && !IsInitializing)
             trap(site);
+    }
+
+    public static bool Mutates(int site)
+    {
+        s_isReached[site] = true;
+        return site == Mutant;
     }
 
     /// <summary>Makes every thread that passes one of the sites call an action, until the result is disposed.</summary>
