@@ -13,7 +13,7 @@ internal static class Level6Features
         create table point (id int primary key, label text not null unique, place vector(3), rough halfvec(3));
         create index by_place on point using hnsw (place vector_l2_ops);
         insert into point select i, 'p' || i, array[i % 50, i / 50, 1], array[i % 50, i / 50, 1] from generate_series(0, 1999) i;
-        create index by_rough on point using ivfflat (rough halfvec_l2_ops) where id > 200;
+        create index by_rough on point using ivfflat (rough halfvec_l2_ops) where rough is not null;
         create table unkeyed (n int);
         alter table point replica identity using index point_label_key;
         create schema shop; create table shop.item (n int); alter table shop.item replica identity full;
@@ -23,7 +23,7 @@ internal static class Level6Features
         """;
 
     private const string Nearest = "select id from point order by place <-> '[10.1,20.3,1]' limit 3";
-    private const string NearestRough = "select id from point where id > 200 order by rough <-> '[30.25,5.375,1]' limit 2";
+    private const string NearestRough = "select id from point where rough is not null order by rough <-> '[30.25,5.375,1]' limit 2";
 
     private static readonly string[] s_questions =
     [

@@ -89,7 +89,7 @@ public sealed class OldClusterTests
         await cluster.RestartAsync("web", Build.Release04);
         await cluster.StopAsync("n3");
         cluster.Start("n3", Build.Present);
-        Assert.That(await cluster["n3"].TryWaitUntilReadyAsync(), Does.Contain("ConfigurationException").And.Contain("web runs 0.4.0"));
+        Assert.That(await cluster["n3"].TryWaitUntilReadyAsync(), Does.Match(@"ConfigurationException.* web\S* runs 0\.4\.0"));
         Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(5));
 
         await cluster.StopAsync("n3", isKilled: true);
