@@ -49,6 +49,26 @@ internal sealed class MembershipPolicyTests
     }
 
     [Test]
+    public void R38_A_client_node_keeps_away_from_a_copy_of_a_running_node_without_a_code_that_would_stop_it()
+    {
+        MembershipPolicy client = new("web~1", "test", [], static () => States.Formation()) { IsClient = true };
+        client.Recall(new(Member().InstanceId, OpenCounter: 5, Run: 5, LogEnd: 900));
+        Assert.That(client.Check(Run(6, from: 899, to: 950), LinkDirection.Outgoing).Code, Is.EqualTo(RefusalCode.NotAllowed));
+        Assert.That(client.Copies.Select(static copy => copy.Hello.OpenCounter), Is.EqualTo([6UL]));
+        Assert.That(client.Check(Run(6, from: 900, to: 950), LinkDirection.Outgoing).IsAccepted);
+        Assert.That(client.Copies, Is.Empty);
+    }
+
+    [Test]
+    public void R38_A_refused_node_neither_links_with_a_peer_nor_stops_one()
+    {
+        MembershipPolicy refused = new("n1", "test", [], static () => States.Formation()) { IsRefused = static () => true };
+        refused.Recall(new(Member().InstanceId, OpenCounter: 5, Run: 5, LogEnd: 900));
+        HandshakeHello[] peers = [Run(6, from: 900, to: 950), Run(4, from: 1, to: 1), Member() with { InstanceId = Guid.AllBitsSet }];
+        Assert.That(peers.Select(peer => refused.Check(peer, LinkDirection.Incoming).Code), Is.All.EqualTo(RefusalCode.NotAllowed));
+    }
+
+    [Test]
     public void R38_another_directory_is_refused() =>
         Assert.That(Check(Member() with { InstanceId = new Guid(99, 0, 0, new byte[8]) }), Is.EqualTo(RefusalCode.InstanceConflict));
 

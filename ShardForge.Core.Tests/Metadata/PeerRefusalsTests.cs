@@ -52,10 +52,11 @@ internal sealed class PeerRefusalsTests
         }, "the same refusals of a storage node count");
 
         Refuse(cluster[0], by: "web~0123456789ab");
+        Refuse(cluster[0], by: "web~0123456789ab", RefusalCode.StaleCopy);      // as version 0.5 does after a restore
         Assert.That(cluster[0].Node.Metadata.Rejection, Is.Null);
 
-        static void Refuse(ShardForgeCluster node, string by) =>
-            node.Node.Metadata.OnPeerRefused(new(by, null, new(RefusalCode.InstanceConflict, RefusedBy.Peer, "unknown", "unknown", by)));
+        static void Refuse(ShardForgeCluster node, string by, RefusalCode code = RefusalCode.InstanceConflict) =>
+            node.Node.Metadata.OnPeerRefused(new(by, null, new(code, RefusedBy.Peer, "unknown", "unknown", by)));
     }
 
     private static long At(int second) => second * Stopwatch.Frequency;

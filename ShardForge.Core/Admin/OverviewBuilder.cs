@@ -27,7 +27,8 @@ internal sealed class OverviewBuilder
         }
 
         // A replica that was closed after its fault is missing from its node's report.
-        foreach (HealthProblem stopped in status.ProblemDetails.Where(static problem => problem.Kind == HealthProblemKinds.ReplicaStopped))
+        foreach (HealthProblem stopped in status.ProblemDetails
+            .Where(static problem => problem.Kind is HealthProblemKinds.ReplicaStopped or HealthProblemKinds.LogsDiverged))
         {
             foreach (int shard in stopped.Shards)
                 _faults[(stopped.Node, shard)] = stopped.Text;

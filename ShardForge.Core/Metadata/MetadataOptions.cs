@@ -59,6 +59,12 @@ internal sealed record MetadataOptions
     /// </summary>
     public Func<ClusterState, ClusterState, bool>? IsInDoubt { get; init; }
 
+    /// <summary>The refusal as an old copy that the directory remembers from an earlier run, if any (R38).</summary>
+    public ConfigurationException? EarlierRefusal { get; init; }
+
+    /// <summary>Stores the message for <see cref="EarlierRefusal"/>, and blocks until it is durable or the disk has failed.</summary>
+    public Action<string>? RememberRefusal { get; init; }
+
     /// <summary>Whether the groups' leaders carry out placement steps, without which no replica can be taken out of its group.</summary>
     public bool RunsPlacement { get; init; }
 

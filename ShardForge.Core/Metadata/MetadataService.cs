@@ -27,7 +27,7 @@ namespace ShardForge.Metadata;
 /// KnownClusterState ← StateFollower         the latest known state; a node without a replica polls others for it
 /// MetadataClient ← TimestampClient          route commands and timestamp requests to the metadata group's leader
 /// MetadataRequestHandler, JoinHandler       answer other nodes; ForwardedSnapshots tracks those whose requests are forwarded
-/// LocalMembership                             decides whether this node may take part (R38)
+/// LocalMembership ← ServingRules            holds and decides whether this node may serve (R38)
 /// NodeRegistration, NodeAddresses           keep this node's record current, and track the nodes' addresses
 /// PlacementLoop, GroupStepRunner            plan and carry out moves, splits and leadership transfers
 /// ClockOffsetWatch, MetadataFiles           monitor clock skew; store the formation record and the state cache
@@ -68,10 +68,10 @@ internal sealed class MetadataService : IAsyncDisposable
     private readonly MetadataRequestHandler _requests;
     private readonly JoinHandler _joins;
 
-    private readonly TaskCompletionSource<ClusterState> _formed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly ConcurrentDictionary<EndPoint, string> _joinWaits = new();     // why each address has not admitted this node
     private ClusterFormation _formation;
-    private ClusterState? _record;
+    private ClusterState? _record, _stored;
+    private bool _hasAskedPeers;        // used by the loop of the cache only
     private volatile JoinSearch? _search;
     private volatile bool _wasAskedToAdmit;
     private volatile ClientNodeList _clientNodes = new(state: null, LockLeases.None);
@@ -107,11 +107,11 @@ internal sealed class MetadataService : IAsyncDisposable
 
     public string NodeId => _options.NodeId;
 
-    /// <summary>
-    /// Completes with the formation record, or with the state at which this node joined. Fails with <see cref="ConfigurationException"/> if
-    /// the node cannot become a member.
-    /// </summary>
-    public Task<ClusterState> Formed => _formed.Task;
+    /// <summary>Whether this node may serve.</summary>
+    public LocalMembership Membership => _membership;
+
+    /// <inheritdoc cref="LocalMembership.Formed"/>
+    public Task<ClusterState> Formed => _membership.Formed;
 
     /// <inheritdoc cref="KnownClusterState.Current"/>
     public ClusterState? Current => _known.Current;
@@ -125,8 +125,8 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <summary>Tells whether a client node has said that it has stopped.</summary>
     public Func<string, bool> HasClientLeft { get; set; } = static _ => false;
 
-    /// <summary>The stored state of a member for which <see cref="Resume"/> has not been called yet, or else null.</summary>
-    public ClusterState? InDoubt { get; private set; }
+    /// <summary><see cref="Current"/>, or the directory's stored state while the node is in doubt. It is null for an empty node.</summary>
+    public ClusterState? LastKnown => Current ?? _stored;
 
     /// <summary>Whether an empty node has asked this one to admit it.</summary>
     public bool WasAskedToAdmit => _wasAskedToAdmit;
@@ -194,9 +194,10 @@ internal sealed class MetadataService : IAsyncDisposable
         {
             ClusterState latest = service._files.LoadTopology(record) ?? record;
             await service._addresses.FindOwnAsync(latest, cancellationToken).ConfigureAwait(false);
-            (service._record, service.InDoubt) = (record, latest);
+            (service._record, service._stored) = (record, latest);
+            service._membership.Note(ServingFinding.StoredMember);
             service._formation.SetCurrent(latest);
-            if (options.IsInDoubt?.Invoke(latest, record) != true)
+            if (options.EarlierRefusal is not null || options.IsInDoubt?.Invoke(latest, record) != true)
                 service.Resume();
             return service;
         }
@@ -211,11 +212,19 @@ internal sealed class MetadataService : IAsyncDisposable
     }
 
     /// <summary>Makes the node a member of its stored cluster. Until then it only answers inquiries, and dials no peer.</summary>
-    public void Resume()
+    public void Resume() => BecomeMember(Record, _stored!, ServingFinding.Confirmed);
+
+    /// <summary>Adopts the newest state of this node's cluster among some answers. Returns false if there is none.</summary>
+    public bool Adopt(ClusterSurvey survey)
     {
-        BecomeMember(Record, InDoubt!);
-        InDoubt = null;
+        if (survey.Find(State.ClusterId)?.State is not { } state)
+            return false;
+        Publish(state);
+        return true;
     }
+
+    /// <inheritdoc cref="NodeRegistration.WaitForPeersAsync"/>
+    public Task WaitForPeersAsync(CancellationToken cancellationToken) => _registration.WaitForPeersAsync(cancellationToken);
 
     /// <summary>Opens this node's metadata replica with a known id.</summary>
     public MetadataReplica OpenReplica(ReplicaId replicaId, long generation, LogIndex compacted)
@@ -315,7 +324,7 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <param name="logEnd">The node log's durable position.</param>
     public HandshakeHello Hello(ulong logEnd) => new()
     {
-        ClusterId = (InDoubt ?? Current)?.ClusterId ?? Guid.Empty,
+        ClusterId = LastKnown?.ClusterId ?? Guid.Empty,
         ClusterName = _options.ClusterName,
         NodeId = NodeId,
         InstanceId = _options.InstanceId,
@@ -334,21 +343,19 @@ internal sealed class MetadataService : IAsyncDisposable
         ClusterSurvey survey = await new ClusterInquiry(_options).SurveyAsync(
             [.. _options.Seeds, .. own.AddressesExcept(NodeId)], cancellationToken,
             isEnough: answers => !waitsForAll && answers.Find(own.ClusterId)?.IsServing == true).ConfigureAwait(false);
-        if (survey.Find(own.ClusterId)?.State is not { } state)
-            return false;
-        Publish(state);
-        return true;
+        return Adopt(survey);
     }
 
     /// <inheritdoc cref="ClusterInquiry.SurveyAsync"/>
     public Task<ClusterSurvey> SurveyAsync(IEnumerable<EndPoint> addresses, CancellationToken cancellationToken) =>
         new ClusterInquiry(_options).SurveyAsync(addresses, cancellationToken);
 
-    /// <inheritdoc cref="LocalMembership.Reject"/>
-    public void Reject(ConfigurationException rejection)
+    /// <summary>Rejects the node for the rest of the run, and logs that. Only the first reason is kept.</summary>
+    public void Reject(ServingFinding finding, ConfigurationException rejection)
     {
         if (Rejection is null)
-            FailEntering(rejection);
+            MetadataLog.Refused(_options.Logger, NodeId, rejection.Message);
+        _membership.Note(finding, rejection);
     }
 
     /// <summary>Handles <c>PeerNetwork.PeerRefused</c>: a handshake with a peer was refused.</summary>
@@ -428,7 +435,7 @@ internal sealed class MetadataService : IAsyncDisposable
     private ValueTask<JoinAnswer> AnswerAsync(JoinRequest join, CancellationToken cancellationToken)
     {
         _wasAskedToAdmit = true;
-        return _joins.AnswerAsync(join, isMember: _formed.Task.IsCompletedSuccessfully && Rejection is null, cancellationToken);
+        return _joins.AnswerAsync(join, isMember: Formed.IsCompletedSuccessfully && Rejection is null, cancellationToken);
     }
 
     private async Task FormAsync()
@@ -438,7 +445,7 @@ internal sealed class MetadataService : IAsyncDisposable
             if (_options.FormerPeers is { } calling && await calling.WaitAsync(_stop.Token).ConfigureAwait(false) is [_, ..] peers)
             {
                 await JoinAsync(peers).ConfigureAwait(false);
-                if (_formed.Task.IsCompleted)
+                if (Formed.IsCompleted)
                     return;
             }
 
@@ -512,32 +519,41 @@ internal sealed class MetadataService : IAsyncDisposable
 
     private void NoteJoinWait(EndPoint address, string why) => _joinWaits[address] = why;
 
-    private void BecomeMember(ClusterState record, ClusterState latest)
+    private void BecomeMember(ClusterState record, ClusterState latest, ServingFinding finding = ServingFinding.Admitted)
     {
         _files.BeginAt(latest.Version);
         Volatile.Write(ref _record, record);
         Publish(latest);
+        _membership.BecomeMember(finding, record);
         StateFollower follower = new(_options, _known, _client, Publish, _stop.Token);
         _upkeep = Task.WhenAll(
             _options.EnterAsClient is null ? RunAsync("node registration", _registration.RunAsync) : Task.CompletedTask,
             RunAsync("metadata updates", follower.RunAsync),
-            RunAsync("metadata cache", _files.RunAsync), RunAsync("clock check", _clock.RunAsync),
+            RunAsync("metadata cache", () => _files.RunAsync(MaySaveAsync)), RunAsync("clock check", _clock.RunAsync),
             RunAsync("peer search", _addresses.LookForMovedAsync));
-        _formed.TrySetResult(record);
+    }
+
+    // An old copy keeps the state of its own moment, because all nodes may yet go back to that.
+    private async Task<bool> MaySaveAsync(ClusterState state)
+    {
+        if (_stored is not null && !_hasAskedPeers && state.HasSeveralNodes)
+        {
+            await WaitForPeersAsync(_stop.Token).ConfigureAwait(false);
+            _hasAskedPeers = true;
+        }
+
+        _membership.Check(state);
+        return _membership.State != ServingState.OldCopy;
     }
 
     private void FailEntering(Exception error)
     {
         if (error is ConfigurationException rejection)
-        {
-            MetadataLog.Refused(_options.Logger, NodeId, rejection.Message);
-            _membership.Reject(rejection);
-        }
-
-        _formed.TrySetException(error is OperationCanceledException
-            ? new ObjectDisposedException(nameof(ShardForge), $"Node {NodeId} was stopped before it was a member.")
-            : error);
-        _ = _formed.Task.Exception;         // observe it, because nobody may be awaiting the task
+            Reject(ServingFinding.NotMember, rejection);
+        else if (error is OperationCanceledException)
+            FailEntering(new ObjectDisposedException(nameof(ShardForge), $"Node {NodeId} was stopped before it was a member."));
+        else
+            _membership.Note(ServingFinding.StartFailed, error);
     }
 
     // ---- state changes

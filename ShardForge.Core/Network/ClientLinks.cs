@@ -25,6 +25,10 @@ internal sealed class ClientLinks(PeerNetwork network) : IPeerRequestHandler
     /// <summary>Tells whether an id is that of a client node which is a member. Set once, before the network starts.</summary>
     public Func<string, bool> IsMember { get; set; } = static _ => false;
 
+    /// <summary>The open connections from client nodes.</summary>
+    public IEnumerable<PeerConnection> Connections =>
+        _links.Select(static link => link.Value.Connection).Where(static connection => !connection.IsClosed);
+
     /// <summary>Records a client node's connection, in place of its earlier one.</summary>
     public void Add(PeerConnection connection, PeerCounters counters) =>
         _links[connection.Remote.NodeId] = new Link(connection, counters, Stopwatch.GetTimestamp());

@@ -2,6 +2,7 @@ using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Members;
 using ShardForge.Node.Membership;
 
 namespace ShardForge.Node;
@@ -45,23 +46,8 @@ internal sealed class BringUp(
         // The stored state may be out of date, so even a single node does not wait without a limit.
         await _running.WaitAsync(s_singleUpgradeWait, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         cancellationToken.ThrowIfCancellationRequested();
-        if (core.BroughtUp.Task.IsFaulted)
-            await core.BroughtUp.Task.ConfigureAwait(false);
-    }
-
-    /// <summary>Resumes a member that was in doubt about its cluster, if the nodes that its settings name allow it (R162).</summary>
-    public async Task TryResumeAsync(CancellationToken cancellationToken)
-    {
-        try
-        {
-            if (core.Metadata is { InDoubt: { } stored, Rejection: null }
-                && await core.Check.TryConfirmAsync(stored, core.Metadata.Record, cancellationToken).ConfigureAwait(false))
-                core.Metadata.Resume();
-        }
-        catch (ConfigurationException otherCluster)
-        {
-            core.Metadata.Reject(otherCluster);
-        }
+        if (core.BroughtUp.IsFaulted)
+            await core.BroughtUp.ConfigureAwait(false);
     }
 
     /// <summary>Completes when the bring-up and the loops have ended, after the node was told to stop.</summary>
@@ -79,6 +65,9 @@ internal sealed class BringUp(
             core.Directory.SetClusterId(record.ClusterId);
         if (!core.IsClient)
             WarnOfOtherSettings(core.Metadata.State);
+        LocalMembership membership = core.Metadata.Membership;
+        if (_upgrade.IsNeeded)
+            membership.Note(ServingFinding.OldFeatureLevel);
         await _upgrade.WaitForUnsupportedNodesAsync(cancellationToken).ConfigureAwait(false);
         HashSet<ReplicaId> created = await CreateReplicasAsync(record, cancellationToken).ConfigureAwait(false);
         folders.RemoveOrphans();
@@ -96,10 +85,11 @@ internal sealed class BringUp(
             logs = Array.FindAll(logs, log => ShardOf(log) != ShardId.Metadata);
         }
 
+        membership.Note(ServingFinding.LevelRaised);
         maps.Of(core.Metadata.State);
         await OpenAllAsync(logs).ConfigureAwait(false);
         _loops = startLoops(record);
-        core.BroughtUp.TrySetResult();
+        membership.Note(ServingFinding.ReplicasOpen);
 
         async Task OpenAllAsync(IEnumerable<IReplicaLog> some)
         {
@@ -185,10 +175,10 @@ internal sealed class BringUp(
     {
         try
         {
-            while (core.Metadata is { InDoubt: not null, Rejection: null })
+            while (core.Metadata.Membership.State == ServingState.InDoubt)
             {
                 await Task.Delay(ClusterCheck.PauseAtStart, core.Stopping).ConfigureAwait(false);
-                await TryResumeAsync(core.Stopping).ConfigureAwait(false);
+                await core.Check.TryResumeAsync(core.Stopping).ConfigureAwait(false);
             }
 
             await core.Metadata.Formed.WaitAsync(core.Stopping).ConfigureAwait(false);
@@ -199,8 +189,7 @@ internal sealed class BringUp(
             // The error is reported to callers that wait for readiness; operations keep waiting until their deadlines.
             if (!core.Stopping.IsCancellationRequested)
                 core.Logger.LogNotBroughtUp(core.NodeId, error);
-            core.BroughtUp.TrySetException(error);
-            _ = core.BroughtUp.Task.Exception;
+            core.Metadata.Membership.Note(ServingFinding.StartFailed, error);
         }
     }
 }

@@ -101,10 +101,8 @@ internal sealed class NodeCore
     /// <summary>Cancelled when the node stops.</summary>
     public CancellationToken Stopping => _stopping.Token;
 
-    /// <summary>
-    /// Completes when this node is a member of a cluster and its replicas are open. The task fails if they could not be opened.
-    /// </summary>
-    public TaskCompletionSource BroughtUp { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    /// <inheritdoc cref="LocalMembership.BroughtUp"/>
+    public Task BroughtUp => Metadata.Membership.BroughtUp;
 
     public DataLocation Location { get; private set; } = null!;
 
@@ -112,6 +110,8 @@ internal sealed class NodeCore
     public AdvertisedAddress? Own { get; private set; }
 
     public PeerNetwork Network { get; private set; } = null!;
+
+    public MembershipPolicy Policy { get; private set; } = null!;
 
     public SoleFounder Founder { get; private set; } = null!;
 
@@ -168,10 +168,10 @@ internal sealed class NodeCore
         if (!Location.IsFormed && _environment.FormerMembers.Count == 0)
             Config.ValidateForming();
         ColdStore = await ColdStart.CheckAsync(Config, Location, cancellationToken).ConfigureAwait(false);
-        MembershipPolicy policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys],
-            () => Metadata?.InDoubt ?? Metadata?.Current)
+        MembershipPolicy policy = Policy = new(Config.NodeId, Config.ClusterName, [.. Config.Members.Keys], () => Metadata?.LastKnown)
         {
             Unsupported = Unsupported,
+            IsRefused = () => Metadata?.Rejection is not null || LogEnds?.EarlierRefusal is not null,
             IsClient = IsClient,
         };
         Founder = new SoleFounder(this, policy)
@@ -246,6 +246,8 @@ internal sealed class NodeCore
             FormerMembers = _environment.FormerMembers,
             RunsPlacement = true,
             IsInDoubt = Check.IsInDoubt,
+            EarlierRefusal = LogEnds.EarlierRefusal,
+            RememberRefusal = LogEnds.RememberRefusal,
             IsBeingDialled = node => !Network.IsConnected(node.NodeId) && !Network.IsDown(node.NodeId),
             WaitForHandshakes = Network.WaitForHandshakesAsync,
             Join = Location.IsFormed ? [] : Config.Join,
@@ -287,7 +289,7 @@ internal sealed class NodeCore
         await _linksStarted.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
         ClusterState state = await ClientEntry.RunAsync(Network, Config.Role.Others, note, cancellationToken).ConfigureAwait(false);
         if (Check.IsInDoubt(state, state))
-            await Check.ConfirmAsync(state, state, cancellationToken).ConfigureAwait(false);
+            await Check.ConfirmAsync(state, cancellationToken).ConfigureAwait(false);
         return state;
     }
 

@@ -8,6 +8,7 @@ using ShardForge.Consensus;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.History;
+using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Settings;
 using ShardForge.Network;
 using ShardForge.Node.Clients;
@@ -158,6 +159,8 @@ internal sealed class NodeRuntime
 
     public PeerNetwork Network => _core.Network;
 
+    public MembershipPolicy Policy => _core.Policy;
+
     public IKeyLeaseHolders LeaseHolders => _replicas.CatalogLeases!;
 
     public ITimestampSource Timestamps => _core.Metadata.Timestamps;
@@ -175,7 +178,7 @@ internal sealed class NodeRuntime
     public Exception? LogFailure => _core.Directory.Log.Failure;
 
     /// <summary>The refusal or the failure to open its replicas with which the node has given up for this run, or null.</summary>
-    public Exception? FinalFailure => _core.Metadata.Rejection ?? _core.BroughtUp.Task.Exception?.InnerException;
+    public Exception? FinalFailure => _core.Metadata.Membership.Failure;
 
     public IdleShardMaintenance IdleShardMaintenance => _quiet;
 
@@ -212,26 +215,28 @@ internal sealed class NodeRuntime
     private static async Task<NodeRuntime> OpenCoreAsync(ShardForgeConfig config, NodeEnvironment environment,
         CancellationToken cancellationToken)
     {
-        RemovedDirectory.Empty(config, environment);
-        NodeRuntime node = new(LocalHost.WithRole(config, environment), environment);
-        try
+        while (true)
         {
-            if (await node.StartAsync(cancellationToken).ConfigureAwait(false))
-                return node;
-            environment = environment with { FormerMembers = [.. node.ClusterState.AddressesExcept(node.Config.NodeId)] };
-        }
-        catch
-        {
-            await node.AbortAsync().ConfigureAwait(false);
-            throw;
-        }
+            RemovedDirectory.Empty(config, environment);
+            NodeRuntime node = new(LocalHost.WithRole(config, environment), environment);
+            try
+            {
+                await node.StartAsync(cancellationToken).ConfigureAwait(false);
+                if (node.Metadata.Membership.State != ServingState.Obsolete)
+                    return node;
+                environment = environment with { FormerMembers = [.. node.ClusterState.AddressesExcept(node.Config.NodeId)] };
+            }
+            catch
+            {
+                await node.AbortAsync().ConfigureAwait(false);
+                throw;
+            }
 
-        await node.AbortAsync().ConfigureAwait(false);
-        return await OpenCoreAsync(config, environment, cancellationToken).ConfigureAwait(false);
+            await node.AbortAsync().ConfigureAwait(false);
+        }
     }
 
-    /// <returns>False if the cluster has removed or replaced this node, which then has to start over with an empty directory.</returns>
-    private async Task<bool> StartAsync(CancellationToken cancellationToken)
+    private async Task StartAsync(CancellationToken cancellationToken)
     {
         await _core.StartAsync(_snapshots.Oldest, cancellationToken).ConfigureAwait(false);
         _core.Founder.ThrowIfStopped();
@@ -276,12 +281,12 @@ internal sealed class NodeRuntime
         await _core.Instruments.Ready.ConfigureAwait(false);
         _core.Instruments.Show(Telemetry.Read);
         await _core.Founder.ListenAsync(cancellationToken).ConfigureAwait(false);
-        await _bringUp.TryResumeAsync(cancellationToken).ConfigureAwait(false);
-        if (await RemovedDirectory.MarkIfObsoleteAsync(_core, cancellationToken).ConfigureAwait(false))
-            return false;
+        await _core.Check.TryResumeAsync(cancellationToken).ConfigureAwait(false);
+        await RemovedDirectory.MarkIfObsoleteAsync(_core, cancellationToken).ConfigureAwait(false);
+        if (metadata.Membership.State == ServingState.Obsolete)
+            return;
         await _bringUp.StartAsync(cancellationToken).ConfigureAwait(false);
         _core.Logger.LogOpened(Config.NodeId, Config.ClusterName, _core.Directory.Identity.OpenCount, (object?)ListenEndPoint ?? "no port");
-        return true;
     }
 
     private void StartRepair()

@@ -48,8 +48,8 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
         using Deadline either = Deadline.WithoutLimit(cancellationToken, core.Stopping);
         try
         {
-            while (await Task.WhenAny(core.BroughtUp.Task, Task.Delay(ProbeLimit, either.Token))
-                .ConfigureAwait(false) != core.BroughtUp.Task)
+            while (await Task.WhenAny(core.BroughtUp, Task.Delay(ProbeLimit, either.Token))
+                .ConfigureAwait(false) != core.BroughtUp)
             {
                 either.Token.ThrowIfCancellationRequested();
                 ThrowIfNotTrusted();
@@ -58,7 +58,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
                     ThrowIfFaulted(ShardId.Metadata, new ShardUnavailableException("the node has not started."));
             }
 
-            await core.BroughtUp.Task.ConfigureAwait(false);
+            await core.BroughtUp.ConfigureAwait(false);
         }
         catch (OperationCanceledException error)
         {

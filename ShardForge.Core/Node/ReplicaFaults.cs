@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using ShardForge.Common;
+using ShardForge.Consensus.Entries;
 using ShardForge.Node.Disks;
 
 namespace ShardForge.Node;
@@ -22,7 +23,7 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
     /// <param name="mayOpen">False to keep the replica closed even after a transient fault.</param>
     public void Note(ShardId shard, ReplicaId replica, Exception fault, bool mayOpen = true)
     {
-        ReopenSchedule.Stop stop = _stopped.Note(shard, replica, fault, Now, mayOpen);
+        ReopenSchedule.Stop stop = _stopped.Note(shard, replica, fault, Now, mayOpen && fault is not LogsDivergedException);
         core.Logger.LogFault(core.NodeId, NameOf(shard), Describe(stop), fault);
     }
 
@@ -77,6 +78,9 @@ internal sealed class ReplicaFaults(NodeCore core, OpenReplicas replicas)
 
     /// <summary>The fault that stopped a shard's open replica, or null if the replica works or is not open.</summary>
     public Exception? FaultOf(ShardId shard) => replicas.FindShard(shard)?.Fault ?? replicas.FindGroup(shard)?.Status.Fault;
+
+    /// <summary>Whether this node's replica of a shard has stopped because its leader lacks committed entries.</summary>
+    public bool HasDiverged(ShardId shard) => (_stopped.Find(shard)?.Fault ?? FaultOf(shard)) is LogsDivergedException;
 
     /// <summary>
     /// Describes why this node's replica of a shard has stopped and whether it will reopen, or returns null if it has not stopped.

@@ -36,7 +36,7 @@ internal sealed class SettingRequests(NodeCore core)
         using Deadline deadline = core.StartDeadline(cancellationToken);
         try
         {
-            await core.BroughtUp.Task.WaitAsync(deadline.Token).ConfigureAwait(false);
+            await core.BroughtUp.WaitAsync(deadline.Token).ConfigureAwait(false);
             if (PlacementForecast.WhyRefused(core.Metadata.State, setting, value) is { } refusal)
                 throw new ConfigurationException(setting.Name, $"{refusal} Nothing was changed.");
             Timestamp at = await core.Metadata.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
@@ -64,7 +64,7 @@ internal sealed class SettingRequests(NodeCore core)
         using Deadline deadline = core.StartDeadline(cancellationToken);
         try
         {
-            await core.BroughtUp.Task.WaitAsync(deadline.Token).ConfigureAwait(false);
+            await core.BroughtUp.WaitAsync(deadline.Token).ConfigureAwait(false);
             return core.Metadata.State;
         }
         catch (OperationCanceledException error)

@@ -71,7 +71,7 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         string lastWords = "the cluster is not formed";
         try
         {
-            await core.BroughtUp.Task.WaitAsync(deadline.Token).ConfigureAwait(false);
+            await core.BroughtUp.WaitAsync(deadline.Token).ConfigureAwait(false);
             core.ThrowIfRejected();
             while (true)
             {

@@ -62,7 +62,7 @@ internal sealed class StatusReport(
         Task LookAsync()
         {
             pause = s_nextLook;
-            bool isUp = core.BroughtUp.Task.IsCompletedSuccessfully && maps.Current is not null;
+            bool isUp = core.BroughtUp.IsCompletedSuccessfully && maps.Current is not null;
             if (isUp && maps.Current!.Shards.All(
                 shard => router.GetLeader(shard.Shard) is not null || clusterProblems.Links.IsRelayed(shard.Shard, out _)))
             {
@@ -95,7 +95,7 @@ internal sealed class StatusReport(
                 "Stop the node, and correct its configuration or its data directory."));
         }
 
-        if (!core.BroughtUp.Task.IsCompleted && core.Unsupported.Describe(core.NodeId) is { } cause)
+        if (ServingRules.IsStarting(core.Metadata.Membership.State) && core.Unsupported.Describe(core.NodeId) is { } cause)
             problems.Add(HealthProblem.Unhealthy(HealthProblemKinds.Version, core.NodeId, cause, UnsupportedNodes.Remedy));
         if (core.Metadata.Current is not { } state)
         {
@@ -115,7 +115,7 @@ internal sealed class StatusReport(
         ShardGroupStatus metadata = StatusOf(ShardId.Metadata, SlotRange.All, state.MetadataGroup);
         ShardGroupStatus[] shards = [.. state.Shards.Select(shard => StatusOf(shard.Shard, shard.Slots, shard.Group))];
         List<int> leaderless = [.. shards.Where(static shard => shard.LeaderNodeId is null).Select(static shard => shard.ShardId)];
-        bool isReady = core.BroughtUp.Task.IsCompletedSuccessfully && leaderless.Count == 0 && core.Metadata.Rejection is null
+        bool isReady = core.Metadata.Membership.State == ServingState.Serving && leaderless.Count == 0
             && !nodes.Any(static node => node is { IsLocal: true, IsDraining: true });
 
         // A node without a replica of the metadata group does not know its leader, but can tell if there can be none.

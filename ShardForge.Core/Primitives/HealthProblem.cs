@@ -74,6 +74,9 @@ public static class HealthProblemKinds
     /// <summary>Replicas were stopped by an error.</summary>
     public const string ReplicaStopped = "replica-stopped";
 
+    /// <summary>A replica has committed writes that its leader lacks, because a majority has run with an old copy of a directory.</summary>
+    public const string LogsDiverged = "logs-diverged";
+
     /// <summary>A disk has little free space.</summary>
     public const string DiskLow = "disk-low";
 

@@ -42,6 +42,11 @@ internal sealed class EntryReceiver(RaftGroup group)
                 return Answer(_log.Term, RaftAppendResult.Rejected, group.Log.Committed);
             if (header.Term >= _log.Term)
                 group.Candidacy.EndCampaign();
+            if (HasDiverged(header.Term, head, entries.AsSpan(0, count)))
+            {
+                group.Stop(new LogsDivergedException());
+                return Answer(_log.Term, RaftAppendResult.Rejected, default);
+            }
 
             if (count > 0 && group.Backlog.IsOverLimit())
             {
@@ -195,6 +200,19 @@ internal sealed class EntryReceiver(RaftGroup group)
         }
 
         OnDurable();
+    }
+
+    /// <summary>Whether a leader has another entry at an index that is committed here, against Raft's leader completeness.</summary>
+    private bool HasDiverged(Term term, in RaftAppendHead head, ReadOnlySpan<ReplicaLogEntry> entries)
+    {
+        // The commit index is read before the term, because a deposed leader may lack what a later one has committed.
+        LogIndex committed = group.Log.Committed, last = new(Math.Min(head.Previous.Value + entries.Length, committed.Value));
+        if (term < _log.Term || last < head.Previous || last == default)
+            return false;
+        Term leaders = last == head.Previous ? head.PreviousTerm : entries[(int)(last.Value - head.Previous.Value) - 1].Term;
+
+        // Terms only rise along a log, which bounds the term of an entry that was compacted.
+        return leaders.Value > 0 && (_log.TermAt(last) is { } own ? own != leaders : _log.TermAt(committed) is { } top && leaders > top);
     }
 
     /// <summary>Returns the index at which the leader should compare the logs next, after they did not match at an index.</summary>

@@ -49,13 +49,14 @@ internal sealed class MetadataFiles(MetadataOptions options, KnownClusterState k
     public void Wake() => _wake.Release();
 
     /// <summary>The background loop, which saves each newer state.</summary>
-    public async Task RunAsync()
+    /// <param name="maySave">Tells whether a state may be stored in this directory.</param>
+    public async Task RunAsync(Func<ClusterState, Task<bool>> maySave)
     {
         while (true)
         {
             await _wake.WaitAsync(stop).ConfigureAwait(false);
             ClusterState state = known.State;
-            if (state.Version <= _savedVersion)
+            if (state.Version <= _savedVersion || !await maySave(state).ConfigureAwait(false))
                 continue;
             try
             {

@@ -4,13 +4,10 @@ using ShardForge.Network;
 
 namespace ShardForge.Metadata.Members;
 
-/// <summary>
-/// Decides whether this node may take part in its cluster with this data directory (R38). Once it is rejected, its replicas neither vote
-/// nor serve for the rest of the run.
-/// </summary>
+/// <summary>Holds the one state that says whether this node may serve, which <see cref="ServingRules"/> decides.</summary>
 /// <remarks>
-/// The node is rejected if the cluster state shows it as removed, registered with another directory, or ahead of this directory, which is
-/// then an old copy. The node is also rejected if peers refuse its links for those reasons.
+/// <see cref="Formed"/>, <see cref="BroughtUp"/> and <see cref="Rejected"/> only announce its changes. Once the node is refused, its
+/// replicas neither vote nor serve for the rest of the run.
 /// <para>The class is thread-safe. Subscribers are called outside the lock.</para>
 /// </remarks>
 internal sealed class LocalMembership(MetadataOptions options, KnownClusterState known)
@@ -18,6 +15,9 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
     private readonly Lock _gate = new();
     private readonly PeerRefusals _refusals = new();            // under the lock
     private readonly ulong _logEndAtStart = options.LogEnd();
+    private readonly TaskCompletionSource<ClusterState> _formed = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _broughtUp = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile Standing _standing = new(ServingState.Entering, Cause: null);      // written under the lock
     private Action<ConfigurationException>? _rejected;
     private ulong _reportedLogEnd;
 
@@ -43,8 +43,22 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
         }
     }
 
+    public ServingState State => _standing.State;
+
+    /// <summary>The refusal or the error with which the node has given up for this run, or null.</summary>
+    public Exception? Failure => _standing.Cause;
+
     /// <summary>The reason why the node was rejected, or null.</summary>
-    public ConfigurationException? Rejection { get; private set; }
+    public ConfigurationException? Rejection => _standing.Rejection;
+
+    /// <summary>
+    /// Completes with the formation record, or with the state at which this node joined. Fails with <see cref="ConfigurationException"/> if
+    /// the node cannot become a member.
+    /// </summary>
+    public Task<ClusterState> Formed => _formed.Task;
+
+    /// <summary>Completes when the node begins to serve, and fails if it gives up before that.</summary>
+    public Task BroughtUp => _broughtUp.Task;
 
     /// <summary>The end of the node log when the node was opened.</summary>
     public ulong LogEndAtStart => _logEndAtStart;
@@ -56,42 +70,71 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
         set => Volatile.Write(ref _reportedLogEnd, value);
     }
 
-    /// <summary>Rejects the node if the cluster state shows that it must not take part.</summary>
+    /// <summary>Moves to the state that follows from a finding.</summary>
+    /// <param name="finding">What the node has learned.</param>
+    /// <param name="cause">What the user is told, if the finding can end the run. A refusal has a ConfigurationException.</param>
+    public void Note(ServingFinding finding, Exception? cause = null)
+    {
+        // The refusal is on the disk before anybody can see it and restart the node.
+        if (State != ServingState.OldCopy && ServingRules.Next(State, finding) == ServingState.OldCopy)
+            options.RememberRefusal?.Invoke(cause!.Message);
+
+        Standing before, after;
+        Action<ConfigurationException>? rejected;
+        lock (_gate)
+        {
+            before = _standing;
+            ServingState next = ServingRules.Next(before.State, finding);
+            if (next == before.State)
+                return;
+            _standing = after = new(next, cause ?? before.Cause);
+            rejected = _rejected;
+        }
+
+        if (after.State == ServingState.Serving)
+            _broughtUp.SetResult();
+        if (cause is null)
+            return;
+        _formed.TrySetException(cause);
+        _broughtUp.TrySetException(cause);
+        _ = (Formed.Exception, BroughtUp.Exception);        // observes them, because nobody may be awaiting the tasks
+
+        // Waiters on the cluster's state also check for a rejection.
+        known.WakeWaiters();
+        if (before.Rejection is null && after.Rejection is { } rejection)
+            rejected?.Invoke(rejection);
+    }
+
+    /// <summary>Makes the node a member of the cluster whose state is known, and checks its directory for the first time.</summary>
+    public void BecomeMember(ServingFinding finding, ClusterState record)
+    {
+        Note(finding);
+        if (Failure is null)
+            _formed.TrySetResult(record);
+        if (options.EarlierRefusal is { } earlier)
+            Note(ServingFinding.OlderCopy, earlier);
+        Check(known.State);
+    }
+
+    /// <summary>Rejects a member if the cluster state shows that it must not take part.</summary>
     public void Check(ClusterState state)
     {
-        FormationRefusal? refusal = state.FindNode(options.NodeId) switch
-        {
-            { IsRemoved: true } => FormationRefusal.NodeRemoved,
-            NodeInfo node when node.InstanceId != Guid.Empty && node.InstanceId != options.InstanceId => FormationRefusal.OtherInstance,
-            NodeInfo node when node.OpenCounter > options.OpenCounter => FormationRefusal.RestoredCopy,
-            NodeInfo node when node.LogEnd > Math.Max(_logEndAtStart, ReportedLogEnd) => FormationRefusal.RestoredCopy,
-            _ => null,
-        };
-        if (refusal is { } reason)
-            Reject(FormationErrors.Refused(reason, options.NodeId, $"as of version {state.Version} of the cluster's state"));
+        if (State is ServingState.Entering or ServingState.InDoubt)
+            return;
+        DirectoryRun own = new(options.InstanceId, options.OpenCounter, options.Run, Math.Max(_logEndAtStart, ReportedLogEnd));
+        FormationRefusal refusal = ServingRules.JudgeRegistration(state.FindNode(options.NodeId), own);
+        Reject(refusal, $"as of version {state.Version} of the cluster's state");
     }
 
     /// <summary>Handles a peer's refusal of a link from this node.</summary>
     public void OnPeerRefused(PeerRefusal refusal)
     {
         // Peers refuse a replacement until it is admitted, however long that takes. Only the answer to its join request counts.
-        if (refusal.Error.RefusedBy != RefusedBy.Peer || known.Current is null)
+        if (known.Current is not { } state)
             return;
-        FormationRefusal reason = refusal.Error.Code switch
-        {
-            RefusalCode.StaleCopy => FormationRefusal.RestoredCopy,
-            RefusalCode.InstanceConflict => FormationRefusal.OtherInstance,
-            RefusalCode.NodeRemoved => FormationRefusal.NodeRemoved,
-            _ => FormationRefusal.None,
-        };
-        // These refusals may be transient: the peer may not know yet that this node is a replacement or has returned, or this run's own log
-        // report may have overtaken the handshake.
-        bool mayPass = reason is FormationRefusal.OtherInstance or FormationRefusal.NodeRemoved
-            || (reason == FormationRefusal.RestoredCopy && ReportedLogEnd > 0);
-        if (mayPass && !IsRefusedForGood(refusal.NodeId))
-            return;
-        if (reason != FormationRefusal.None)
-            Reject(FormationErrors.Refused(reason, options.NodeId, $"{refusal.NodeId} says: {refusal.Error.Text}"));
+        (FormationRefusal reason, bool mayPass) = ServingRules.JudgeRefusal(state, refusal, hasReportedLogEnd: ReportedLogEnd > 0);
+        if (!mayPass || IsRefusedForGood(state, refusal.NodeId!))
+            Reject(reason, $"{refusal.NodeId} says: {refusal.Error.Text}");
     }
 
     /// <summary>Forgets a peer's earlier refusals, now that it has accepted this node.</summary>
@@ -101,30 +144,22 @@ internal sealed class LocalMembership(MetadataOptions options, KnownClusterState
             _refusals.Remove(peer);
     }
 
-    /// <summary>Rejects the node for the rest of the run. Only the first reason is kept.</summary>
-    public void Reject(ConfigurationException rejection)
+    /// <summary>Rejects the node, unless the refusal is <see cref="FormationRefusal.None"/>.</summary>
+    public void Reject(FormationRefusal refusal, string reason)
     {
-        Action<ConfigurationException>? rejected;
-        lock (_gate)
-        {
-            if (Rejection is not null)
-                return;
-            Rejection = rejection;
-            rejected = _rejected;
-        }
-
-        // Waiters on the state also check for a rejection.
-        known.WakeWaiters();
-        rejected?.Invoke(rejection);
+        if (refusal != FormationRefusal.None)
+            Note(ServingRules.FindingOf(refusal), FormationErrors.Refused(refusal, options.NodeId, reason));
     }
 
-    private bool IsRefusedForGood(string? refusedBy)
+    private bool IsRefusedForGood(ClusterState state, string refusedBy)
     {
-        // A client node that has missed a replacement refuses the new directory until it reaches another node.
-        if (refusedBy is not null && known.State.FindNode(refusedBy) is null)
-            return false;
-        int otherCount = Math.Max(1, known.State.NodesExcept(options.NodeId).Count());
+        int otherCount = Math.Max(1, state.NodesExcept(options.NodeId).Count());
         lock (_gate)
-            return _refusals.Add(refusedBy ?? "", Stopwatch.GetTimestamp(), otherCount);
+            return _refusals.Add(refusedBy, Stopwatch.GetTimestamp(), otherCount);
+    }
+
+    private sealed record Standing(ServingState State, Exception? Cause)
+    {
+        public ConfigurationException? Rejection { get; } = ServingRules.IsRefused(State) ? Cause as ConfigurationException : null;
     }
 }

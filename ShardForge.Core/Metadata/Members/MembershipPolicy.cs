@@ -32,10 +32,17 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     private readonly Dictionary<Guid, ObservedRun> _seen = [];
     private readonly Dictionary<Guid, (ulong Run, ulong LogEnd)> _overtaken = [];
     private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // what was observed of each run of a node
+    private readonly ConcurrentDictionary<string, (HandshakeHello Hello, string Why)> _copies = new(StringComparer.Ordinal);
 
     public UnsupportedNodes Unsupported { get; init; } = new();
 
     public bool IsClient { get; init; }
+
+    /// <summary>Tells whether this node has been refused itself.</summary>
+    public Func<bool> IsRefused { get; init; } = static () => false;
+
+    /// <summary>The storage nodes whose last link was refused as that of an old copy.</summary>
+    public IEnumerable<(HandshakeHello Hello, string Why)> Copies => _copies.Select(static copy => copy.Value);
 
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
     {
@@ -52,8 +59,16 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 $"the cluster has feature level {state.FeatureLevel}, {remote.NodeId} knows {remote.FeatureLevel}");
         if (state is not { FeatureLevel: >= FeatureLevels.MinSupported } && UnsupportedNodes.IsUnsupported(remote))
             return RefuseUnsupported(state, remote);
+
+        // The answer to an inquiry must not be taken for that of a copy which has been stopped since.
+        if (isOwnCall && _copies.TryGetValue(remote.NodeId, out (HandshakeHello Hello, string) copy) && copy.Hello.Run != remote.Run)
+            _copies.TryRemove(remote.NodeId, out _);
         if (remote.Purpose != HandshakePurpose.Link || remote.Role == PeerRole.Client)
             return HandshakeVerdict.Accept;
+
+        // A refused node must not count towards a peer's majority, and what its directory remembers must not stop a sound peer.
+        if (IsRefused())
+            return HandshakeVerdict.Refuse(RefusalCode.NotAllowed, $"node {nodeId} takes no part in its cluster, and its status says why");
         if (state is null)
         {
             // This node is not a member yet, but a configured peer that has already formed may connect early.
@@ -63,9 +78,17 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
 
         HandshakeVerdict verdict = CheckMember(state, remote);
+        if (verdict.IsAccepted)
+            verdict = IsClient ? CompareWithTold(remote) : Remember(remote, state.FindNode(remote.NodeId)!.OpenCounter);
+        if (verdict.Code != RefusalCode.StaleCopy)
+        {
+            _copies.TryRemove(remote.NodeId, out _);
+            return verdict;
+        }
 
-        // A client node has no vote that a copy could win, and hears no log ends by which it could tell one from its original.
-        return verdict.IsAccepted && !IsClient ? Remember(remote, state.FindNode(remote.NodeId)!.OpenCounter) : verdict;
+        // A client node keeps away from a copy, but has no say in whether it serves. Version 0.5 would stop on hearing this code.
+        _copies[remote.NodeId] = (remote, verdict.Text);
+        return IsClient ? verdict with { Code = RefusalCode.NotAllowed } : verdict;
     }
 
     /// <summary>Records the durable log end that a peer's run reports. Runs that never connected or were superseded are ignored.</summary>
@@ -82,11 +105,21 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
             return _seen.TryGetValue(instanceId, out ObservedRun? seen) ? new(instanceId, seen.OpenCounter, seen.Run, seen.LogEnd) : null;
     }
 
-    /// <summary>Adds what this node knew of a peer's directory before its restart.</summary>
+    /// <summary>Adds a registered run of a peer's directory, which this node has stored or, as a client node, has been told.</summary>
     public void Recall(DirectoryRun run)
     {
         lock (_gate)
+        {
+            if (_seen.TryGetValue(run.InstanceId, out ObservedRun? earlier))
+                _runs.TryRemove(earlier.Run, out _);
             _runs[run.Run] = _seen[run.InstanceId] = new ObservedRun(run);
+        }
+    }
+
+    private HandshakeVerdict CompareWithTold(HandshakeHello remote)
+    {
+        lock (_gate)
+            return _seen.TryGetValue(remote.InstanceId, out ObservedRun? seen) ? Compare(seen, remote) : HandshakeVerdict.Accept;
     }
 
     private HandshakeVerdict RefuseUnsupported(ClusterState? state, HandshakeHello remote)
@@ -147,18 +180,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
                 // This node may have accepted a copy that others refused, so that it was never registered.
                 if (seen.OpenCounter > registeredRun && seen.IsCopyOf(remote))
                     return Adopt(remote, seen);
-                if (remote.OpenCounter < seen.OpenCounter)
-                    return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
-                        $"{remote.NodeId} was seen in its run {seen.OpenCounter}, now it is in run {remote.OpenCounter}");
-
-                // Compare the log end of the run that was seen, because the node may since have written more than it lost.
-                DirectoryRun? same = remote.EarlierRuns.FirstOrDefault(run => run.OpenCounter == seen.OpenCounter);
-                if (remote.OpenCounter > seen.OpenCounter && (same?.LogEnd ?? remote.LogEndAtStart) is var end && end < seen.LogEnd)
-                    return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
-                        $"the log of {remote.NodeId} was seen with its end at {seen.LogEnd:N0}, now it began with {end:N0}");
-                if ((remote.OpenCounter == seen.OpenCounter ? remote.Run : same?.Run ?? seen.Run) != seen.Run)
-                    return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
-                        $"run {seen.OpenCounter} of {remote.NodeId} was seen on another copy of its directory");
+                if (Compare(seen, remote) is { IsAccepted: false } copy)
+                    return copy;
                 if (remote.OpenCounter == seen.OpenCounter && !Equals(remote.AdvertisedEndPoint, seen.Address ??= remote.AdvertisedEndPoint))
                     return HandshakeVerdict.Refuse(RefusalCode.InstanceConflict,
                         $"{remote.NodeId} is open on two copies of its directory, at {seen.Address} and at {remote.AdvertisedEndPoint}");
@@ -171,6 +194,23 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
 
             return Adopt(remote, seen);
         }
+    }
+
+    /// <summary>Refuses a directory that does not continue the run that was seen.</summary>
+    private static HandshakeVerdict Compare(ObservedRun seen, HandshakeHello remote)
+    {
+        if (remote.OpenCounter < seen.OpenCounter)
+            return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
+                $"{remote.NodeId} was seen in its run {seen.OpenCounter}, now it is in run {remote.OpenCounter}");
+
+        // Compare the log end of the run that was seen, because the node may since have written more than it lost.
+        DirectoryRun? same = remote.EarlierRuns.FirstOrDefault(run => run.OpenCounter == seen.OpenCounter);
+        if (remote.OpenCounter > seen.OpenCounter && (same?.LogEnd ?? remote.LogEndAtStart) is var end && end < seen.LogEnd)
+            return HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
+                $"the log of {remote.NodeId} was seen with its end at {seen.LogEnd:N0}, now it began with {end:N0}");
+        return (remote.OpenCounter == seen.OpenCounter ? remote.Run : same?.Run ?? seen.Run) == seen.Run ? HandshakeVerdict.Accept
+            : HandshakeVerdict.Refuse(RefusalCode.StaleCopy,
+                $"run {seen.OpenCounter} of {remote.NodeId} was seen on another copy of its directory");
     }
 
     private HandshakeVerdict Adopt(HandshakeHello remote, ObservedRun? earlier)

@@ -71,6 +71,13 @@ internal sealed class NodeRegistration(
         return true;
     }
 
+    /// <summary>Waits, for a limited time, until each peer has accepted or refused this node's link, or is known to be down.</summary>
+    public async Task WaitForPeersAsync(CancellationToken cancellationToken)
+    {
+        for (int looks = 0; looks < PeerLooksMax && known.State.NodesExcept(options.NodeId).Any(options.IsBeingDialled); looks++)
+            await Task.Delay(s_peerLook, cancellationToken).ConfigureAwait(false);
+    }
+
     /// <summary>Registers this run, unless the state already names it, as the formation record does for the first run.</summary>
     private async Task RegisterRunAsync()
     {
@@ -85,8 +92,7 @@ internal sealed class NodeRegistration(
         }
 
         // A copy that registers its run shuts the original out, so every peer that runs first gets its chance to refuse this one.
-        for (int looks = 0; looks < PeerLooksMax && known.State.NodesExcept(options.NodeId).Any(options.IsBeingDialled); looks++)
-            await Task.Delay(s_peerLook, stop).ConfigureAwait(false);
+        await WaitForPeersAsync(stop).ConfigureAwait(false);
 
         // Report the log end before the open counter rises, while a log that is too short can still be recognized as a restored copy.
         if (known.State.FindNode(options.NodeId) is { IsRemoved: false, LogEnd: > 0 } earlier && earlier.InstanceId == options.InstanceId
@@ -147,7 +153,7 @@ internal sealed class NodeRegistration(
         if (outcome == MetadataOutcome.Ok)
             return true;
         MetadataLog.RegistrationRefused(options.Logger, options.NodeId, outcome);
-        membership.Reject(FormationErrors.Refused(FormationErrors.RefusalOf(outcome), options.NodeId, "refused by the metadata group"));
+        membership.Reject(FormationErrors.RefusalOf(outcome), "refused by the metadata group");
         return false;
     }
 }

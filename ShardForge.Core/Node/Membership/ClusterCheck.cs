@@ -1,22 +1,16 @@
 using System.Net;
-using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formation;
 using ShardForge.Metadata.Members;
 using ShardForge.Network;
+using ShardForge.Node.Monitoring;
 
 namespace ShardForge.Node.Membership;
 
 /// <summary>Compares the cluster of the node's data directory with the one to which its settings lead (R162).</summary>
 /// <remarks>
-/// <code>
-/// the named nodes                         at the start               later
-/// are the directory's members             serves                     serves
-/// are silent or empty                     waits, unless it may grow  serves
-/// are in a cluster that does not serve    waits                      serves, and reports them
-/// are in a cluster that serves            gives up                   gives up
-/// </code>
-/// <see cref="NamedNodes"/> weighs the answers. Of two single nodes that name each other, the one that starts later gives up.
+/// It only asks. <see cref="NamedNodes"/> weighs the answers, and <see cref="ServingRules"/> decides. While the node serves, it also
+/// asks the peers that it takes for old copies whether a majority has accepted them (R38).
 /// </remarks>
 internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
 {
@@ -28,13 +22,13 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
     private readonly Dictionary<EndPoint, string> _members = [];        // who has answered where; the rounds do not overlap
     private volatile NamedNodes _named = named;
     private volatile HealthProblem[] _problems = [];
-    private volatile HealthProblem? _wait;
+    private volatile HealthProblem? _wait, _fork;
 
     /// <summary>Why the node does not serve yet, or null if it does not wait for the named nodes.</summary>
     public HealthProblem? Wait => _wait;
 
-    /// <summary>The other clusters that the last round has found.</summary>
-    public IEnumerable<HealthProblem> FindProblems() => _problems;
+    /// <summary>The other clusters that the last round has found, and an old copy that has served during this run.</summary>
+    public IEnumerable<HealthProblem> FindProblems() => _fork is { } fork ? [fork, .. _problems] : _problems;
 
     public static NamedNodes NamedBy(ShardForgeConfig config)
     {
@@ -54,9 +48,41 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
     public bool IsInDoubt(ClusterState state, ClusterState record) =>
         _named.Others.Count > 0 && (!state.HasSeveralNodes || _named.NeedsConfirmation(state, record));
 
-    /// <summary>Asks the named nodes once, and returns whether the node may serve.</summary>
+    /// <summary>Asks the named nodes once. Resumes a member that is in doubt if they allow it, or rejects it.</summary>
+    public async Task TryResumeAsync(CancellationToken cancellationToken)
+    {
+        if (core.Metadata is not { Membership.State: ServingState.InDoubt, LastKnown: { } stored })
+            return;
+        (ServingFinding finding, ClusterSurvey survey) =
+            await AskAsync(stored, core.Metadata.Record, cancellationToken).ConfigureAwait(false);
+        if (finding != ServingFinding.Confirmed)
+            return;
+        core.Metadata.Resume();
+
+        // A copy from before the cluster grew needs no vote but its own, so the members get their chance to refuse it first.
+        if (!stored.HasSeveralNodes && core.Metadata.Adopt(survey))
+            await core.Metadata.WaitForPeersAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Asks the named nodes until a client node may serve.</summary>
     /// <exception cref="ConfigurationException">The settings lead to another cluster.</exception>
-    public async Task<bool> TryConfirmAsync(ClusterState state, ClusterState record, CancellationToken cancellationToken)
+    public async Task ConfirmAsync(ClusterState state, CancellationToken cancellationToken)
+    {
+        while ((await AskAsync(state, state, cancellationToken).ConfigureAwait(false)).Finding != ServingFinding.Confirmed)
+        {
+            core.ThrowIfRejected();
+            await Task.Delay(PauseAtStart, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Runs until the node stops or is refused.</summary>
+    public Task RunAsync() => _named.Others.Count == 0 && core.Config.ListenEndPoint is null && !core.IsClient ? Task.CompletedTask
+        : core.Tasks.RepeatAsync(
+            new("cluster check", s_pause, CheckAsync) { StartsAtOnce = true, IsDone = () => core.Metadata.Rejection is not null },
+            core.Stopping);
+
+    private async Task<(ServingFinding Finding, ClusterSurvey Survey)> AskAsync(
+        ClusterState state, ClusterState record, CancellationToken cancellationToken)
     {
         ClusterSurvey survey = await core.Metadata.SurveyAsync(_named.Others, cancellationToken).ConfigureAwait(false);
 
@@ -64,56 +90,59 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
         if (survey.ReachedItself || core.Metadata.WasAskedToAdmit)
             _named = _named with { NamesItself = true };
         bool isConfirmed = !_named.NeedsConfirmation(state, record) || state.Nodes.Any(node => survey.IsUp(state, node.NodeId));
-        bool mayServe = Judge(survey, state, linked: [], isConfirmed) is null && isConfirmed;
-        _wait = mayServe ? null : DescribeWait(state);
-        return mayServe;
+        ServingFinding finding = Judge(survey, state, linked: [], isConfirmed);
+        _wait = finding == ServingFinding.None ? DescribeWait(state) : null;
+        return (finding, survey);
     }
 
-    /// <summary>Asks the named nodes until the node may serve.</summary>
-    /// <exception cref="ConfigurationException">The settings lead to another cluster.</exception>
-    public async Task ConfirmAsync(ClusterState state, ClusterState record, CancellationToken cancellationToken)
+    /// <summary>Asks the named nodes that are not connected as members, and all members while none is connected.</summary>
+    private async Task CheckAsync()
     {
-        while (!await TryConfirmAsync(state, record, cancellationToken).ConfigureAwait(false))
-            await Task.Delay(PauseAtStart, cancellationToken).ConfigureAwait(false);
-    }
-
-    /// <summary>Keeps asking the named nodes that are not connected as members, and all members while none is connected.</summary>
-    public async Task RunAsync()
-    {
-        if (_named.Others.Count == 0 && core.Config.ListenEndPoint is null)
+        ClusterState state = core.Metadata.State;
+        await CheckCopiesAsync(state).ConfigureAwait(false);
+        EndPoint[] linked = [.. _named.Others.Where(address => IsLinked(state, address))];
+        ClusterSurvey survey = await core.Metadata.SurveyAsync(_named.Others.Except(linked), core.Stopping).ConfigureAwait(false);
+        foreach (SurveyAnswer answer in survey.Find(state.ClusterId)?.Answers ?? [])
+            _members[answer.Address] = answer.View!.NodeId;
+        _named = _named with { Heard = [.. _members.Keys] };
+        if (Judge(survey, state, linked, isConfirmed: true) == ServingFinding.OtherCluster || core.IsClient)
             return;
-        try
-        {
-            while (core.Metadata is { Rejection: null, State: var state })
-            {
-                EndPoint[] linked = [.. _named.Others.Where(address => IsLinked(state, address))];
-                ClusterSurvey survey = await core.Metadata.SurveyAsync(_named.Others.Except(linked), core.Stopping).ConfigureAwait(false);
-                foreach (SurveyAnswer answer in survey.Find(state.ClusterId)?.Answers ?? [])
-                    _members[answer.Address] = answer.View!.NodeId;
-                _named = _named with { Heard = [.. _members.Keys] };
-                Judge(survey, state, linked, isConfirmed: true);
-                await LoopTime.NextRoundAsync(s_pause, core.Stopping).ConfigureAwait(false);
 
-                // Its peers refuse the links of a node that was removed or replaced, but still tell it the state that says so.
-                if (!core.IsClient && state.HasSeveralNodes && !core.Network.ConnectedNodes.Any(node => state.FindNode(node) is not null))
-                    await core.Metadata.InquireAsync(waitsForAll: false, core.Stopping).ConfigureAwait(false);
-            }
-        }
-        catch (ConfigurationException otherCluster)
+        // Its peers refuse the links of a node that was removed or replaced, but still tell it the state that says so. A copy from
+        // before the cluster grew learns of its peers only from their state.
+        if (!state.HasSeveralNodes)
+            core.Metadata.Adopt(survey);
+        else if (!core.Network.ConnectedNodes.Any(node => state.FindNode(node) is not null))
+            await core.Metadata.InquireAsync(waitsForAll: false, core.Stopping).ConfigureAwait(false);
+    }
+
+    /// <summary>Finds out whether a majority serves with a directory that is older than this node has seen.</summary>
+    private async Task CheckCopiesAsync(ClusterState state)
+    {
+        IEnumerable<EndPoint> addresses =
+            core.Policy.Copies.Select(copy => EndPointText.Parse(state.FindNode(copy.Hello.NodeId)?.Address ?? "")).OfType<EndPoint>();
+        ClusterSurvey survey = await core.Metadata.SurveyAsync(addresses, core.Stopping).ConfigureAwait(false);
+        if (core.Policy.Copies.FirstOrDefault(copy => ServingRules.HasClusterGoneBack(survey, copy.Hello)) is not ({ } hello, var why))
+            return;
+        if (core.IsClient)
         {
-            core.Metadata.Reject(otherCluster);
+            core.Metadata.Reject(ServingFinding.ClusterWentBack, new(nameof(ShardForgeConfig.StorageNodes),
+                $"The cluster of client node {core.NodeId} has gone back to older copies of its data directories: {why}. What this "
+                + "process has read and cached may no longer exist, so it does not serve. Restart it."));
+            return;
         }
-        catch (OperationCanceledException) when (core.Stopping.IsCancellationRequested)
-        {
-            // The node stops.
-        }
+
+        // Both sides may have elected leaders for the same terms, and Raft then takes their different entries for equal.
+        _fork = HealthProblem.Degraded(HealthProblemKinds.LogsDiverged, core.NodeId,
+            $"The logs may have diverged: a majority has run with an older copy of the data directory of node {hello.NodeId}, and may "
+            + $"lack writes that node {core.NodeId} has ({why}).", NodeProblems.DivergenceRemedy);
     }
 
     private bool IsLinked(ClusterState state, EndPoint address) => state.Nodes.Any(node => !node.IsRemoved
         && (node.IsAt(address) || _members.GetValueOrDefault(address) == node.NodeId) && core.IsReachable(node.NodeId));
 
-    /// <summary>Notes the other clusters that have answered, and returns the one that outweighs the node's own, if any.</summary>
-    private SurveyedCluster? Judge(ClusterSurvey survey, ClusterState state, IReadOnlyList<EndPoint> linked, bool isConfirmed)
+    /// <summary>Notes the other clusters that have answered, and rejects the node if one of them wins.</summary>
+    private ServingFinding Judge(ClusterSurvey survey, ClusterState state, IReadOnlyList<EndPoint> linked, bool isConfirmed)
     {
         _problems = [.. survey.Clusters.Where(cluster => cluster.State?.ClusterId != state.ClusterId).Select(cluster =>
             HealthProblem.Degraded(HealthProblemKinds.OtherCluster, core.NodeId,
@@ -121,13 +150,15 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
                 + $"{state.ClusterId}. Neither cluster was changed.",
                 "Correct the list, or stop the nodes of the cluster that you do not want, and move their data directories away."))];
         SurveyedCluster? rival = _named.FindRival(survey, state, linked, isConfirmed, core.Own?.Value);
+        ServingFinding finding = ServingRules.JudgeSettings(state, rival, isConfirmed, core.Own?.Value);
+        if (finding == ServingFinding.OtherCluster)
+        {
+            core.Metadata.Reject(finding, new(_named.Setting,
+                $"The data directory of node {core.NodeId} is of cluster {state.ClusterId}, but {_named.Setting} leads to another: "
+                + $"{rival}. The node takes no writes, and nothing was erased. {DescribeWaysOut()}"));
+        }
 
-        // A single node in the place of a member does not wait for that cluster to regain its majority.
-        bool isInPlaceOfMember = !state.HasSeveralNodes && core.Own?.Value is { } address && rival?.State?.Knows(address) == true;
-        bool givesUp = rival is not null && (rival.IsServing || isInPlaceOfMember);
-        return !givesUp ? rival : throw new ConfigurationException(_named.Setting,
-            $"The data directory of node {core.NodeId} is of cluster {state.ClusterId}, but {_named.Setting} leads to another: {rival}. "
-            + $"The node takes no writes, and nothing was erased. {DescribeWaysOut()}");
+        return finding;
     }
 
     private HealthProblem DescribeWait(ClusterState state)

@@ -38,7 +38,7 @@ internal sealed class Departure(NodeCore core)
 
     private async Task MoveAsync()
     {
-        if (!core.BroughtUp.Task.IsCompletedSuccessfully || core.Config.StopTimeout == TimeSpan.Zero || !IsNeeded(core.Metadata.State))
+        if (!core.BroughtUp.IsCompletedSuccessfully || core.Config.StopTimeout == TimeSpan.Zero || !IsNeeded(core.Metadata.State))
             return;
         using CancellationTokenSource ended = new();
         StopNodeCommand stop = new(core.NodeId, core.Directory.Identity.InstanceId, (ulong)core.Directory.Identity.OpenCount,

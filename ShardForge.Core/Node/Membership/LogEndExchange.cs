@@ -8,33 +8,46 @@ namespace ShardForge.Node.Membership;
 
 /// <summary>
 /// Tells all members how long this node's log is, and stores what they tell, so that a node knows an old copy of a peer's directory also
-/// after its own restart (R38).
+/// after its own restart (R38). Client nodes are told too, and notice by that when the whole cluster goes back to copies.
 /// </summary>
 internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : IPeerRequestHandler
 {
     // A node that is started again and again without reaching its cluster must not forget the run that its peers know.
     private const int UnregisteredRunsMax = 4;
 
-    private static readonly TimeSpan s_interval = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan s_interval = TimeSpan.FromMilliseconds(500), s_intervalAlone = TimeSpan.FromSeconds(2);
+
+    // A refusal comes on any thread, and no later write may replace it.
+    private readonly Lock _writing = new();
     private DirectoryRun[] _stored = [];
+    private string? _refusal;
     private DurableLogEnd _told;
+    private HashSet<PeerConnection> _toldClients = [];
 
     /// <summary>The directory's last runs before this one, if the cluster's feature level allows them in a handshake.</summary>
     public IReadOnlyList<DirectoryRun> EarlierRuns { get; private set; } = [];
 
-    private RunFile PeerRuns => new(core.Location.Files, Path.Combine(core.Directory.Path, "peer-runs"));
+    /// <inheritdoc cref="MetadataOptions.EarlierRefusal"/>
+    public ConfigurationException? EarlierRefusal { get; private set; }
+
+    private string PeerRunsPath => Path.Combine(core.Directory.Path, "peer-runs");
+
+    private RunFile PeerRuns => new(core.Location.Files, PeerRunsPath);
 
     /// <summary>Records this run, and hands the peers' runs to the policy. Call it before the first handshake.</summary>
     /// <param name="state">The last state of the cluster that the directory has stored, if any.</param>
     public void Begin(ClusterState? state)
     {
-        Array.ForEach(_stored = PeerRuns.Read(), policy.Recall);
+        (_stored, _refusal) = PeerRuns.Read();
+        Array.ForEach(_stored, policy.Recall);
+        EarlierRefusal = _refusal is null ? null : new(nameof(ShardForgeConfig.DataDirectory),
+            $"{_refusal} This refusal is from an earlier start, and holds until {PeerRunsPath} is deleted.");
         RunFile own = new(core.Location.Files, Path.Combine(core.Directory.Path, "own-runs"));
         DirectoryRun current = new(core.Directory.Identity.InstanceId, (ulong)core.Directory.Identity.OpenCount, core.Directory.Run, 0);
         ulong lastKept = (state?.FindNode(core.NodeId)?.OpenCounter ?? 0) + UnregisteredRunsMax;
         DirectoryRun[] earlier =
         [
-            .. own.Read().Where(run => run.InstanceId == current.InstanceId && run.OpenCounter <= lastKept)
+            .. own.Read().Runs.Where(run => run.InstanceId == current.InstanceId && run.OpenCounter <= lastKept)
                 .Select(run => run.LogEnd > 0 ? run : run with { LogEnd = (ulong)core.Directory.Log.DurablePosition })
                 .TakeLast(HandshakeHello.EarlierRunsMax),
         ];
@@ -42,44 +55,72 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
         EarlierRuns = state?.FeatureLevel >= FeatureLevels.LogEnds ? earlier : [];
     }
 
+    /// <inheritdoc cref="MetadataOptions.RememberRefusal"/>
+    public void RememberRefusal(string message)
+    {
+        lock (_writing)
+        {
+            if (_refusal is null)
+                PeerRuns.TryWrite(_stored, _refusal = message);
+        }
+    }
+
     /// <summary>Runs until the node stops.</summary>
     public async Task RunAsync()
     {
-        try
+        if (core.Config.ListenEndPoint is null && !core.Metadata.State.HasSeveralNodes)
+            return;
+        RecurringTask exchange = new("log end exchange", Pause, ExchangeAsync);
+        await core.Tasks.RepeatAsync(exchange, core.Stopping).ConfigureAwait(false);
+        Store();
+
+        TimeSpan Pause() => core.Metadata is { State.HasSeveralNodes: false, ClientNodes.Nodes.Count: 0 } ? s_intervalAlone : s_interval;
+
+        Task ExchangeAsync()
         {
-            await core.Metadata.WaitForAsync(static state => state.HasSeveralNodes, core.Stopping).ConfigureAwait(false);
-            while (true)
-            {
-                await LoopTime.NextRoundAsync(s_interval, core.Stopping).ConfigureAwait(false);
-                Tell();
-                Store();
-            }
-        }
-        catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException or ConfigurationException)
-        {
+            Tell();
             Store();
+            return Task.CompletedTask;
         }
     }
 
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
-        if (request.Peer.Purpose == HandshakePurpose.Link && request.Payload.Length >= DurableLogEnd.Bytes)
-            policy.NoteLogEnd(DurableLogEnd.Read(request.Payload.Span));
+        if (request.Peer is not { Purpose: HandshakePurpose.Link } peer || request.Payload.Length < DurableLogEnd.Bytes)
+            return default;
+        DurableLogEnd end = DurableLogEnd.Read(request.Payload.Span);
+        if (core.IsClient)
+            policy.Recall(new(peer.InstanceId, peer.OpenCounter, peer.Run, (ulong)end.End));
+        else
+            policy.NoteLogEnd(end);
         return default;
     }
 
     // Every message of Raft has the end, but two nodes that only follow send each other none.
     private void Tell()
     {
-        if (_told == (_told = core.Raft.Options.DurableLogEnd))
-            return;
-        Span<byte> message = stackalloc byte[DurableLogEnd.Bytes];
-        _told.Write(message);
-        foreach (NodeInfo node in core.Metadata.State.NodesExcept(core.NodeId))
+        bool hasGrown = _told != (_told = core.Raft.Options.DurableLogEnd);
+        ClusterState state = core.Metadata.State;
+        foreach (NodeInfo node in state.NodesExcept(core.NodeId))
         {
-            if (core.Network.IsConnected(node.NodeId))
-                core.Network.TrySend(node.NodeId, PeerService.LogEnds, PeerBuffer.Copy(message), PeerPriority.Request);
+            if (hasGrown && core.Network.IsConnected(node.NodeId))
+                core.Network.TrySend(node.NodeId, PeerService.LogEnds, Encode(_told), PeerPriority.Request);
         }
+
+        // A client node believes what it is told, so it hears only of a run that the cluster has accepted.
+        if (core.Metadata.Rejection is not null || state.FindNode(core.NodeId)?.OpenCounter != (ulong)core.Directory.Identity.OpenCount)
+            return;
+        HashSet<PeerConnection> clients = [.. core.Network.Clients.Connections];
+        clients.RemoveWhere(client => (hasGrown || !_toldClients.Contains(client))
+            && !client.TrySend(PeerService.LogEnds, Encode(_told), PeerPriority.Request));
+        _toldClients = clients;
+    }
+
+    private static PeerBuffer Encode(DurableLogEnd end)
+    {
+        Span<byte> message = stackalloc byte[DurableLogEnd.Bytes];
+        end.Write(message);
+        return PeerBuffer.Copy(message);
     }
 
     private void Store()
@@ -91,7 +132,10 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
                 policy.FindRun(node.InstanceId) is { } run && run.OpenCounter == node.OpenCounter ? run
                     : Array.Find(_stored, each => each.InstanceId == node.InstanceId)).OfType<DirectoryRun>(),
         ];
-        if (!runs.SequenceEqual(_stored) && PeerRuns.TryWrite(runs))
-            _stored = runs;
+        lock (_writing)
+        {
+            if (_refusal is null && !runs.SequenceEqual(_stored) && PeerRuns.TryWrite(runs))
+                _stored = runs;
+        }
     }
 }

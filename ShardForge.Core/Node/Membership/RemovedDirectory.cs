@@ -3,6 +3,7 @@ using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formation;
 using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Members;
 
 namespace ShardForge.Node.Membership;
 
@@ -26,42 +27,29 @@ internal static class RemovedDirectory
     public static bool MayRejoin(ShardForgeConfig config) => config.Join.Count > 0 || config.Role.Others.Count > 0;
 
     /// <summary>Asks the cluster whether a starting node's directory is obsolete, and marks it for <see cref="Empty"/> if so.</summary>
-    public static async Task<bool> MarkIfObsoleteAsync(NodeCore core, CancellationToken cancellationToken)
+    public static async Task MarkIfObsoleteAsync(NodeCore core, CancellationToken cancellationToken)
     {
         if (!core.Location.IsFormed || core.Config.ListenEndPoint is null || core.Metadata.Current is not { Nodes.Count: > 1 })
-            return false;
+            return;
         NodeIdentity identity = core.Directory.Identity;
         for (int i = 0; i < InquiriesMax
             && await core.Metadata.InquireAsync(waitsForAll: false, cancellationToken).ConfigureAwait(false) && IsInDoubt(); i++)
             await Task.Delay(s_pause, cancellationToken).ConfigureAwait(false);
 
-        // A refusal proves nothing, because an outdated peer may mean an earlier directory. This node's own state is at least as new as
-        // its admission, so a removal or a replacement that it shows is final.
         ClusterState state = core.Metadata.State;
-        if (state.FindNode(core.NodeId) is not { } node
-            || !(node.IsRemoved ? MayRejoin(core.Config) : node.InstanceId != identity.InstanceId && node.InstanceId != Guid.Empty)
-            || !await IsSpareAsync(core, state, cancellationToken).ConfigureAwait(false))
-            return false;
+        ReplicaId[] replicas = [.. core.Directory.Log.Replicas.Select(static log => log.Replica)];
+        if (!ServingRules.IsGivenUp(state, core.NodeId, identity.InstanceId, replicas, MayRejoin(core.Config)))
+            return;
+        ClusterSurvey survey = await core.Metadata.SurveyAsync(state.AddressesExcept(""), cancellationToken).ConfigureAwait(false);
+        if (!ServingRules.IsSpare(state, core.NodeId, hasReplicas: replicas.Length > 0, survey))
+            return;
         Mark(core.Location, identity.InstanceId);
         core.Logger.LogStartsAnew(core.NodeId, core.Location.Path);
-        return true;
+        core.Metadata.Membership.Note(ServingFinding.Spare);
 
         // A node without replicas can be forgotten at any moment, until this run is registered.
         bool IsInDoubt() => MayRejoin(core.Config) && core.Metadata is { Rejection: null, State: ClusterState known }
             && !known.HasReplicasOn(core.NodeId) && known.FindNode(core.NodeId)?.OpenCounter < (ulong)identity.OpenCount;
-    }
-
-    /// <summary>Whether no group has one of the directory's replicas any more, and none of them may be the last copy (R160).</summary>
-    private static async Task<bool> IsSpareAsync(NodeCore core, ClusterState state, CancellationToken cancellationToken)
-    {
-        ReplicaId[] replicas = [.. core.Directory.Log.Replicas.Select(static log => log.Replica)];
-        if (state.GoneOf(replicas).Count() < replicas.Length)
-            return false;
-        ClusterSurvey survey = await core.Metadata.SurveyAsync(state.AddressesExcept(""), cancellationToken).ConfigureAwait(false);
-
-        // While its replacement runs, the node could not join.
-        return !survey.IsUp(state, core.NodeId) && (replicas.Length == 0 || state.Groups.All(each =>
-            each.Group.Replicas.Any(replica => state.FindNode(replica.NodeId)!.Has(replica) && survey.IsUp(state, replica.NodeId))));
     }
 
     public static void Mark(DataLocation location, Guid instanceId) =>

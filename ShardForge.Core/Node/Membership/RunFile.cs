@@ -6,15 +6,16 @@ namespace ShardForge.Node.Membership;
 
 /// <summary>A file with runs of data directories: <c>own-runs</c> or <c>peer-runs</c> (R38).</summary>
 /// <remarks><code>
-/// content | count | instance id 16 | open counter | run | log end | ...        a <see cref="MetadataFile"/>
+/// content | count | instance id 16 | open counter | run | log end | ... | refusal        a <see cref="MetadataFile"/>
 /// </code>
 /// It is overwritten without an fsync. A file that is torn, outdated or missing can let an old copy pass, but refuses no sound node.
+/// <para>Only the <c>peer-runs</c> of an old copy ends with a refusal, which is fsynced. Version 0.5 does not read that far.</para>
 /// </remarks>
 internal sealed class RunFile(IFileSystem files, string path)
 {
     private const ulong Magic = 0x534E555252504653;     // "SFPRRUNS"
 
-    public DirectoryRun[] Read()
+    public (DirectoryRun[] Runs, string? Refusal) Read()
     {
         try
         {
@@ -22,23 +23,32 @@ internal sealed class RunFile(IFileSystem files, string path)
             DirectoryRun[] runs = new DirectoryRun[reader.Count()];
             for (int i = 0; i < runs.Length; i++)
                 runs[i] = new(reader.Guid(), reader.Number(), reader.Number(), reader.Number());
-            return runs;
+            return (runs, reader.IsAtEnd ? null : reader.Text());
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException or InvalidDataException or ShardForgeException)
         {
-            return [];
+            return ([], null);
         }
     }
 
     /// <returns>False if the disk is full or fails, which is a health problem of its own.</returns>
-    public bool TryWrite(DirectoryRun[] runs)
+    public bool TryWrite(DirectoryRun[] runs, string? refusal = null)
     {
         MetadataWriter content = new MetadataWriter().Number(runs.Length);
         foreach (DirectoryRun run in runs)
             content.Guid(run.InstanceId).Number(run.OpenCounter).Number(run.Run).Number(run.LogEnd);
+        if (refusal is not null)
+            content.Text(refusal);
         try
         {
             MetadataFile.Overwrite(files, path, Magic, content.Written);
+            if (refusal is not null)
+            {
+                using IFile file = files.Open(path, FileOpenMode.ReadWrite);
+                file.Flush();
+                files.FlushDirectory(Path.GetDirectoryName(path)!);
+            }
+
             return true;
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)

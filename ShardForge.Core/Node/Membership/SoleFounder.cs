@@ -3,6 +3,7 @@ using System.Net;
 using System.Text;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Members;
 using ShardForge.Network;
 
 namespace ShardForge.Node.Membership;
@@ -58,7 +59,10 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
     {
         if (core.Location.IsFormed && core.Config.ListenEndPoint is not null
             && MetadataFile.TryLoad(core.Location.Files, StopFile, StopMagic) is { } reason)
-            throw SecondCluster(Encoding.UTF8.GetString(reason));
+        {
+            core.Metadata.Membership.Note(ServingFinding.OtherCluster, SecondCluster(Encoding.UTF8.GetString(reason)));
+            core.ThrowIfRejected();
+        }
     }
 
     /// <summary>Listens for one redial period. If nobody has called, the node has formed its cluster when the task completes.</summary>
@@ -108,7 +112,7 @@ internal sealed class SoleFounder(NodeCore core, IHandshakePolicy policy) : IHan
             reason += $" That could not be stored: {error.Message}";
         }
 
-        core.Metadata.Reject(SecondCluster(reason));
+        core.Metadata.Reject(ServingFinding.OtherCluster, SecondCluster(reason));
     }
 
     private ConfigurationException SecondCluster(string reason) => new(nameof(ShardForgeConfig.DataDirectory),

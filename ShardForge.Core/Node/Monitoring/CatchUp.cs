@@ -53,23 +53,20 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
     }
 
     /// <summary>Runs until the node has caught up or stops.</summary>
-    public async Task RunAsync()
+    public Task RunAsync()
     {
-        try
+        (int rounds, bool isDone) = (0, false);
+        RecurringTask check = new("catch-up check", () => s_backoff.After(++rounds), CheckAsync);
+        return core.Tasks.RepeatAsync(check with { StartsAtOnce = true, IsDone = () => isDone }, core.Stopping);
+
+        async Task CheckAsync()
         {
-            for (int rounds = 1; Review() is { } progress; rounds++)
-            {
-                if (progress.NeedsReport)
-                    core.Metadata.OnSegmentBegan();
-                if (progress.NeedsMarks)
-                    Mark(await peers.CollectReportsAsync(withClientNodes: false, core.Stopping).ConfigureAwait(false));
-                await s_backoff.WaitAsync(rounds, TimeProvider.System, core.Stopping).ConfigureAwait(false);
-            }
-        }
-        catch (Exception error)
-            when (error is OperationCanceledException or ObjectDisposedException && core.Stopping.IsCancellationRequested)
-        {
-            // The node stops.
+            Progress? progress = Review();
+            isDone = progress is null;
+            if (progress is { NeedsReport: true })
+                core.Metadata.OnSegmentBegan();
+            if (progress is { NeedsMarks: true })
+                Mark(await peers.CollectReportsAsync(withClientNodes: false, core.Stopping).ConfigureAwait(false));
         }
     }
 

@@ -245,6 +245,6 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
     }
 
     private static HashSet<(string?, int)> StoppedReplicas(List<HealthProblem> problems) =>
-        [.. problems.Where(static problem => problem.Kind == HealthProblemKinds.ReplicaStopped)
+        [.. problems.Where(static problem => problem.Kind is HealthProblemKinds.ReplicaStopped or HealthProblemKinds.LogsDiverged)
             .SelectMany(static problem => problem.Shards, static (problem, shard) => (problem.Node, shard))];
 }

@@ -7,6 +7,9 @@ namespace ShardForge.Node.Monitoring;
 /// <remarks>Only <see cref="LoadCertificates"/> does I/O. Thread-safe.</remarks>
 internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHealth disk, ReplicaLag lag, SnapshotWatch snapshots)
 {
+    public const string DivergenceRemedy = "Stop all nodes, and keep every directory, because each side may have writes that the other "
+        + "lacks. Then build a new cluster with `shardforge recover` from the directories of the side that you want to keep.";
+
     // A session's snapshot is reported once it keeps this many times the usual history, and any snapshot when the sample alert fires.
     private const int LongSnapshotWindows = 6;
     private const double LongSnapshotSecondsMin = 30, LongSnapshotSecondsMax = 6 * 3_600;
@@ -23,7 +26,7 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
 
     public List<HealthProblem> Find(ClusterState state)
     {
-        List<HealthProblem> problems = [.. disk.FindProblems(), .. FindStopped(state), .. lag.Problems];
+        List<HealthProblem> problems = [.. disk.FindProblems(), .. FindDiverged(state), .. FindStopped(state), .. lag.Problems];
         string node = core.NodeId;
 
         // Outgoing connections carry their own replies, so a node with a wrong advertised address seems to work, although no peer can reach
@@ -77,9 +80,22 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
     /// <summary>Loads the certificates, which may have been renewed. This calls the user's functions or reads files.</summary>
     public void LoadCertificates() => Array.ForEach(_certificates, static each => each.Load());
 
+    private IEnumerable<HealthProblem> FindDiverged(ClusterState state)
+    {
+        int[] shards = [.. ShardsHere(state).Where(faults.HasDiverged).Select(static shard => shard.Value)];
+        if (shards.Length == 0)
+            yield break;
+        yield return HealthProblem.Unhealthy(HealthProblemKinds.LogsDiverged, core.NodeId,
+            $"{ProblemText.Replicas(shards, core.NodeId, "has", "have")} stopped, because the logs have diverged: this node has committed "
+            + "writes that the leader lacks. A majority has run with an older copy of a data directory, such as a volume snapshot.",
+            DivergenceRemedy) with
+        { Shards = shards };
+    }
+
     // A failed log stops all replicas for the same reason, which makes one problem.
     private IEnumerable<HealthProblem> FindStopped(ClusterState state) =>
-        ShardsHere(state).Select(shard => (Shard: shard.Value, Why: faults.WhyStopped(shard))).Where(static each => each.Why is not null)
+        ShardsHere(state).Where(shard => !faults.HasDiverged(shard))
+            .Select(shard => (Shard: shard.Value, Why: faults.WhyStopped(shard))).Where(static each => each.Why is not null)
             .GroupBy(static each => each.Why!, static each => each.Shard, StringComparer.Ordinal)
             .Select(stopped => DescribeStopped([.. stopped], stopped.Key));
 
