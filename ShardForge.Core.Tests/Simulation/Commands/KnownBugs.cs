@@ -4,6 +4,7 @@ using ShardForge.Consensus.Elections;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
+using ShardForge.Node.Membership;
 using ShardForge.Replication;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
@@ -30,6 +31,7 @@ internal static class KnownBugs
         ["DeadlockWhileSettling"] = [nameof(HideSettling), nameof(KeepEdgesToSettling)],
         ["MutualPolling"] = [nameof(PollSameMember)],
         ["ForgottenLogEnds"] = [nameof(ForgetLogEnd)],
+        ["ForgottenRefusal"] = [nameof(ForgetRefusal)],
         ["EarlyUnlock"] = [nameof(UnlockAtAnyAnswer)],
     };
 
@@ -123,6 +125,12 @@ internal static class KnownBugs
         if (await poll)
             s_polled.AddOrUpdate(follower, target);
         return await poll;
+    }
+
+    /// <summary>A copy forgets that it was refused, and forms a majority with a node that was away (R38).</summary>
+    [Hook(typeof(LogEndExchange), nameof(LogEndExchange.RememberRefusal))]
+    public static void ForgetRefusal(object exchange, string message)
+    {
     }
 
     /// <summary>A node that restarts forgets how long the logs of its peers were, and accepts a snapshot of one (R38).</summary>

@@ -58,6 +58,8 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("corrupt-file", Lane.Operator, 2, MachineFaults.CorruptFileAsync),
         new("no-volume", Lane.Operator, 1, Mistakes.StartWithoutVolumeAsync),
         new("old-copy", Lane.Operator, 1, Mistakes.StartOldCopyAsync),
+        new("refused-copy", Lane.Operator, 2, Mistakes.RestartRefusedCopyAsync),
+        new("go-back", Lane.Operator, 2, Mistakes.GoBackTogetherAsync),
         new("restore", Lane.Operator, 3, Mistakes.RestoreAfterOutageAsync),
         new("swap", Lane.Operator, 1, Mistakes.SwapVolumesAsync),
         new("stranger", Lane.Operator, 1, Mistakes.StartStrangerAsync),

@@ -23,6 +23,81 @@ internal static class Mistakes
         await TryDiskAsync(nemesis, machine, "with an old copy of its volume", copy);
     });
 
+    /// <summary>A copy is refused once, and then meets only nodes that have been away since before it was taken.</summary>
+    public static Task RestartRefusedCopyAsync(Nemesis nemesis) => MistakeAsync(nemesis, async machine =>
+    {
+        World world = nemesis.World;
+        Machine[] away = nemesis.Dice.Some(world.Members.FindAll(each => each != machine), (world.Members.Count - 1) / 2);
+        Machine[] witnesses = [.. world.Members.Except(away.Append(machine))];
+        SimulatedDisk own = machine.Disk, copy = own;
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"{machine.Name} returns with a copy that only some nodes can recognise");
+        IDisposable[] down = [];
+        bool isRefused = false;
+        await nemesis.QuietlyAsync(async () =>
+        {
+            await world.UntilHealthyAsync();
+            down = KillAndKeepDown(away);
+            await nemesis.BrieflyAsync();
+            copy = own.Copy();
+            await Task.Delay(nemesis.Dice.Milliseconds(1_500, 3_000));
+            await Operator.RestartAsync(nemesis, machine, "with the copy", () => machine.Disk = copy);
+            Task ended = machine.Node!.Ended.Task;
+            isRefused = await Task.WhenAny(ended, Task.Delay(TimeSpan.FromSeconds(10))) == ended;
+        }, waitsForRepairs: true);
+
+        // From here on any fault may strike. A copy that was not refused has missed nothing, because its node had nothing to write.
+        IDisposable[] later = KillAndKeepDown(isRefused ? witnesses : []);
+        if (nemesis.Dice.OneIn(2))
+            machine.CutPower().Dispose();
+        Array.ForEach(down, static each => each.Dispose());
+        await Task.Delay(nemesis.Dice.Milliseconds(3_000, 8_000));
+        Array.ForEach(later, static each => each.Dispose());
+        await nemesis.LastAsync();
+        await Operator.RestartAsync(nemesis, machine, "with its own volume", () => machine.Disk = own);
+        if (!isRefused)
+            await nemesis.QuietlyAsync(() => GoBackIfRefusedAsync(nemesis, machine, "with the copy", copy));
+    });
+
+    /// <summary>All storage nodes go back to copies of one moment, beside a client node that has seen what came later.</summary>
+    /// <remarks>
+    /// What comes later happens on second volumes, and without the workloads, so their histories and the invariants lose nothing.
+    /// </remarks>
+    public static Task GoBackTogetherAsync(Nemesis nemesis) => nemesis.QuietlyAsync(async () =>
+    {
+        World world = nemesis.World;
+        await world.UntilHealthyAsync();
+        using IDisposable fault = nemesis.Begin(Effects.Outage, "All storage nodes are copied, run on, and go back to the copies");
+        IDisposable[] applications = KillAndKeepDown([.. world.Clients]);
+        Dictionary<Machine, SimulatedDisk> moment = world.Members.ToDictionary(static each => each, static each => each.Disk);
+        await ChangeAllAsync(static each => (each.Disk, each.IsStranger) = (each.Disk.Copy(), true));
+        Machine client = world.AddMachine("c");
+        (client.Settings, client.IsStranger, client.MayBeRefused) = (world.ListSettings(client), true, true);
+        client.Start();
+        await UntilKeyIsStoredAsync(nemesis, client, writes: true);
+        await world.UntilReadyAsync(world.Members);
+        await Task.Delay(nemesis.Dice.Milliseconds(2_500, 4_000));
+
+        NodeProcess? witness = client.Node;
+        await ChangeAllAsync(each => (each.Disk, each.IsStranger) = (moment[each], false));
+        Array.ForEach(applications, static each => each.Dispose());
+        await World.UntilAsync($"{client.Name} has asked for a restart, and serves the earlier state", async () =>
+            client.Node == witness ? "it still runs" : await client.FindWhyNotReadyAsync());
+        await client.StopAsync();
+        client.Retire();
+        client.Kill();
+        await world.UntilReadyAsync(world.Members);
+
+        async Task ChangeAllAsync(Action<Machine> change)
+        {
+            IDisposable[] down = [.. world.Members.Select(static each => each.KeepDown())];
+            if (nemesis.Dice.OneIn(2))
+                await Task.WhenAll(world.Members.Select(static each => each.StopAsync()));
+            world.Members.ForEach(static each => each.Kill());
+            world.Members.ForEach(change);
+            Array.ForEach(down, static each => each.Dispose());
+        }
+    }, waitsForRepairs: true);
+
     /// <summary>After an outage, a snapshot starts beside nodes that were killed before the last writes, and makes a majority.</summary>
     public static Task RestoreAfterOutageAsync(Nemesis nemesis) => MistakeAsync(nemesis, machine => nemesis.QuietlyAsync(async () =>
     {
@@ -138,6 +213,13 @@ internal static class Mistakes
         await makeAndUndo(machine);
         await nemesis.QuietlyAsync(() => nemesis.World.UntilReadyAsync(nemesis.World.Members));
         machine.MayBeRefused = false;
+    }
+
+    private static IDisposable[] KillAndKeepDown(Machine[] machines)
+    {
+        IDisposable[] down = Array.ConvertAll(machines, static each => each.KeepDown());
+        Array.ForEach(machines, static each => each.Kill());
+        return down;
     }
 
     private static async Task TryDiskAsync(Nemesis nemesis, Machine machine, string how, SimulatedDisk wrong)
