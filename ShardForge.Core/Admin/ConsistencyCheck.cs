@@ -197,7 +197,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     {
         try
         {
-            return RowExpression.Bind(table, check.Condition, isCondition: true) is { DependsOnSession: false } bound ? bound : null;
+            return RowExpression.Bind(table, check.Condition, isCondition: true)
+                is { DependsOnSession: false, Dependence: SettingDependence.None } bound ? bound : null;
         }
         catch (SqlException)
         {

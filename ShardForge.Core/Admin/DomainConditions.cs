@@ -35,7 +35,7 @@ internal sealed class DomainConditions(Table table)
         {
             Table ofValue = table with { Columns = [new Column { Id = 1, Name = "value", Type = parent }] };
             RowExpression bound = RowExpression.Bind(ofValue, check.Condition, isCondition: true);
-            return _bound[check.Id] = bound.DependsOnSession ? null : bound;
+            return _bound[check.Id] = bound.DependsOnSession || bound.Dependence != SettingDependence.None ? null : bound;
         }
         catch (SqlException)
         {

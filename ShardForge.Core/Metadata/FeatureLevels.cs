@@ -38,6 +38,9 @@ internal static class FeatureLevels
     /// <summary>A node tells its earlier runs in each handshake (R38), also before it has raised the level.</summary>
     public const int LogEnds = Release05;
 
+    /// <summary>Indexes and partition keys that record the settings with which they are computed, such as a time zone.</summary>
+    public const int IndexSettings = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

@@ -86,7 +86,7 @@ public sealed class OutdatedIndexTests
     }
 
     /// <summary>Changes the definitions of the indexes of <c>t</c>, and leaves their entries as they are.</summary>
-    private static async Task<Table> ReplaceIndexesAsync(ShardForgeCluster node, Func<TableIndex, TableIndex> change)
+    internal static async Task<Table> ReplaceIndexesAsync(ShardForgeCluster node, Func<TableIndex, TableIndex> change)
     {
         ClientTransaction transaction = await node.Node.Client.BeginTransactionAsync(new() { Timeout = SqlCalls.Limit }, default);
         CatalogImage catalog = await node.Node.Sql.Catalogs.ReadAsync(new TransactionStore(transaction, node.Node.Sql.Client), default);

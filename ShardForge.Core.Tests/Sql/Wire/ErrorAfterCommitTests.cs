@@ -54,7 +54,11 @@ public sealed class ErrorAfterCommitTests
         Task running = victim.AskAsync($"{Commit}; {Sleep}");
         await admin.UntilAsync(HasCommitted);
 
-        await admin.AskAsync($"select pg_terminate_backend({pid})");
+        // Only DROP DATABASE … FORCE ends a session in the node's process, and this is what it does.
+        if (victim is ShardForgeConnection inProcess)
+            inProcess.Session.Activity.Terminate();
+        else
+            await admin.AskAsync($"select pg_terminate_backend({pid})");
 
         Assert.That(await running.StateAsync(), Is.EqualTo("40003"));
     }

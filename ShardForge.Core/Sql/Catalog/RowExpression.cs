@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Catalog;
 internal abstract class RowExpression
 {
     /// <summary>Creates the expression for <see cref="Bind"/>. It is set once, when the assembly is loaded.</summary>
-    public static Func<Table, string, bool, RowExpression> Factory { get; set; } = null!;
+    public static Func<Table, string, bool, EvaluationContext, RowExpression> Factory { get; set; } = null!;
 
     public SqlType Type => DeclaredType.Base;
 
@@ -40,7 +40,12 @@ internal abstract class RowExpression
     /// <summary>Whether the expression casts to a domain, or calls a function that may do so.</summary>
     public abstract bool MayCheckDomains { get; }
 
-    public static RowExpression Bind(Table table, string text, bool isCondition) => Factory(table, text, isCondition);
+    /// <summary>The settings that the expression may read, although it counts as immutable.</summary>
+    public abstract SettingDependence Dependence { get; }
+
+    /// <summary>Binds an expression with the default settings, or with those of <see cref="IndexSettings.ToContext"/>.</summary>
+    public static RowExpression Bind(Table table, string text, bool isCondition, EvaluationContext? settings = null) =>
+        Factory(table, text, isCondition, settings ?? EvaluationContext.Default);
 
     public static SqlException NotImmutable(bool isCondition) => new(SqlState.InvalidObjectDefinition,
         $"functions in index {(isCondition ? "predicate" : "expression")} must be marked IMMUTABLE");

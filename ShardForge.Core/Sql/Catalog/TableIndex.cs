@@ -71,6 +71,9 @@ internal sealed record TableIndex
     /// </summary>
     public string? DataVersion { get; init; }
 
+    /// <summary>The settings that compute the entries (<see cref="IndexSettings"/>), or null if none were recorded.</summary>
+    public IReadOnlyList<string>? Settings { get; init; }
+
     public IndexMarks Marks { get; init; }
 
     /// <summary>The version of ICU that computed the keys (<see cref="IndexCollations"/>), or null if they need none.</summary>

@@ -18,18 +18,20 @@ internal sealed class BoundRowExpression : RowExpression
     private readonly bool _isCondition;
     private readonly BoundExpression _computed;
     private readonly int _width;
-    private readonly EvaluationRun _run = EvaluationRun.ForConstants;
+    private readonly EvaluationContext _settings;
+    private readonly EvaluationRun _run;
 
     /// <exception cref="SqlException">The expression is not valid for the table, or is not immutable.</exception>
-    public BoundRowExpression(Table table, string text, bool isCondition) : this(table, text, isCondition, keepsDomains: true)
+    public BoundRowExpression(Table table, string text, bool isCondition, EvaluationContext settings)
+        : this(table, text, isCondition, settings, keepsDomains: true)
     {
     }
 
-    private BoundRowExpression(Table table, string text, bool isCondition, bool keepsDomains)
+    private BoundRowExpression(Table table, string text, bool isCondition, EvaluationContext settings, bool keepsDomains)
     {
         StackGuard.Check();
-        (_table, _text, _isCondition) = (table, text, isCondition);
-        PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, EvaluationContext.Default, new ParameterTable([], names: null))
+        (_table, _text, _isCondition, _settings, _run) = (table, text, isCondition, settings, EvaluationRun.Of(settings));
+        PlanContext plan = new(table.Catalog ?? CatalogImage.Empty, settings, new ParameterTable([], names: null))
         {
             Names = new UsedNames(),
         };
@@ -89,6 +91,8 @@ internal sealed class BoundRowExpression : RowExpression
         || value is ArrayComparisonValue { Comparison.Volatility: not Volatility.Immutable }
             or VariadicValue { Function.Volatility: not Volatility.Immutable };
 
+    public override SettingDependence Dependence => SettingUse.Of(Value);
+
     public override bool DependsOnDomains => PassesDomain(Value);
 
     public override bool MayCheckDomains => Routines.Any(static routine => routine.Extension is null) || EntersDomain(Value);
@@ -103,7 +107,7 @@ internal sealed class BoundRowExpression : RowExpression
                 && value.Operands.Any(static each => each.DeclaredType.ParentModifier >= 0)));
 
     public override RowExpression WithBaseTypes() =>
-        new BoundRowExpression(_table, _text, _isCondition, keepsDomains: false) { Value = Value };
+        new BoundRowExpression(_table, _text, _isCondition, _settings, keepsDomains: false) { Value = Value };
 
     public override SqlValue Evaluate(SqlValue[] row)
     {

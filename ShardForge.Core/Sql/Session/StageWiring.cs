@@ -18,7 +18,7 @@ internal static class StageWiring
     internal static void Connect()
     {
         FunctionCatalog.AddServerFunctions = ServerFunctions.AddTo;
-        RowExpression.Factory = static (table, text, isCondition) => new BoundRowExpression(table, text, isCondition);
+        RowExpression.Factory = static (table, text, isCondition, settings) => new BoundRowExpression(table, text, isCondition, settings);
         FromBinder.TryBindSystemRelation = SystemRelationItem.TryBind;
         RoutineCall.Language = new Plpgsql();
     }

@@ -423,8 +423,9 @@ internal sealed record SettingsView(
             .Aggregate(FastPaths.None, static (all, each) => all | each);
         int digits = (int)Math.Min(SettingParser.ParseFloatDigits(values["extra_float_digits"]), 1);
         return new SettingsView(
-            $"{values["timezone"]}|{order}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["session_replication_role"]}"
-                + $"|{values["bytea_output"]}|{values["enable_indexscan"]}|{values["search_path"]}",
+            $"{values["timezone"]}|{style}|{digits}|{(int)disabled}|{values["row_security"]}|{values["session_replication_role"]}"
+                + $"|{values["bytea_output"]}|{values["enable_indexscan"]}|{values["search_path"]}"
+                + $"|{dateStyle}|{values["default_text_search_config"]}",
                 SqlTimeZone.FindForSession(values["timezone"]), order, style,
             path, ParseTime(values, "statement_timeout"))
         {

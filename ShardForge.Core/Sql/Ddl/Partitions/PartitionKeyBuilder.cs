@@ -52,7 +52,7 @@ internal sealed class PartitionKeyBuilder(DdlContext context)
             throw SqlException.NotSupported("An ICU collation in a partition key", by.Position);
         foreach (KeyColumn column in strategy == PartitionStrategy.Hash ? layout.Columns : [])
             PartitionHash.For(column.Type);
-        return table;
+        return PartitionSteps.With(table, key, new IndexBuilder(context).WithSettings(table, key));
     }
 
     private IndexColumn ToKey(Table table, IndexItem item)

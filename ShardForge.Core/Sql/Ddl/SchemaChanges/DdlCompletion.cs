@@ -32,6 +32,12 @@ internal static class DdlCompletion
 
         foreach (Table table in change.Tables)
             VirtualColumnRules.Require(table);
+        if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Settings is not null)))
+        {
+            await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.IndexSettings, context.Cancellation,
+                "Indexes and partition keys that depend on the session's time zone or formats").ConfigureAwait(false);
+        }
+
         await RequireLevelOfCallsAsync(context).ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())

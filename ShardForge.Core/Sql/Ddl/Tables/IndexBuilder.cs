@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
@@ -84,7 +85,19 @@ internal sealed class IndexBuilder(DdlContext context)
         Verify(table, index);
         if (layout.DependsOnSession)
             throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
-        return index;
+        return WithSettings(table, index);
+    }
+
+    /// <summary>Records those of the session's settings that an index depends on. Its entries have to be computed afterwards.</summary>
+    public TableIndex WithSettings(Table table, TableIndex index)
+    {
+        SettingDependence dependence = table.Storage.LayoutOf(index).Dependence & ~SettingDependence.Session;
+
+        // The defaults are what older nodes compute with, so they are no reason to raise the feature level.
+        bool isImplied = dependence == SettingDependence.None
+            || (IndexSettings.AreSame(dependence, context.Evaluation, EvaluationContext.Default)
+                && !context.Store.Client.Context.Features.IsAgreed(FeatureLevels.IndexSettings));
+        return index with { Settings = isImplied ? null : IndexSettings.Of(dependence, context.Evaluation) };
     }
 
     /// <summary>

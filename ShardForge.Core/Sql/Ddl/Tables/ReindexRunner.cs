@@ -22,10 +22,19 @@ internal sealed class ReindexRunner(DdlContext context)
         HashSet<long> wanted = reindex.Kind != ObjectKind.Index ? [] : [.. PartitionRunner
             .TreeOf(context.Catalog, named[0], named[0].Indexes.First(index => index.Name == reindex.Name!.Name))
                 .Select(static each => each.Index.Oid)];
-        foreach (Table found in named.SelectMany(context.Catalog.TreeOf).Where(static table => !table.IsPartitioned)
-            .DistinctBy(static table => table.Id))
+        foreach (Table found in named.SelectMany(context.Catalog.TreeOf).DistinctBy(static table => table.Id))
         {
             Table table = context.Change.GetCurrent(found.Id);
+            if (table.IsPartitioned)
+            {
+                // Later partitions copy these indexes.
+                TableIndex[] copied = [.. table.Indexes.Select(
+                    index => IsWanted(index) && !index.IsPartitionKey && !reindex.RewritesRows ? WithSettings(table, index) : index)];
+                if (copied.Zip(table.Indexes).Any(static each => each.First.Settings != each.Second.Settings))
+                    new TableChange(context).Replace(table, table with { Indexes = copied });
+                continue;
+            }
+
             if (reindex.RewritesRows)
             {
                 // This counts as a move, so that an older snapshot fails instead of finding the table empty (R121).
@@ -47,7 +56,8 @@ internal sealed class ReindexRunner(DdlContext context)
             TableIndex[] old = [.. table.Indexes.Skip(1).Where(IsWanted)];
             if (old.Length == 0)
                 continue;
-            TableIndex[] indexes = [.. table.Indexes.Select(index => old.Contains(index) ? index with { StorageId = NoRangeYet } : index)];
+            TableIndex[] indexes = [.. table.Indexes.Select(
+                index => old.Contains(index) ? WithSettings(table, index) with { StorageId = NoRangeYet } : index)];
             await new TableChange(context).RebuildAsync(table, table with { Indexes = indexes }).ConfigureAwait(false);
             context.Store.DroppedKeys.AddRange(old.Select(table.Storage.PrefixOf));
         }
@@ -55,6 +65,10 @@ internal sealed class ReindexRunner(DdlContext context)
         context.Change.Finish();
 
         bool IsWanted(TableIndex index) => reindex.Kind != ObjectKind.Index || wanted.Contains(index.Oid);
+
+        // An administrator who reindexes a whole table does not mean to give the application's indexes another time zone.
+        TableIndex WithSettings(Table table, TableIndex index) => reindex.Kind == ObjectKind.Index || index.Settings is null
+            ? new IndexBuilder(context).WithSettings(table, index) : index;
     }
 
     private IEnumerable<Table> FindTables(Reindex reindex) => reindex.Kind switch

@@ -101,7 +101,7 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             ? plan.Values : null;
         IndexMatch[] matches = [.. item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true)
             .Select(index => new IndexMatch(item, index, values))
-            .Where(match => match.Layout is { IsOutdated: false, DependsOnSession: false }
+            .Where(match => !match.Layout.IsOutdated && match.FitsSession(plan)
                 && (match.Layout.Refusal is null || match.Layout.Index.IsPrimary) && match.HoldsAllRowsOf(conditions))];
         IndexPath[] paths = FindPaths(matches, conditions, order);
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;

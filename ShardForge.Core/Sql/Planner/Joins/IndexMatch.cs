@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
@@ -15,6 +16,18 @@ internal sealed class IndexMatch(TableItem item, TableIndex index, KnownValues? 
     private const int ExpandedElementsMax = 100;
 
     public IndexLayout Layout { get; } = item.Table.Storage.LayoutOf(index);
+
+    /// <summary>Whether the entries are what the statement would compute from the rows (<see cref="IndexSettings"/>).</summary>
+    public bool FitsSession(PlanContext plan)
+    {
+        if (Layout.DependsOnSession || Layout.Dependence.HasFlag(SettingDependence.Session))
+            return false;
+        if (Layout.Dependence != SettingDependence.None
+            && (plan.ChangesSettings || !IndexSettings.AreSame(Layout.Dependence, Layout.Settings, plan.Evaluation)))
+            return false;
+        return Layout.Expressions.Append(Layout.Condition).SelectMany(static each => each?.Routines ?? [])
+            .All(routine => SettingUse.FindsSameFunctions(routine, plan));
+    }
 
     /// <summary>Whether an expression is the key column at a position. The two may have different collations.</summary>
     public bool IsColumn(int position, BoundExpression expression) => Layout.Expressions[position] is { } computed

@@ -122,7 +122,8 @@ internal sealed class PartitionTree(PlanContext plan, TableItem root)
             plan.AddTarget(table.Id, plan.TableLocks.Find(each => each.Id == root.Table.Id).Mode);
         plan.NoteRelation(table.Id);
         PartitionMap map = PartitionMap.Of(plan.Catalog, table.Id);
-        PartitionFilter filter = FindFilter(new IndexMatch(ItemOf(table), table.GetPartitionKey()), conditions);
+        IndexMatch key = new(ItemOf(table), table.GetPartitionKey());
+        PartitionFilter filter = FindFilter(key, key.FitsSession(plan) ? conditions : []);
         bool[] marks = filter.Apply(map, seed: null, EvaluationRun.ForConstants);
         bool isLate = filter.Reads.Any(static value => !value.IsConstant);
         double count = Math.Max(marks.Count(static mark => mark), 1);

@@ -32,7 +32,7 @@ internal sealed record VectorPath(TableItem Item, IndexMatch Match, SortKey Dist
         foreach (TableIndex index in item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true))
         {
             IndexMatch match = new(item, index, plan.Values);
-            if (match.Layout is { IsOutdated: false, DependsOnSession: false, Refusal: null } && match.Layout.Vectors?.Metric == metric
+            if (match.Layout is { IsOutdated: false, Refusal: null } && match.Layout.Vectors?.Metric == metric && match.FitsSession(plan)
                 && item.IsKnownBeforeScan(target) && match.IsColumn(0, column) && match.HoldsAllRowsOf(conditions))
                 return new VectorPath(item, match, distance, target);
         }

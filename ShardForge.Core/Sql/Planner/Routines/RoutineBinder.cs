@@ -161,6 +161,8 @@ internal sealed class RoutineBinder(PlanContext plan)
             Result = instance.Result,
             IsStrict = routine.IsStrict,
             Volatility = volatility,
+            Dependence = plan.Evaluation.Host is not null ? SettingDependence.None
+                : value is null ? SettingUse.OfText(instance, plan) : SettingUse.OfBody(value),
             Bind = _ => body,
         };
         return new FunctionValue(new ResolvedFunction(function, instance.Inputs, instance.Result), inputs);

@@ -38,7 +38,7 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
     /// <summary>Returns the cache key, which is equal for calls that can share a plan.</summary>
     public static string KeyOf(RoutineInstance instance, EvaluationContext context) => string.Join('\0',
         [instance.Routine.Id, context.Server?.User.Oid, context.TimeZone.Name, context.DateOrder, context.IntervalStyle,
-            context.ExtraFloatDigits, context.EscapesBytes,
+            context.ExtraFloatDigits, context.EscapesBytes, context.DateStyle, context.TextSearchConfiguration,
             context.DisabledFastPaths, context.TemporarySchema, context.Server?.Session.Settings.View.RefusesRowSecurity,
             context.Server?.Session.Settings.View.IsReplica, context.IsReferentialAction,
             .. instance.Inputs.Append(instance.Result).Select(ShapeOf),

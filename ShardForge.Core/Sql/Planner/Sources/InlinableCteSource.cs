@@ -32,8 +32,10 @@ internal sealed class InlinableCteSource(QuerySource query, CteScanNode shared) 
 
     public override bool Accepts(BoundExpression expression, bool isCondition) => Query.Accepts(expression, isCondition);
 
+    // All references have to see the same rows.
     public override AccessPath? PushDown(IReadOnlyList<BoundExpression> conditions, RowGoal goal) =>
-        Query.PushDown(conditions, goal) is { } own && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2)
+        (shared.ReaderCount == 1 || !Query.ChoosesAmongEquals) && Query.PushDown(conditions, goal) is { } own
+            && own.Cost < Whole.Cost / Math.Min(shared.ReaderCount, 2)
             && (shared.ReaderCount == 1 || own.Node.Height <= CopiedHeightMax) ? own : null;
 
     public override ColumnEstimate? Describe(BoundExpression column) => Query.Describe(column);

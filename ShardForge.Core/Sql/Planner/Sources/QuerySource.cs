@@ -21,6 +21,9 @@ internal abstract class QuerySource : IMergeableQuery
     /// <summary>Whether the query <see cref="CanBePulledUp"/> and is only a filtered scan of one table.</summary>
     public virtual bool FiltersOneTable => false;
 
+    /// <summary>Whether a row stands for several equal ones that may differ in form, so that another plan may show another form.</summary>
+    public virtual bool ChoosesAmongEquals => false;
+
     /// <summary>Returns whether PostgreSQL's planner would prove that the query has no rows.</summary>
     public virtual bool IsKnownEmpty(ConstantFoldingEffects constants) => false;
 

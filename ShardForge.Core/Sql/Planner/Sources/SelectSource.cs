@@ -7,6 +7,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Rows.Encodings;
 
 namespace ShardForge.Sql.Planner.Sources;
 
@@ -95,8 +96,19 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     public override bool Accepts(BoundExpression expression, bool isCondition) => Limit is null
         && (!IsVolatile || (isCondition && SlotFinder.All([expression]).All(IsOwned)))
         && (!output.IsGrouped || output.Groups is { Sets: null }) && !SlotFinder.Any(expression, IsComputed)
-        && output.Windows.Calls.TrueForAll(call => IsMadeOf(expression, call.PartitionBy))
-        && (output.DistinctOn.Count == 0 || IsMadeOf(expression, output.DistinctOn));
+        && IsSameInGroups(expression) && output.Windows.Calls.TrueForAll(call => IsSameFor(call.PartitionBy, expression))
+        && (DistinctKeys.Count == 0 || IsSameFor(DistinctKeys, expression));
+
+    public override bool ChoosesAmongEquals =>
+        !DistinctKeys.Concat(output.Groups?.Values ?? []).All(static key => KeyTypes.HasOneForm(key.Type));
+
+    private List<BoundExpression> DistinctKeys => !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
+
+    private bool IsSameFor(IReadOnlyList<BoundExpression> keys, BoundExpression value) => new GroupInvariance(keys, IsOwned).Holds(value);
+
+    // A column outside the keys belongs to a table whose primary key is among them, and so comes from one row.
+    private bool IsSameInGroups(BoundExpression value) => output.Groups is not { Values: var keys }
+        || new GroupInvariance(keys, slot => IsOwned(slot) && SlotFinder.All(keys).Contains(slot)).Holds(value);
 
     private bool IsComputed(int slot) => output.Aggregates.Calls.Any(call => call.Slot == slot) || queries.Any(query => query.Slot == slot)
         || output.Windows.Calls.Exists(call => call.Slot == slot) || output.Functions.Owns(slot) || _groupedFunctions.Owns(slot)
@@ -107,9 +119,6 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     public override List<Subquery> StepsOf(BoundExpression column) => new SubquerySet(queries).NeededBy([column]);
 
     public override bool IsOwned(int slot) => items.Any(item => item.Owns(slot));
-
-    private bool IsMadeOf(BoundExpression value, IReadOnlyList<BoundExpression> parts) => parts.Any(value.Matches)
-        || (value is SlotValue slot ? !IsOwned(slot.Slot) : value.Operands.All(operand => IsMadeOf(operand, parts)));
 
     /// <summary>
     /// Returns whether this query, as the subquery of EXISTS or IN, depends only on its FROM and WHERE clauses, and refers to no query but
@@ -170,7 +179,8 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
 
     /// <summary>Returns whether a condition of HAVING reads only grouping columns, so that it can be applied before grouping.</summary>
     private bool AppliesToRows(BoundExpression condition) =>
-        output.Groups is { Sets: null } && !VolatilityCheck.IsVolatile(condition) && SlotFinder.All([condition]).All(IsOwned);
+        output.Groups is { Sets: null } && !VolatilityCheck.IsVolatile(condition) && SlotFinder.All([condition]).All(IsOwned)
+        && IsSameInGroups(condition);
 
     /// <remarks>
     /// The rows come sorted by the first keys of <paramref name="input"/>, which are those of ORDER BY, or else those of the consumer.
@@ -178,7 +188,7 @@ internal sealed class SelectSource(PlanContext plan, IReadOnlyList<JoinItem> ite
     private AccessPath Finish(AccessPath access, BoundExpression[] all, SubquerySet pending,
         (IReadOnlyList<SortKey> Order, int Presorted) input, bool isReadWhole)
     {
-        List<BoundExpression> distinct = !IsDistinct || output.DistinctOn.Count > 0 ? output.DistinctOn : [.. Outputs];
+        List<BoundExpression> distinct = DistinctKeys;
         BoundExpression[] keys = [.. Outputs.Where(PrecedesSort), .. distinct, .. output.Order.Select(static key => key.Value)];
         ILookup<bool, (BoundExpression Value, int Slot)> isEarly = _pinned.ToLookup(each => SlotFinder.All(keys).Contains(each.Slot));
         access = Pin(access, [.. isEarly[true]], pending).Compute(pending.Take(keys));

@@ -4,9 +4,8 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Joins;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax.Tree;
-using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Planner.Sources;
 
@@ -26,14 +25,12 @@ internal sealed class SetSource(PlanContext plan, SetOperation operation, List<Q
 
     public override AccessPath Whole => field ??= PushDown([], RowGoal.All);
 
-    /// <summary>EXCEPT keeps a condition out that could tell equal values apart. Pushed down, <c>extract(month from i) = 1</c> would take
-    /// <c>'30 days'</c> out of the right side, so that <c>'1 month'</c> of the left side would stay.</summary>
-    public override bool Accepts(BoundExpression expression, bool isCondition) => operation.Kind != SetOperationKind.Except
-        || !SlotFinder.Any(expression, slot => Array.Exists(columns, column => column.Slot == slot && HasSeveralForms(column.Type)));
+    public override bool ChoosesAmongEquals => operation is { Kind: SetOperationKind.Union, IsAll: true }
+        ? sides.Exists(static side => side.Source?.ChoosesAmongEquals == true)
+        : !Array.TrueForAll(columns, static column => KeyTypes.HasOneForm(column.Type));
 
-    private static bool HasSeveralForms(SqlType type) => type.IsRow || type.Element is not null || type.Category == TypeCategory.Range
-        || type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8 || type == SqlTypes.Interval
-        || type == SqlTypes.Jsonb || type == SqlTypes.Char || type.Format is IKeyedFormat;
+    public override bool Accepts(BoundExpression expression, bool isCondition) => operation is { Kind: SetOperationKind.Union, IsAll: true }
+        || new GroupInvariance(columns, slot => Array.IndexOf(_slots, slot) >= 0).Holds(expression);
 
     /// <summary>Returns the branches of a UNION ALL chain that PostgreSQL would flatten, or null for any other set operation.</summary>
     public IEnumerable<QueryPlan>? FindBranches() =>

@@ -327,6 +327,8 @@ internal sealed class CatalogBuilder
             Options = [.. row[16].Array.Elements.Select(static option => option.Text)],
             CollationVersion = row[SystemTables.Indexes.FindColumn("collation_version")].Reference as string,
             StatisticsTargets = row[SystemTables.Indexes.FindColumn("statistics_targets")] is { IsNull: false } set ? Numbers(set) : [],
+            Settings = row[SystemTables.Indexes.FindColumn("settings")] is { IsNull: false } settings
+                ? [.. settings.Array.Elements.Select(static setting => setting.Text)] : null,
             DataVersion = row[17].IsNull ? null : row[17].Text,
             Marks = (IndexMarks)row[18].Integer,
             Method = row[19].IsNull ? null : row[19].Text,

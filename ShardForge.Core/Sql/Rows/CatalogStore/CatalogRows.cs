@@ -103,7 +103,8 @@ internal static class CatalogRows
         SqlValue.From(index.IsHash), Texts(index.Options), Text(index.DataVersion),
         SqlValue.From((long)index.Marks), Text(index.Method), index.IsExclusion ? Texts(index.Operators) : SqlValue.Null,
         SqlValue.From(index.Parent), Text(index.CollationVersion),
-        index.StatisticsTargets.Count == 0 ? SqlValue.Null : Numbers(index.StatisticsTargets));
+        index.StatisticsTargets.Count == 0 ? SqlValue.Null : Numbers(index.StatisticsTargets),
+        index.Settings is null ? SqlValue.Null : Texts(index.Settings));
 
     private static SqlValue Numbers(IReadOnlyList<int> numbers) =>
         SqlValue.From(SqlArray.Of(SqlTypes.Int4, [.. numbers.Select(static number => SqlValue.From((long)number))]));

@@ -74,7 +74,8 @@ internal static class SystemTables
         ("condition", SqlTypes.Text), ("placed_by", SqlTypes.Int4.Array), ("timing", SqlTypes.Int2),
         ("is_nulls_not_distinct", SqlTypes.Boolean), ("is_hash", SqlTypes.Boolean), ("options", SqlTypes.Text.Array),
         ("data_version", SqlTypes.Text), ("marks", SqlTypes.Int4), ("method", SqlTypes.Text), ("operators", SqlTypes.Text.Array),
-        ("parent", SqlTypes.Int8), ("collation_version", SqlTypes.Text), ("statistics_targets", SqlTypes.Int4.Array));
+        ("parent", SqlTypes.Int8), ("collation_version", SqlTypes.Text), ("statistics_targets", SqlTypes.Int4.Array),
+        ("settings", SqlTypes.Text.Array));
 
     public static readonly Table Constraints = Define(
         6, "constraints", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("name", SqlTypes.Text), ("condition", SqlTypes.Text),

@@ -13,8 +13,9 @@ internal sealed class PartitionKeyReader
     public PartitionKeyReader(CatalogImage catalog, long parent, Table ofRows)
     {
         Map = PartitionMap.Of(catalog, parent);
-        _parts = [.. Map.Parent.GetPartitionKey().Columns.Select(part => part.Expression is { } text
-            ? (-1, RowExpression.Bind(ofRows, text, isCondition: false))
+        TableIndex key = Map.Parent.GetPartitionKey();
+        _parts = [.. key.Columns.Select(part => part.Expression is { } text
+            ? (-1, RowExpression.Bind(ofRows, text, isCondition: false, IndexSettings.ToContext(key.Settings)))
             : (Map.Parent.Columns[Map.Parent.IndexOfColumn(part.ColumnId)].OrdinalIn(ofRows), (RowExpression?)null))];
     }
 

@@ -48,9 +48,12 @@ internal sealed class IndexLayout
     {
         (_table, Index, _primary) = (table, index, primary ?? this);
         Ordinals = [.. index.Columns.Select(column => column.Expression is null ? table.IndexOfColumn(column.ColumnId) : -1)];
+        Settings = IndexSettings.ToContext(index.Settings);
         Expressions = [.. index.Columns.Select(
-            column => column.Expression is { } text ? RowExpression.Bind(table, text, isCondition: false) : null)];
-        Condition = index.Condition is { } condition ? RowExpression.Bind(table, condition, isCondition: true) : null;
+            column => column.Expression is { } text ? RowExpression.Bind(table, text, isCondition: false, Settings) : null)];
+        Condition = index.Condition is { } condition ? RowExpression.Bind(table, condition, isCondition: true, Settings) : null;
+        Dependence = Expressions.Append(Condition)
+            .Aggregate(SettingDependence.None, static (all, each) => all | (each?.Dependence ?? SettingDependence.None));
         Columns = [.. index.Columns.Select((column, i) =>
             new KeyColumn(Expressions[i]?.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
         Classes = index.Method is not { } method ? []
@@ -130,6 +133,12 @@ internal sealed class IndexLayout
 
     /// <summary>Creates the error for a write, if the index was built with another version of ICU. Queries do not read it.</summary>
     public Func<SqlException>? Refusal { get; }
+
+    /// <summary>The settings with which entries are computed, whoever writes them (<see cref="IndexSettings"/>).</summary>
+    public EvaluationContext Settings { get; }
+
+    /// <summary>Those of them that may make a difference.</summary>
+    public SettingDependence Dependence { get; }
 
     /// <summary>See <see cref="RowExpression.DependsOnSession"/>.</summary>
     public bool DependsOnSession { get; }

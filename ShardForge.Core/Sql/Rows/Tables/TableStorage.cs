@@ -72,6 +72,11 @@ internal sealed class TableStorage
 
     public TableIndex[] OutdatedUniqueIndexes => field ??= Array.FindAll(UniqueIndexes, IsOutdated);
 
+    /// <summary>The checks of the unique and exclusion indexes whose keys depend on settings.</summary>
+    public KeySettingsCheck[] SettingsChecks => field ??=
+        [.. Table.Indexes.Where(static index => (index.IsUnique || index.IsExclusion) && index.IsComputed).Select(LayoutOf)
+            .Where(static layout => layout.Dependence != SettingDependence.None).Select(layout => new KeySettingsCheck(Table, layout))];
+
     public LargeValueLayout LargeValues => field ??= new LargeValueLayout(this);
 
     public bool IsOutdated(TableIndex index) => index.IsComputed && LayoutOf(index).IsOutdated;

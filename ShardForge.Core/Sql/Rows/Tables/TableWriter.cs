@@ -188,6 +188,8 @@ internal sealed class TableWriter
         for (int at = 0; at < rows.Count; at++)
         {
             ChangedRow row = rows[at];
+            if (Storage.SettingsChecks.Length > 0)
+                Keys.CheckSettings(row.New, row.Old);
             byte[] key = keepsUniqueKeys ? row.Key : Storage.KeyOf(row.New);
             while (!keepsUniqueKeys && Keys.FindConflict(key, row.New, row.Key) is { } conflict)
                 await RequireReleasedAsync(conflict, row.New, row.Key).ConfigureAwait(false);

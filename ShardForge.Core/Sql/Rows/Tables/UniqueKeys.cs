@@ -48,6 +48,16 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         return Storage.EntryOf(index, row);
     }
 
+    /// <inheritdoc cref="KeySettingsCheck.Run"/>
+    public void CheckSettings(SqlValue[] row, SqlValue[]? old)
+    {
+        foreach (KeySettingsCheck check in Storage.SettingsChecks)
+        {
+            using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
+            check.Run(row, old, run.Context);
+        }
+    }
+
     public KeyToLock ToLock(byte[] key, RowLockKeep keep, LockWait wait = LockWait.Wait) =>
         new(table, new RowLockItem(key, RowLockLevel.Writer, keep), wait);
 
@@ -55,6 +65,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     /// <remarks><paramref name="among"/> has the indexes to consider, or is null for all unique indexes.</remarks>
     public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row, IReadOnlyList<TableIndex>? among = null)
     {
+        CheckSettings(row, old: null);
         if (!table.PrimaryKey.IsHidden && among?.Contains(table.PrimaryKey) != false)
             yield return key;
         foreach (TableIndex index in Storage.UniqueIndexes)

@@ -24,7 +24,10 @@ internal sealed class BlockPlanCache
     {
         SettingsView? settings = evaluation.Server?.Settings;
         Key key = new(trigger?.TriggerId ?? 0, trigger?.RelationOid ?? 0, evaluation.Server?.User.Oid ?? 0, settings?.Key,
-            settings?.VariableConflict, evaluation.SearchPath, inputs, evaluation.IsReferentialAction, checksVariables);
+            settings?.VariableConflict, evaluation.SearchPath, inputs, evaluation.IsReferentialAction, checksVariables)
+        {
+            Literals = settings is null ? (evaluation.TimeZone.Name, evaluation.DateOrder, evaluation.IntervalStyle) : default,
+        };
         Tuple<Key, BlockPlans>? last = _last;
         if (last is not null && last.Item1.Equals(key))
         {
@@ -51,8 +54,11 @@ internal sealed class BlockPlanCache
     private readonly record struct Key(long Trigger, uint Relation, uint User, string? Settings, string? Conflict,
         IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs, bool IsReferentialAction, bool ChecksVariables)
     {
-        public bool Equals(Key other) =>
-            Trigger == other.Trigger && Relation == other.Relation && User == other.User && Settings == other.Settings
+        /// <summary>For a call from an index, which has no session, the settings with which literals are read.</summary>
+        public (string? Zone, DateOrder Order, IntervalStyle Style) Literals { get; init; }
+
+        public bool Equals(Key other) => Literals == other.Literals
+            && Trigger == other.Trigger && Relation == other.Relation && User == other.User && Settings == other.Settings
             && Conflict == other.Conflict && IsReferentialAction == other.IsReferentialAction && ChecksVariables == other.ChecksVariables
             && AreSame(Path, other.Path, static (left, right) => left == right)
             && AreSame(Inputs, other.Inputs, static (left, right) => left == right && left.Collation == right.Collation);

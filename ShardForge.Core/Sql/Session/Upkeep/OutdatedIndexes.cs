@@ -21,6 +21,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     private readonly TransactionContext _context = engine.Client.Context;
     private readonly ShardChanges _changes = engine.SchemaChanges.WatchSystemTables();
     private readonly HashSet<(DatabaseId, long)> _reported = [];
+    private readonly HashSet<(DatabaseId, long Table, int Index)> _unrecorded = [];
 
     // The backoff after a failed rebuild, by index: its length in rounds, and the rounds left. It doubles with each failure.
     private readonly Dictionary<(DatabaseId, long), (long Rounds, long Left)> _pauses = [];
@@ -54,9 +55,11 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             .Select(id => engine.Catalogs.Visit(catalog, id))
             .SelectMany(static other => other.Links.With(CatalogMark.ComputedIndex).Union(other.Links.With(CatalogMark.InvertedIndex))
                 .Select(other.GetTable));
+        Table[] changed = [.. tables.Select(catalog.FindTable).OfType<Table>().Concat(ofOthers)];
+        Array.ForEach(changed, ReportUnrecordedSettings);
         (Table, TableIndex)[] outdated =
         [
-            .. from table in tables.Select(catalog.FindTable).OfType<Table>().Concat(ofOthers)
+            .. from table in changed
                from index in table.Indexes
                where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && table.Storage.IsOutdated(index)
                select (table, index),
@@ -64,6 +67,23 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         _upToDate = outdated.Length == 0 ? catalog : null;
         return outdated;
     }
+
+    // Nobody knows which settings the application uses, so these are not rebuilt automatically.
+    private void ReportUnrecordedSettings(Table table)
+    {
+        foreach (TableIndex index in table.Indexes.Where(static index => index is { Settings: null, IsComputed: true }))
+        {
+            string settings = string.Join(" and ", IndexSettings.Of(table.Storage.LayoutOf(index).Dependence, EvaluationContext.Default));
+            if (settings.Length == 0 || !_unrecorded.Add((table.Catalog!.Database, table.Id, index.Id)))
+                continue;
+            if (index.IsPartitionKey)
+                LogUnrecordedKey(logger, NameOf(table, table.Name), settings);
+            else
+                LogUnrecorded(logger, NameOf(table, index.Name), settings);
+        }
+    }
+
+    private static string NameOf(Table table, string relation) => $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(relation)}";
 
     public static async ValueTask<CatalogImage> ReadCatalogAsync(SqlEngine engine)
     {
@@ -81,7 +101,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 
     private async Task HandleAsync(Table table, TableIndex index)
     {
-        string name = $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(index.Name)}";
+        string name = NameOf(table, index.Name);
         DatabaseEntry database = table.Catalog!.Databases.Find(table.Catalog.Database)!;
         (DatabaseId, long) key = (database.Id, index.Oid);
         if (_reported.Add(key))
@@ -94,6 +114,8 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         try
         {
             using SqlSession session = new(engine.For(database));
+            foreach (string[] setting in (index.Settings ?? []).Select(static each => each.Split('=', 2)))
+                session.Settings.Set(setting[0], [setting[1]], isLocal: false);
             using ScriptRun script = session.Start($"REINDEX INDEX CONCURRENTLY {name}",
                 [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, _context.Stopping);
             await script.NextAsync().ConfigureAwait(false);
@@ -117,4 +139,14 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     [LoggerMessage(EventId = 10113, Level = LogLevel.Error,
         Message = "Index {Index} could not be rebuilt (SQLSTATE {State}). Run REINDEX INDEX to see the cause")]
     private static partial void LogNotRebuilt(ILogger logger, string index, string state);
+
+    [LoggerMessage(EventId = 10114, Level = LogLevel.Warning,
+        Message = "Index {Index} may depend on the session's settings, and is computed with {Settings}. Sessions with other values do not "
+            + "use it, and if it is unique, it can miss their duplicates. Run REINDEX INDEX with the application's settings")]
+    private static partial void LogUnrecorded(ILogger logger, string index, string settings);
+
+    [LoggerMessage(EventId = 10115, Level = LogLevel.Warning,
+        Message = "The partition key of {Table} may depend on the session's settings, and is computed with {Settings}. Sessions with other "
+            + "values read all partitions. If the application has other values, copy the rows to a table that is created with those")]
+    private static partial void LogUnrecordedKey(ILogger logger, string table, string settings);
 }

@@ -97,6 +97,9 @@ internal sealed class SqlFunction
 
     public Volatility Volatility { get; init; }
 
+    /// <summary>The settings that a user's function may read. They are known only where it is bound without a session.</summary>
+    public SettingDependence Dependence { get; init; }
+
     /// <summary>The extension whose built-in code this is, or null.</summary>
     public string? Extension { get; private init; }
 

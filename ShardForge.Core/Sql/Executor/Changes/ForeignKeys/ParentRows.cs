@@ -123,10 +123,14 @@ internal static class ParentRows
         ClientTransaction transaction = run.Transaction.Transaction;
         HashSet<byte[]>? listed = rows.Count > 1 ? new(ByteOrder.Instance) : null;
         List<Parent> batch = [];
+
+        // The transaction learns from its own write of the guard key that it has removed a parent. That write is made only while a
+        // foreign key exists, so after its own DDL it relies on nothing that it has found earlier.
+        bool remembers = run.Transaction.Schema is null;
         for (int i = 0; i < rows.Count; i++)
         {
             if (link.ToTarget(rows[i], run.Context) is { } target && link.GuardKeyOf(target) is var guard
-                && (transaction.Rows.Find(guard).Moment.IsZero || transaction.Writes.MayContain(guard))
+                && (!remembers || transaction.Rows.Find(guard).Moment.IsZero || transaction.Writes.MayContain(guard))
                 && link.EntryKeyOf(target) is var key && listed?.Add(key) != false)
             {
                 batch.Add(new Parent(key, guard, rows[i]));
