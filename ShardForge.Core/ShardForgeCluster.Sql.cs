@@ -80,7 +80,7 @@ public sealed partial class ShardForgeCluster
         }
         finally
         {
-            (_client, _calls, _node) = (storage.Client, storage.Client.Context.Instruments.Calls, storage);
+            (_client, _calls, _node) = (storage.Client.ForApplication, storage.Client.Context.Instruments.Calls, storage);
             storage.Services.NodeId = NodeId;
         }
     }

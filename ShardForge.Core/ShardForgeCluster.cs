@@ -40,7 +40,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     {
         _shared = shared;
         _node = node;
-        _client = node.Client;
+        _client = node.Client.ForApplication;
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
         _ambient = node.Sql.Ambient = new AmbientState(node.Sql, node.Config.Enlist);

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Tests.Common;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -15,7 +16,6 @@ public sealed class TransactionTests(bool sendsRequests)
     [Test]
     public async Task Each_transaction_step_passes_admission_control_unless_the_transaction_holds_locks()
     {
-        const long MoreThanIsLetIn = 1L << 60;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { OperationTimeout = TimeSpan.FromMinutes(1) });
         TransactionOptions options = new() { Timeout = TimeSpan.FromMinutes(1) };
@@ -26,9 +26,7 @@ public sealed class TransactionTests(bool sendsRequests)
             writing = await node.BeginTransactionAsync(options), locking = await node.BeginTransactionAsync(options);
         await writing.PutAsync(Bytes("written"), Bytes("1"));
         await locking.GetForUpdateAsync(Bytes("locked"));
-        using Deadline deadline = new(TimeSpan.FromMinutes(1), TimeProvider.System, CancellationToken.None);
-        AdmissionGate calls = node.Node.Transactions.Gates.Of(0);
-        await calls.EnterAsync(MoreThanIsLetIn, deadline);
+        using AdmissionTicket all = node.Node.Transactions.Gate.Fill();
         Task<ShardForgeTransaction> beginning = node.BeginTransactionAsync(options).AsTask();
         Task[] steps = [beginning, reading.GetAsync(Bytes("read")).AsTask(), reading.GetManyAsync([Bytes("read")]).AsTask(), writing.CommitAsync().AsTask()];
 
@@ -37,7 +35,7 @@ public sealed class TransactionTests(bool sendsRequests)
         await locking.PutAsync(Bytes("locked"), Bytes("1"));
         await locking.CommitAsync();
         Assert.That(steps.Select(static step => step.IsCompleted), Is.All.False);
-        calls.Leave(MoreThanIsLetIn);
+        all.Dispose();
         await Task.WhenAll(steps);
         await (await beginning).DisposeAsync();
     }

@@ -18,6 +18,7 @@ public sealed class InstrumentTests
         Instruments.FastPathUses, Instruments.TransactionRetries, Instruments.LockWait, Instruments.StallDuration, Instruments.RoundTrip,
         Instruments.DiskFree, Instruments.FeedLag, Instruments.HoldAge, Instruments.CertificateExpiresIn, Instruments.ClosedTimestampAge,
         Instruments.BackupAge, Instruments.SqlErrors, Instruments.ServiceLeader, Instruments.ServiceFailures,
+        Instruments.AdmissionWait,
         Instruments.ColdSize, Instruments.ColdCacheSize, Instruments.ColdUploaded, Instruments.ColdFetched, Instruments.ColdErrors,
     ];
 

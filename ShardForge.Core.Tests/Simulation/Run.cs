@@ -39,6 +39,7 @@ internal sealed class Run(World world, Dice dice)
         ErrorJudge.Reset();
         Pace.Reset();
         Interruptions.Reset();
+        Overload.Reset();
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);

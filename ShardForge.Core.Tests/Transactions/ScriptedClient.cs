@@ -3,7 +3,6 @@ using ShardForge.Routing;
 using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
 using ShardForge.Transactions.History;
-using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Tests.Transactions;
 
@@ -13,7 +12,7 @@ namespace ShardForge.Tests.Transactions;
 /// </summary>
 internal static class ScriptedClient
 {
-    private static readonly CallGates s_gates = new();
+    private static readonly AdmissionGate s_gate = new();
     private static ulong s_lastId;
 
     /// <param name="world">Provides the shard map and the link.</param>
@@ -39,7 +38,7 @@ internal static class ScriptedClient
             Limits = Limits.Default,
             TimeProvider = time ?? TimeProvider.System,
             Timestamps = oracle.CreateSource(),
-            Gates = s_gates,
+            Gate = s_gate,
             StartCall = (limit, token) =>
             {
                 onCall?.Invoke(limit);

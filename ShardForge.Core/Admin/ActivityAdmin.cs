@@ -93,7 +93,7 @@ internal static class ActivityAdmin
             Query = client.Query ?? "",
             QueryStart = client.QueryAt is { } query ? Timestamps.ToTime(query) : null,
             TransactionStart = client.TransactionAt is { } transaction ? Timestamps.ToTime(transaction) : null,
-            WaitEvent = waits is null ? null : LockRelations.WaitEventOf(waits, client.ProcessId),
+            WaitEvent = client.IsQueued ? "Admission" : waits is null ? null : LockRelations.WaitEventOf(waits, client.ProcessId),
             BlockedBy = waits?.BlockersOf(client.ProcessId) ?? [],
         }));
     }

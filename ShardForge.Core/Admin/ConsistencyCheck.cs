@@ -221,7 +221,7 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
             (batch, bytes) = ([], 0);
 
             // Local reads complete synchronously, so without this the check would keep a thread of the pool to itself.
-            await Task.Yield();
+            await ThreadPoolYield.AsLongWork(LongWork.Background);
         }
 
         await check(batch).ConfigureAwait(false);

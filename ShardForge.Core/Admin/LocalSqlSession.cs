@@ -30,7 +30,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         try
         {
             SqlSession opened = await DatabaseLogin.OpenAsync(engine, database, role, cancellationToken).ConfigureAwait(false);
-            opened.IsObserver = isReadOnly;
+            (opened.IsObserver, opened.SkipsAdmission) = (isReadOnly, true);
             return new LocalSqlSession(opened);
         }
         catch (SqlException error)

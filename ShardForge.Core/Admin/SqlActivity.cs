@@ -118,7 +118,7 @@ public sealed record SessionOverview
     /// <summary>When the open transaction began, or null if there is none.</summary>
     public DateTimeOffset? TransactionStart { get; init; }
 
-    /// <summary>The kind of lock that the session waits for, such as <c>relation</c> or <c>advisory</c>, or null.</summary>
+    /// <summary>What the session waits for: a kind of lock, such as <c>relation</c>, or <c>Admission</c>. Otherwise null.</summary>
     public string? WaitEvent { get; init; }
 
     /// <summary>The process ids of the sessions that this one waits for, as in <c>pg_blocking_pids</c>.</summary>

@@ -38,6 +38,9 @@ internal sealed class Deadline : IDisposable
         _early.IsCancellationRequested && !_owner.IsCancellationRequested && _timeProvider.GetElapsedTime(_started) is var elapsed
         && elapsed < _limit ? elapsed : _limit;
 
+    /// <summary>Cancelled when the caller gives up.</summary>
+    public CancellationToken Caller => _caller;
+
     /// <summary>Cancelled when the node stops.</summary>
     public CancellationToken Owner => _owner;
 

@@ -35,6 +35,8 @@ internal sealed class Instruments
     public const string FeedLag = "shardforge.feed.lag", BackupAge = "shardforge.backup.age";
     public const string RoundTrip = "shardforge.link.round_trip", LinkQueued = "shardforge.link.queued";
     public const string NodesDisconnected = "shardforge.nodes.disconnected", CertificateExpiresIn = "shardforge.certificate.expires_in";
+    public const string AdmissionWaiting = "shardforge.admission.waiting", AdmissionWait = "shardforge.admission.wait";
+    public const string AdmissionRefused = "shardforge.admission.refused";
     public const string HealthProblems = "shardforge.health.problems";
     public const string ServiceLeader = "shardforge.service.leader", ServiceFailures = "shardforge.service.failures";
     public const string ServiceTag = "shardforge.service";
@@ -65,6 +67,7 @@ internal sealed class Instruments
         FastPaths = Counter(FastPathUses, "{use}", "Times that a SQL statement took a fast path.");
         Errors = Counter(SqlErrors, "{error}", "Errors that SQL clients have received, by SQLSTATE.");
         LockWaits = Duration(LockWait, "Time that a request waited for other transactions' locks at a shard's leader.");
+        AdmissionWaits = Duration(AdmissionWait, "Time in the admission queue of a statement or call that had to wait.");
         LogFlushes = Duration(LogFlushDuration, "Duration of one write and fsync of the node log (write-ahead log).");
         Proposals = Duration(ProposalDuration, "Time from proposing a Raft log entry until the leader applied it.");
         NewLeaders = Counter(LeaderChanges, "{change}", "Times that this node became the leader of a shard.");
@@ -82,6 +85,8 @@ internal sealed class Instruments
         Gauge(ReplicasLag, Entries, "Committed entries that this node's slowest replica has not applied.", static now => now.ReplicasLag);
         Gauge(ProposalsPending, "{proposal}", "Writes in progress in the shards that this node leads.", static now => now.ProposalsPending);
         Gauge(SqlConnections, "{connection}", "PostgreSQL clients that are logged in to this node.", static now => now.SqlConnections);
+        Gauge(AdmissionWaiting, "{request}", "Statements and calls that wait for admission.", static now => now.AdmissionWaiting);
+        Total(AdmissionRefused, "{request}", "Statements and calls that were refused admission.", static now => now.AdmissionRefused);
         Gauge(StorageSize, Bytes, "Disk space used by this node's storage engines.", static now => now.StorageBytes);
         Gauge(CompactionDebt, Bytes, "Bytes that pending compactions have to read.", static now => now.CompactionDebtBytes);
         Gauge(DiskFree, Bytes, "Free space on the fullest volume of the node's directories.", static now => now.DiskFreeBytes);
@@ -119,6 +124,8 @@ internal sealed class Instruments
     public Counter<long> Errors { get; }
 
     public Histogram<double> LockWaits { get; }
+
+    public Histogram<double> AdmissionWaits { get; }
 
     public Histogram<double> LogFlushes { get; }
 

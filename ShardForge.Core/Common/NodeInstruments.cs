@@ -137,6 +137,8 @@ internal sealed class NodeInstruments : IDisposable
             all.LockWaits.Record(wait.TotalSeconds, Tag);
     }
 
+    public void WaitedForAdmission(TimeSpan wait) => _instruments?.AdmissionWaits.Record(wait.TotalSeconds, Tag);
+
     public void LogFlushed(long begun) => Record(_instruments?.LogFlushes, begun);
 
     /// <returns>A value for <see cref="ProposalEnded"/>: the current timestamp, or 0 without reading the clock if there is no

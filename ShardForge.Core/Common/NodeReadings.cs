@@ -45,6 +45,10 @@ internal sealed record NodeReadings
 
     public long? SqlConnections { get; init; }
 
+    public long? AdmissionWaiting { get; init; }
+
+    public long? AdmissionRefused { get; init; }
+
     public double? FeedLag { get; init; }
 
     public double? BackupAge { get; init; }

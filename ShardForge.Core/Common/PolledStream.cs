@@ -8,7 +8,8 @@ namespace ShardForge.Common;
 internal sealed class PolledStream : NetworkStream
 {
     private readonly WorkSignal _readable = new();
-    private volatile bool _hasEnded;
+    private Action? _onEnded;
+    private bool _hasEnded;
     private bool _mayHaveBytes = true;
 
     /// <param name="socket">The accepted socket.</param>
@@ -35,8 +36,18 @@ internal sealed class PolledStream : NetworkStream
     public void OnReadable(bool hasEnded)
     {
         if (hasEnded)
-            _hasEnded = true;
+            Interlocked.Exchange(ref _hasEnded, true);
         _readable.Set();
+        if (hasEnded && Interlocked.Exchange(ref _onEnded, null) is { } onEnded)
+            EventLoop.Queue(onEnded);
+    }
+
+    /// <summary>Runs a short callback once the other side has closed or reset the connection, even if nobody reads.</summary>
+    public void WatchForEnd(Action onEnded)
+    {
+        Interlocked.Exchange(ref _onEnded, onEnded);
+        if (Volatile.Read(ref _hasEnded))
+            OnReadable(hasEnded: true);
     }
 
     public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
@@ -50,6 +61,7 @@ internal sealed class PolledStream : NetworkStream
         base.Dispose(disposing);
         if (!disposing || !IsPolled)
             return;
+        _onEnded = null;
         OnReadable(hasEnded: true);
         EventLoop.Remove(this);
     }
@@ -60,7 +72,7 @@ internal sealed class PolledStream : NetworkStream
         while (true)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if ((_mayHaveBytes || _hasEnded) && TryReceive(buffer.Span) is { } count)
+            if ((_mayHaveBytes || Volatile.Read(ref _hasEnded)) && TryReceive(buffer.Span) is { } count)
                 return count;
             using (cancellationToken.UnsafeRegister(static signal => ((WorkSignal)signal!).Set(), _readable))
                 await _readable.WaitAsync().ConfigureAwait(false);

@@ -7,11 +7,18 @@ namespace ShardForge.Common;
 /// work from monopolizing threads. The default value does not yield.
 /// </summary>
 /// <remarks><c>ForceYielding</c> is not enough: it goes to the front of the thread's local queue, so no other work runs first.</remarks>
-internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, bool onlyOnLoop = false) : ICriticalNotifyCompletion
+internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, bool onlyOnLoop = false, long? owner = null)
+    : ICriticalNotifyCompletion
 {
     public bool IsCompleted => !waits || (onlyOnLoop && !EventLoop.IsOwnThread);
 
     public static ThreadPoolYield Wait() => new(waits: true);
+
+    /// <summary>Goes on as a time slice of <see cref="LongWork"/>.</summary>
+    public static ThreadPoolYield AsLongWork(long owner) => new(waits: true, owner: owner);
+
+    /// <summary>Yields, and goes on as <see cref="LongWork"/> if the caller runs as that.</summary>
+    public static ThreadPoolYield AsBefore() => new(waits: true, owner: LongWork.CurrentOwner);
 
     /// <summary>Yields for short work, which stays on the <see cref="EventLoop"/> if it is there.</summary>
     public static ThreadPoolYield Briefly() => new(waits: true, staysOnLoop: true);
@@ -35,7 +42,9 @@ internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, b
 
     public void UnsafeOnCompleted(Action continuation)
     {
-        if (staysOnLoop)
+        if (owner is not null)
+            LongWork.OfProcess.Queue(owner.Value, continuation);
+        else if (staysOnLoop)
             EventLoop.Queue(continuation);
         else
             ThreadPool.UnsafeQueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);

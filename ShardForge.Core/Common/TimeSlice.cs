@@ -4,7 +4,7 @@ using System.Runtime.CompilerServices;
 namespace ShardForge.Common;
 
 /// <summary>
-/// Time slicing for work that never waits: tells it when its time slice is used up, so that it yields with a <see cref="ThreadPoolYield"/>.
+/// Time slicing for work that never waits: tells it when its time slice is used up, so that it calls <see cref="Yield"/>.
 /// </summary>
 /// <remarks>
 /// The number of steps between clock reads doubles from the start of each slice, so cheap steps rarely read the clock and expensive ones
@@ -19,11 +19,18 @@ internal struct TimeSlice(int unwatchedSteps)
 
     private int _stepsLeft = unwatchedSteps, _stepsBetweenLooks = unwatchedSteps;
     private long _begun;
-    private bool _isLong;
+    private TimeSpan _used;
 
     /// <summary>Counts steps and returns true if the slice is over. The next call starts a new slice.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public bool IsOver(int steps = 1) => (_stepsLeft -= steps) <= 0 && Look();
+
+    /// <summary>Yields the thread after a slice. Work that has had several goes on as <see cref="LongWork"/> of the given owner.</summary>
+    public readonly ThreadPoolYield Yield(long owner = LongWork.Background) =>
+        _used >= LongWork.ShortMax && LongWork.CurrentOwner is null ? ThreadPoolYield.AsLongWork(owner) : ThreadPoolYield.AsBefore();
+
+    /// <summary>Counts a step, and yields if the slice is over.</summary>
+    public ThreadPoolYield YieldIfOver(long owner = LongWork.Background) => IsOver() ? Yield(owner) : default;
 
     private bool Look()
     {
@@ -34,14 +41,17 @@ internal struct TimeSlice(int unwatchedSteps)
 
         // Long work gets a shorter slice while other work is queued. Another caller's commit passes through the thread pool several
         // times, and each time it may have to wait for one slice of every long-running task.
-        bool isInTheWay = passed >= s_sharedSlice && (EventLoop.Current is not null || (_isLong && ThreadPool.PendingWorkItemCount > 0));
+        bool isInTheWay = passed >= s_sharedSlice && (EventLoop.Current is not null || LongWork.OfProcess.HasBacklog
+            || (_used > TimeSpan.Zero && ThreadPool.PendingWorkItemCount > 0));
         if (passed < s_slice && !isInTheWay)
         {
             _stepsLeft = _stepsBetweenLooks = Math.Clamp(2 * _stepsBetweenLooks, 1, StepsBetweenLooksMax);
             return false;
         }
 
-        (_isLong, _begun, _stepsLeft, _stepsBetweenLooks) = (true, 0, 0, 0);
+        // The time may include a wait, so one slice does not make the work long.
+        _used += passed < s_slice / 2 ? passed : s_slice / 2;
+        (_begun, _stepsLeft, _stepsBetweenLooks) = (0, 0, 0);
         return true;
     }
 }

@@ -64,6 +64,7 @@ internal sealed class NodeCore
         Gateways = environment.Gateways ?? new();
         Services = environment.Services ?? new(environment.Timers);
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);
+        Admission = new AdmissionGate(Instruments.WaitedForAdmission);
         Tasks = new BackgroundTasks(config.TimeProvider, config.NodeId);
         Check = new ClusterCheck(this, environment.NamedNodes ?? (IsClient ? NamedNodes.None : ClusterCheck.NamedBy(Config)));
     }
@@ -89,6 +90,8 @@ internal sealed class NodeCore
 
     /// <summary>The metrics that all parts of the node record.</summary>
     public NodeInstruments Instruments { get; }
+
+    public AdmissionGate Admission { get; }
 
     public NodeGateways Gateways { get; }
 

@@ -29,7 +29,6 @@ using ShardForge.Transactions;
 using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
 using ShardForge.Transactions.Reads;
-using ShardForge.Transactions.Retries;
 
 namespace ShardForge.Node;
 
@@ -73,7 +72,6 @@ internal sealed class NodeRuntime
     private readonly StorageListWatch _list;
     private readonly OpenSnapshots _snapshots;
     private readonly SnapshotWatch _snapshotWatch;
-    private readonly CallGates _gates = new();
     private volatile bool _hasStarted;
     private readonly ThreadPoolMonitor _pool;
     private readonly IDisposable? _loop;
@@ -346,7 +344,7 @@ internal sealed class NodeRuntime
             ThrowIfDisposed = ThrowIfDisposed,
             ThrowIfRejected = _core.ThrowIfRejected,
             Stopping = _core.Stopping,
-            Gates = _gates,
+            Gate = _core.Admission,
             StartCall = StartCall,
         };
         Router.Locks = Transactions.Resolver;
@@ -617,7 +615,7 @@ internal sealed class NodeRuntime
         await _core.EndStepAsync("children", _children.CloseAsync).ConfigureAwait(false);
         await _core.EndStepAsync("links", () => _core.Network.DisposeAsync()).ConfigureAwait(false);
         _core.Resources.Dispose();
-        _gates.Dispose();
+        _core.Admission.Dispose();
         await _core.EndStepAsync("directory", isKilled ? _core.Directory.KillAsync : _core.Directory.DisposeAsync).ConfigureAwait(false);
         await _core.EndStepAsync("disks", _core.Disks.DisposeAsync).ConfigureAwait(false);
         _pool.Dispose();
@@ -650,7 +648,7 @@ internal sealed class NodeRuntime
         if (_core.Network is { } network)
             await _core.EndStepAsync("links", network.DisposeAsync).ConfigureAwait(false);
         _core.Resources?.Dispose();
-        _gates.Dispose();
+        _core.Admission.Dispose();
         if (_core.Directory is { } directory)
             await _core.EndStepAsync("directory", directory.DisposeAsync).ConfigureAwait(false);
         if (_core.Disks is { } disks)

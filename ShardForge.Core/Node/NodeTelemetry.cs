@@ -71,6 +71,8 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
             ReplicasMissing = CountMissing(state),
             ReplicasLag = replicas.Groups.Select(static group => Lag(group.Value)).DefaultIfEmpty().Max(),
             SqlConnections = core.Instruments.SqlConnections,
+            AdmissionWaiting = core.Admission.Read().Waiting,
+            AdmissionRefused = core.Admission.Read().Refused,
             ProposalsPending = replicas.Shards.Sum(static replica => (long)replica.WritesUnderWay),
             StorageBytes = storage.DiskBytes,
             CompactionDebtBytes = storage.CompactionDebtBytes,

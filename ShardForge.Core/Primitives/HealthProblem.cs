@@ -140,6 +140,9 @@ public static class HealthProblemKinds
     /// <summary>A node's certificate expires soon, is not valid now, or cannot be loaded.</summary>
     public const string Certificate = "certificate";
 
+    /// <summary>A node gets more work than it can do in time, and has just refused some.</summary>
+    public const string Overloaded = "overloaded";
+
     /// <summary>A background task keeps failing, or has stopped.</summary>
     public const string TaskFailing = "task-failing";
 

@@ -6,7 +6,7 @@ public enum OverloadReason : byte
     /// <summary>The reason is unknown, because the error came from an older node or was created by application code.</summary>
     Unspecified = 0,
 
-    /// <summary>This node has too many concurrent calls, and the call was not admitted in time. Reduce the concurrency.</summary>
+    /// <summary>This node has more work than it can do in time, and has not admitted the call. Retry after a pause.</summary>
     NodeCalls = 1,
 
     /// <summary>Too many writes of one shard are waiting to be committed: <see cref="Limits.ProposalBytesMax"/>.</summary>

@@ -236,7 +236,7 @@ internal sealed class MergedScan(Router router, ScanSettings settings)
         // Switches to another thread first, because a local replica would do the work synchronously on the caller's thread.
         private async Task<ShardResponse> AskAheadAsync()
         {
-            await ThreadPoolYield.Wait();
+            await ThreadPoolYield.AsBefore();
             using Deadline own = reader.Settings.StartDeadline(reader.Ending);
             return await AskAsync(own).ConfigureAwait(false);
         }

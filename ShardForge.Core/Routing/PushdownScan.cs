@@ -56,7 +56,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         SortedSet<Part> parts = new(ways > 1 && shards is [var only] ? [only with { EntriesMax = FirstDividedEntries }] : shards, s_order);
         try
         {
-            StartFirst(parts, running, ending.Token);
+            StartFirst(parts, running, isLong: false, ending.Token);
             while (parts.Min is { } first)
             {
                 Page page = await running[first].ConfigureAwait(false);
@@ -64,7 +64,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
                 parts.Remove(first);
                 parts.UnionWith(ways > 1 && page is { Result: not null, Next: [var rest] }
                     ? Divide(first, rest.Rest, Math.Min(ways, DividedPartsMax - parts.Count)) : page.Next);
-                StartFirst(parts, running, ending.Token);
+                StartFirst(parts, running, isLong: true, ending.Token);
                 if (page.Result is null)
                     continue;
                 page.Result.NoteRest(parts.Min?.Rest.Start);
@@ -86,12 +86,12 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         return parts;
     }
 
-    private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, CancellationToken cancellationToken)
+    private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, bool isLong, CancellationToken cancellationToken)
     {
         foreach (Part part in parts.Take(PagesAtOnceMax))
         {
             if (!running.ContainsKey(part))
-                running.Add(part, Task.Run(() => ReadAsync(part, cancellationToken), cancellationToken));
+                running.Add(part, ReadAsync(part, isLong, cancellationToken));
         }
     }
 
@@ -102,8 +102,10 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         return [.. map.FindAll(slots).Select(shard => new Part(shard, range))];
     }
 
-    private async Task<Page> ReadAsync(Part part, CancellationToken cancellationToken)
+    private async Task<Page> ReadAsync(Part part, bool isLong, CancellationToken cancellationToken)
     {
+        await (isLong ? ThreadPoolYield.AsLongWork(program.Owner) : ThreadPoolYield.AsBefore());
+        cancellationToken.ThrowIfCancellationRequested();
         ScanRequest request = new()
         {
             Range = part.Rest,
@@ -130,7 +132,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         TimeSlice turn = default;
         for (int i = 0; i < response.Entries.Count; i++)
         {
-            await new ThreadPoolYield(waits: turn.IsOver());
+            await turn.YieldIfOver(program.Owner);
             if (i > 0 && result.IsFull)
                 return Page.Completed(result, [part with { Rest = part.Rest.BeginningAt(response.Entries[i].Key) }]);
             result.Add(response.Entries[i].Key, response.Entries[i].Value);

@@ -15,6 +15,9 @@ namespace ShardForge.Routing;
 internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShardLink link, Action<Timestamp> learn,
     TimeProvider timeProvider) : IPeerRequestHandler
 {
+    // The timestamps of recent scans that had more than one page, by their hash. The further pages of those are long work.
+    private readonly ulong[] _longScans = new ulong[251];
+
     /// <summary>Decodes a scan's pushdown program. Returns null if this build cannot run it.</summary>
     public Func<byte[], CancellationToken, IScanPushdown?> DecodeProgram { get; init; } = static (_, _) => null;
 
@@ -38,6 +41,9 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
 
         if (replicas.Find(call.Shard) is not { } replica)
             return Reply(new ShardResponse { Status = ShardStatus.NotLeader, Message = "no replica here" });
+
+        if (call.Request is GetRequest)
+            LongWork.OfProcess.NoteShort();
 
         // The deadline is not tied to the link: a proposed write continues when the link breaks, and its retry finds the result.
         using Deadline deadline = new(timeout, timeProvider, cancellationToken);
@@ -78,13 +84,20 @@ internal sealed class ShardService(string nodeId, ILocalReplicas replicas, IShar
         }
 
         // A pushdown page takes milliseconds, so leave the link's thread free for other requests.
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        ulong readAt = scan.ReadAt.Value, bucket = readAt % (ulong)_longScans.Length;
+        await (_longScans[bucket] == readAt ? ThreadPoolYield.AsLongWork(OwnerOf(scan)) : ThreadPoolYield.Wait());
         ShardCall computing = call with { Request = scan with { Program = DecodeProgram(scan.EncodedProgram!, cancellationToken) } };
         ShardResponse response = await replica.ExecuteAsync(computing, cancellationToken).ConfigureAwait(false);
+        if (response.HasMore)
+            _longScans[bucket] = readAt;
         return response.Computed is null ? response
             : response.Computed.TryEncode() is { } result ? response with { Entries = [new([], result)] }
             : await replica.ExecuteAsync(call, cancellationToken).ConfigureAwait(false);
     }
+
+    // A request does not name its database, so the tables take turns here. A key begins with its table's id.
+    private static long OwnerOf(ScanRequest scan) =>
+        Crc32C.Compute(scan.Range.Start.Span[..Math.Min(scan.Range.Start.Length, NamespaceKey.HeadBytes + 3)]);
 
     private bool IsSelfOr(string other, string node) =>
         string.Equals(node, nodeId, StringComparison.Ordinal) || string.Equals(node, other, StringComparison.Ordinal);

@@ -74,6 +74,9 @@ internal sealed class ClientTransaction
 
     public OperationId Id => _id;
 
+    /// <summary>Whether the steps are key-value calls of the application, which wait for admission one by one.</summary>
+    public bool IsOfApplication { get; init; }
+
     /// <summary>The lease under which the transaction holds its row, key and table locks.</summary>
     public TransactionLease Lease { get; }
 
@@ -189,10 +192,10 @@ internal sealed class ClientTransaction
             return local;
         using Deadline deadline = StartDeadline(cancellationToken);
         ShardResponse response;
-        AdmissionGate? calls = null;
+        AdmissionTicket? ticket = null;
         try
         {
-            calls = await EnterAsync(0, deadline).ConfigureAwait(false);
+            ticket = await EnterAsync(0, deadline).ConfigureAwait(false);
             GetRequest request = new() { Key = ownKey, ReadAt = _start };
             response = await _context.Router.ReadAsync(request, static (request, map) => map.Find(request.Key.Span), deadline)
                 .ConfigureAwait(false);
@@ -203,7 +206,7 @@ internal sealed class ClientTransaction
         }
         finally
         {
-            calls?.Leave(0);
+            ticket?.Dispose();
         }
 
         // The value has an expiry and may expire before the commit, which the write-conflict check alone would miss.
@@ -246,10 +249,10 @@ internal sealed class ClientTransaction
         _reads.HasRead = true;
         using Deadline deadline = StartDeadline(cancellationToken);
         byte[]?[] read;
-        AdmissionGate? calls = null;
+        AdmissionTicket? ticket = null;
         try
         {
-            calls = await EnterAsync(0, deadline).ConfigureAwait(false);
+            ticket = await EnterAsync(0, deadline).ConfigureAwait(false);
             read = await MultiGet.RunAsync(_context.Router, asked, _start, _context.Limits.ScanPageBytesMax, passesBarrier: true, deadline,
                 _reads.Expiring).ConfigureAwait(false);
         }
@@ -259,7 +262,7 @@ internal sealed class ClientTransaction
         }
         finally
         {
-            calls?.Leave(0);
+            ticket?.Dispose();
         }
 
         for (int i = 0; i < read.Length; i++)
@@ -465,7 +468,7 @@ internal sealed class ClientTransaction
             cancellationToken = CancellationToken.None;
         KeyWrite[] committed = [];
         ShardCommit? commit = null;
-        AdmissionGate? calls = null;
+        AdmissionTicket? ticket = null;
         Func<CancellationToken, Task<bool>>? resolve = null;
         long bytes = _writes.Bytes;
         try
@@ -486,7 +489,7 @@ internal sealed class ClientTransaction
             }
 
             using Deadline deadline = StartDeadline(cancellationToken);
-            calls = await EnterAsync(bytes, deadline).ConfigureAwait(false);
+            ticket = await EnterAsync(bytes, deadline).ConfigureAwait(false);
             commit = new ShardCommit(_context, spec)
             {
                 OnValidated = _rows is null || !Conditions.ReleasesEarly || !spec.HasReads || _staging is { HasSent: true }
@@ -511,7 +514,7 @@ internal sealed class ClientTransaction
         }
         finally
         {
-            calls?.Leave(bytes);
+            ticket?.Dispose();
             Cleanup = commit?.Cleanup ?? Task.CompletedTask;
             _staging?.End();
             if (resolve is null)
@@ -720,15 +723,12 @@ internal sealed class ClientTransaction
                 "The transaction reads an earlier moment (TransactionOptions.At): it can neither write nor lock.");
     }
 
-    // Takes an admission slot for one step. A transaction that holds locks bypasses admission and gets null, because the calls that wait
-    // for its locks could occupy all slots.
-    private async ValueTask<AdmissionGate?> EnterAsync(long bytes, Deadline deadline)
+    // Admits one step. A transaction that holds locks never waits, because the calls that wait for its locks could have all places.
+    private ValueTask<AdmissionTicket?> EnterAsync(long bytes, Deadline deadline)
     {
         if (!_locks.IsEmpty || _rows is { IsEmpty: false })
-            return null;
-        AdmissionGate calls = _context.Gates.Of(bytes);
-        await calls.EnterAsync(bytes, deadline, isUnderWay: true).ConfigureAwait(false);
-        return calls;
+            return IsOfApplication ? _context.Gate.EnterAsync(AdmissionKind.HoldsLocks, bytes: 0, deadline) : default;
+        return _context.Gate.EnterAsync(IsOfApplication ? AdmissionKind.UnderWay : AdmissionKind.Internal, bytes, deadline);
     }
 
     private bool IsOutOfTime(ShardForgeException error) =>

@@ -15,7 +15,7 @@ namespace ShardForge.Transactions;
 
 /// <summary>
 /// The entry point for reading and writing the store. The public API, SQL, backup and administration all use it. Each node has one
-/// instance, which is thread-safe.
+/// instance, with its view <see cref="ForApplication"/>. Thread-safe.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -23,9 +23,9 @@ namespace ShardForge.Transactions;
 /// </code>
 /// <para>Most methods take user keys and reject reserved ones. Table rows (<see cref="NamespaceKey"/>) are read and written in
 /// transactions, and scanned and watched through a <see cref="PlacedRange"/>.</para>
-/// <para>Each call's deadline is the node's operation timeout. The work is done by <see cref="CallGates"/>, <see cref="ReadTimestamps"/>,
-/// <see cref="StoreScan"/>, <see cref="BatchCommit"/>, <see cref="RangeDelete"/>, <see cref="ClientTransaction"/> and
-/// <see cref="TransactionRetry"/>.</para>
+/// <para>Each call's deadline is the node's operation timeout. The work is done by <see cref="AdmissionGate"/>,
+/// <see cref="ReadTimestamps"/>, <see cref="StoreScan"/>, <see cref="BatchCommit"/>, <see cref="RangeDelete"/>,
+/// <see cref="ClientTransaction"/> and <see cref="TransactionRetry"/>.</para>
 /// </remarks>
 internal sealed class StoreClient
 {
@@ -33,6 +33,7 @@ internal sealed class StoreClient
     private readonly ILocalReads _local;
     private readonly ReadTimestamps _timestamps;
     private readonly StoreScan _scan;
+    private readonly AdmissionKind _kind = AdmissionKind.Internal;
 
     /// <param name="context">The node's transaction context: router, oracle, clock, limits and open snapshots.</param>
     /// <param name="local">Serves reads that need no request.</param>
@@ -45,20 +46,36 @@ internal sealed class StoreClient
         _timestamps = new ReadTimestamps(context, nearest, nodeId);
         _scan = new StoreScan(context, _timestamps);
         Events = new EventHistory(this, nodeId);
+        ForApplication = new StoreClient(this);
+    }
+
+    private StoreClient(StoreClient own)
+    {
+        (_context, _local, _timestamps, _scan, Events) = (own._context, own._local, own._timestamps, own._scan, own.Events);
+        (_kind, ForApplication) = (AdmissionKind.New, this);
     }
 
     public TransactionContext Context => _context;
+
+    /// <summary>
+    /// The same client for the application's key-value calls, which wait for admission. The other calls are the node's own work, or belong
+    /// to a SQL statement that has been admitted.
+    /// </summary>
+    public StoreClient ForApplication { get; }
 
     public EventHistory Events { get; }
 
     // ---- reads
 
     /// <summary>Reads a key. Returns null if the key is absent.</summary>
-    public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, ReadOptions? options, CancellationToken cancellationToken) =>
-        options is null or { At: null, AtTimestamp: null, MaxStaleness: null } && !cancellationToken.IsCancellationRequested
+    public ValueTask<byte[]?> GetAsync(ReadOnlyMemory<byte> key, ReadOptions? options, CancellationToken cancellationToken)
+    {
+        LongWork.OfProcess.NoteShort();
+        return options is null or { At: null, AtTimestamp: null, MaxStaleness: null } && !cancellationToken.IsCancellationRequested
             && !NamespaceKey.IsReserved(key.Span) && _local.TryGetNow(key.Span, out byte[]? value)
             ? new(value)
             : GetByRequestAsync(key, options, cancellationToken);
+    }
 
     private async ValueTask<byte[]?> GetByRequestAsync(ReadOnlyMemory<byte> key, ReadOptions? options, CancellationToken cancellationToken)
     {
@@ -78,25 +95,17 @@ internal sealed class StoreClient
             readAt = await _timestamps.FindAsync(options?.At, options?.AtTimestamp, deadline).ConfigureAwait(false);
         }
 
-        AdmissionGate gate = _context.Gates.Of(0);
-        await gate.EnterAsync(0, deadline).ConfigureAwait(false);
-        try
+        using AdmissionTicket? ticket = await _context.Gate.EnterAsync(_kind, bytes: 0, deadline).ConfigureAwait(false);
+        GetRequest request = new()
         {
-            GetRequest request = new()
-            {
-                Key = key,
-                ReadAt = readAt,
-            };
-            ShardResponse response = await _context.Router
-                .ReadAsync(
-                    request, static (request, map) => map.Find(request.Key.Span), deadline,
-                    fromNearest: options?.MaxStaleness is not null).ConfigureAwait(false);
-            return response.Value;
-        }
-        finally
-        {
-            gate.Leave(0);
-        }
+            Key = key,
+            ReadAt = readAt,
+        };
+        ShardResponse response = await _context.Router
+            .ReadAsync(
+                request, static (request, map) => map.Find(request.Key.Span), deadline,
+                fromNearest: options?.MaxStaleness is not null).ConfigureAwait(false);
+        return response.Value;
     }
 
     /// <summary>
@@ -123,20 +132,12 @@ internal sealed class StoreClient
             at = await _timestamps.FindAsync(options?.At, options?.AtTimestamp, deadline).ConfigureAwait(false);
         }
 
-        AdmissionGate gate = _context.Gates.Of(0);
-        await gate.EnterAsync(0, deadline).ConfigureAwait(false);
-        try
-        {
-            using OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
-            Timestamp readAt = at ?? await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
-            int pageBytes = _context.Limits.ScanPageBytesMax;
-            return await MultiGet.RunAsync(_context.Router, keys, readAt, pageBytes, passesBarrier: nearest is null, deadline)
-                .ConfigureAwait(false);
-        }
-        finally
-        {
-            gate.Leave(0);
-        }
+        using AdmissionTicket? ticket = await _context.Gate.EnterAsync(_kind, bytes: 0, deadline).ConfigureAwait(false);
+        using OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
+        Timestamp readAt = at ?? await _timestamps.TakeAsync(deadline).ConfigureAwait(false);
+        int pageBytes = _context.Limits.ScanPageBytesMax;
+        return await MultiGet.RunAsync(_context.Router, keys, readAt, pageBytes, passesBarrier: nearest is null, deadline)
+            .ConfigureAwait(false);
     }
 
     /// <summary>Scans a range of user keys in key order, over all shards, at one timestamp.</summary>
@@ -340,22 +341,15 @@ internal sealed class StoreClient
     {
         KeyWrite write = request.Writes[0];
         long bytes = write.Key.Length + (write.Value?.Length ?? 0);
-        AdmissionGate gate = _context.Gates.Of(bytes);
-        await gate.EnterAsync(bytes, deadline).ConfigureAwait(false);
-        try
+        using AdmissionTicket? ticket = await _context.Gate.EnterAsync(_kind, bytes, deadline).ConfigureAwait(false);
+
+        // Copy the key and value, because the write continues after its caller has given up (R09) and may have reused the memory.
+        request.Writes[0] = write with
         {
-            // Copy the key and value, because the write continues after its caller has given up (R09) and may have reused the memory.
-            request.Writes[0] = write with
-            {
-                Key = write.Key.ToArray(),
-                Value = write.Value is { } value ? (ReadOnlyMemory<byte>?)value.ToArray() : null,
-            };
-            return await _context.Router.WriteAsync(request, SingleShard.Find, deadline).ConfigureAwait(false);
-        }
-        finally
-        {
-            gate.Leave(bytes);
-        }
+            Key = write.Key.ToArray(),
+            Value = write.Value is { } value ? (ReadOnlyMemory<byte>?)value.ToArray() : null,
+        };
+        return await _context.Router.WriteAsync(request, SingleShard.Find, deadline).ConfigureAwait(false);
     }
 
     /// <summary>Writes a batch atomically, over any number of shards.</summary>
@@ -367,16 +361,8 @@ internal sealed class StoreClient
             return;
         KeyWrite[] writes = CollapseWrites(batch, out long bytes);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
-        AdmissionGate gate = _context.Gates.Of(bytes);
-        await gate.EnterAsync(bytes, deadline).ConfigureAwait(false);
-        try
-        {
-            await BatchCommit.RunAsync(_context, writes, deadline.Remaining, cancellationToken).ConfigureAwait(false);
-        }
-        finally
-        {
-            gate.Leave(bytes);
-        }
+        using AdmissionTicket? ticket = await _context.Gate.EnterAsync(_kind, bytes, deadline).ConfigureAwait(false);
+        await BatchCommit.RunAsync(_context, writes, deadline.Remaining, cancellationToken).ConfigureAwait(false);
     }
 
     // Returns the last operation on each key, in key order.
@@ -433,7 +419,7 @@ internal sealed class StoreClient
     }
 
     /// <summary>
-    /// Starts a transaction that will only read. If the oracle is on this node, the call is synchronous and bypasses admission.
+    /// Starts a transaction that will only read. If the oracle is on this node, the call is synchronous.
     /// </summary>
     public ValueTask<ClientTransaction> BeginReadingAsync(
         TransactionOptions options, ReadIntent? intent, CancellationToken cancellationToken)
@@ -480,23 +466,19 @@ internal sealed class StoreClient
         Timestamp? at = await _timestamps.FindAsync(options.At, options.AtTimestamp, deadline).ConfigureAwait(false);
 
         // A retry is admitted as a call that is already in progress.
-        AdmissionGate gate = _context.Gates.Of(0);
-        await gate.EnterAsync(0, deadline, isUnderWay: age is not null).ConfigureAwait(false);
+        AdmissionKind kind = _kind == AdmissionKind.New && age is not null ? AdmissionKind.UnderWay : _kind;
+        using AdmissionTicket? ticket = await _context.Gate.EnterAsync(kind, bytes: 0, deadline).ConfigureAwait(false);
         OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown, at);
         try
         {
             Timestamp start = at ?? (_context.Timestamps.NextAtOnce() is { IsZero: false } now
                 ? now : await _timestamps.TakeAsync(deadline, intent).ConfigureAwait(false));
-            return new ClientTransaction(_context, options, start, age ?? start, begun, snapshot);
+            return new ClientTransaction(_context, options, start, age ?? start, begun, snapshot) { IsOfApplication = ticket is not null };
         }
         catch
         {
             snapshot.Dispose();
             throw;
-        }
-        finally
-        {
-            gate.Leave(0);
         }
     }
 

@@ -115,7 +115,7 @@ internal sealed class TransactionContext
     public required Func<TimeSpan, CancellationToken, Deadline> StartCall { get; init; }
 
     /// <summary>The node's admission control.</summary>
-    public required CallGates Gates { get; init; }
+    public required AdmissionGate Gate { get; init; }
 
     /// <summary>Returns a new random id, unique over the cluster's lifetime.</summary>
     public required Func<OperationId> NextId { get; init; }

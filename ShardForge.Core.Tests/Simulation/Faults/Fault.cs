@@ -40,6 +40,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("refuse", Lane.Environment, 3, Misjudgements.RefuseEntriesAsync),
         new("forget", Lane.Environment, 2, Misjudgements.ForgetHistoryAsync),
         new("interrupt", Lane.Environment, 3, Interruptions.StrikeAsync),
+        new("overload", Lane.Environment, 3, Overload.StrikeAsync),
         new("partition", Lane.Environment, 5, NetworkFaults.CutAsync),
         new("slow-link", Lane.Environment, 3, NetworkFaults.SlowAsync),
         new("connection", Lane.Environment, 3, NetworkFaults.BreakConnectionsAsync),

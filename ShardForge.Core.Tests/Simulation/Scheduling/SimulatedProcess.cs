@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Node.Monitoring;
 
 namespace ShardForge.Tests.Simulation;
@@ -34,6 +35,8 @@ internal sealed class SimulatedProcess(string name, Host host)
     public long PendingWorkItems { get; set; }
 
     public WarmUp WarmUp { get; } = new();
+
+    public LongWork LongWork { get; } = new(cpus: 1);
 
     /// <summary>Holds all events back until <see cref="Resume"/> was called as often.</summary>
     public void Pause()

@@ -71,6 +71,13 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
                 "Turn StorageResources.DirectReads off, or move the data to a volume that supports it, such as ext4 or XFS on Linux."));
         }
 
+        if (core.Admission.Read() is (int waiting, _, IsOverloaded: true))
+        {
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.Overloaded, node,
+                $"Node {node} is overloaded: it refuses statements and calls that wait too long, and {waiting:N0} wait for admission.",
+                "Let clients pause before they retry, and reduce the load, add CPUs or nodes, or move a database."));
+        }
+
         problems.AddRange(FindFailingTasks());
         problems.AddRange(core.Gateways.FindProblems());
         problems.AddRange(_sources.SelectMany(static source => source()));

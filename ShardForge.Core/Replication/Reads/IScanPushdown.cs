@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
 
 namespace ShardForge.Replication.Reads;
@@ -19,6 +20,9 @@ internal interface IScanPushdown
 
     /// <summary>Whether the scan bypasses the engine's block cache, so that a one-time read does not evict frequently read data.</summary>
     bool PassesCacheBy => false;
+
+    /// <summary>Whose <see cref="LongWork"/> the pages of a long scan are.</summary>
+    long Owner => LongWork.Background;
 
     /// <summary>Starts the result of a page. If the page's scan fails, the result is abandoned and a new one is started.</summary>
     IScanResult Begin();

@@ -41,6 +41,9 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
 
     private bool HasMore { get; set; }
 
+    /// <summary>Yields the thread during a pause.</summary>
+    public ThreadPoolYield Yield() => _turn.Yield(request.Program?.Owner ?? LongWork.Background);
+
     /// <summary>Ends a pause, on the thread that continues the page.</summary>
     public void Resume() => (IsPaused, _threadWaited) = (false, ColdWaits.Waited);
 

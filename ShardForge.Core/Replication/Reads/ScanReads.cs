@@ -64,7 +64,7 @@ internal sealed class ScanReads(
                 response = ReadOn(shape, request, page);
             if (!page.IsPaused || response.Status != ShardStatus.Ok)
                 return response;
-            await ThreadPoolYield.Wait();
+            await page.Yield();
             page.Resume();
         }
     }
@@ -211,7 +211,7 @@ internal sealed class ScanReads(
                     return response;
             }
 
-            await ThreadPoolYield.Wait();
+            await ThreadPoolYield.AsBefore();
         }
     }
 

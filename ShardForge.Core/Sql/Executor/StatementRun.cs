@@ -117,6 +117,9 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
 
     public IExecutorSession Session => Context.Server!.SessionAs<IExecutorSession>();
 
+    /// <summary>Whose <see cref="LongWork"/> the statement is, if it runs long.</summary>
+    public long Owner => (Context.Server?.Session as IRowsSession)?.Engine.Database.Number ?? LongWork.Background;
+
     /// <summary>Where the statement's scans and rows are counted, or null outside a session.</summary>
     public UsageTally? Tally => field ??= (Context.Server?.Session as IRowsSession)?.Tally;
 
@@ -178,7 +181,7 @@ internal sealed class StatementRun : EvaluationRun, IWriteRun, IAsyncDisposable
     public ThreadPoolYield YieldIfDue(int rows = 16)
     {
         Cancellation.ThrowIfCancellationRequested();
-        return new ThreadPoolYield(waits: _turn.IsOver(rows) && Context.Frame?.IsSynchronous != true);
+        return _turn.IsOver(rows) && Context.Frame?.IsSynchronous != true ? _turn.Yield(Owner) : default;
     }
 
     /// <summary>Disposes the cached state, including inputs that were not read to their end.</summary>

@@ -36,6 +36,9 @@ internal sealed record ClientReport(int ProcessId, string User, string Database,
 
     public string? State { get; init; }
 
+    /// <summary>Whether the statement waits for admission.</summary>
+    public bool IsQueued { get; init; }
+
     public string? Query { get; init; }
 
     public SlotActivity? Slot { get; init; }

@@ -116,12 +116,17 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             };
         }
 
+        // Logins take turns with long statements, so that a flood of them leaves the open sessions their threads.
+        await ThreadPoolYield.AsLongWork(LongWork.Logins);
+        if (LongWork.OfProcess.HasBacklog && !channel.Reader.HasMore && channel.HasEnded())
+            return null;
         if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
             throw new SqlException(SqlState.CannotConnectNow, "the database system is starting up");
         if (context.RelaysToLeader
             && await SessionRelay.TryOpenAsync(context.Engine, request.Database, channel, either.Token).ConfigureAwait(false) is { } relay)
         {
             loggedIn();
+            channel.WatchForEnd(() => _ = AbortUnlessGoodbyeAsync(channel));
             await relay.RunAsync(Closing, Aborted).ConfigureAwait(false);
             return null;
         }
@@ -131,6 +136,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
 
     private async Task ServeAsync(ClientChannel channel, StartupRequest request, DatabaseLogin login)
     {
+        if (LongWork.CurrentOwner is null)
+            await ThreadPoolYield.AsLongWork(LongWork.Logins);
         Role role = login.Role;
         if (request.IsForReplication)
             SessionSlots.RequireAttribute(role, "start WAL sender");
@@ -171,6 +178,13 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             clients.Remove(session.Client);
             context.Leave(role.IsSuperuser);
         }
+    }
+
+    // A relay that waits for its session to take more input does not read, and so would not notice the end.
+    private async Task AbortUnlessGoodbyeAsync(ClientChannel channel)
+    {
+        if (!await channel.Reader.Input.HasSaidGoodbyeAsync().ConfigureAwait(false))
+            _ = _aborted.CancelAsync();
     }
 
     private void Signal(ClientSignal signal)

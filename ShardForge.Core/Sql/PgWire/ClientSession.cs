@@ -30,6 +30,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private readonly ExtendedQuery _extended = new(session, channel, connection.Running);
     private readonly SettingReports _reports = new(session.Settings);
     private readonly BatchContext _batch = new(session, context.Callers);
+    private readonly ConnectionWatch _watch = new(channel, connection.Running);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
@@ -56,6 +57,9 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         _batch.Open();
         try
         {
+            await _writer.FlushAsync(connection.Aborted).ConfigureAwait(false);
+            if (Replication is null)
+                _watch.Start();
             while (true)
             {
                 // A client takes an error before ReadyForQuery for the failure of its statement, which may have committed.
@@ -75,7 +79,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 }
 
                 char type = (char)_reader.Type;
-                if (type == 'X')
+                if (type == 'X' || (type is 'Q' or 'E' or 'S' && _watch.IsLost))
                     return;
                 if (!MessageTypes.Contains(type, StringComparison.Ordinal))
                     throw new SqlException(SqlState.ProtocolViolation, $"invalid frontend message type {_reader.Type}");
@@ -101,7 +105,11 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
                 try
                 {
-                    await HandleAsync(type, _reader.Body, connection.Aborted).ConfigureAwait(false);
+                    await _watch.During(HandleAsync(type, _reader.Body, connection.Aborted)).ConfigureAwait(false);
+                }
+                catch (Exception error) when (_watch.IsLost && error is OperationCanceledException or SqlException)
+                {
+                    return;
                 }
                 catch (Exception error) when (error is not (IOException or ObjectDisposedException))
                 {
@@ -125,6 +133,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         }
         finally
         {
+            _watch.Stop();
             await _batch.CloseAsync().ConfigureAwait(false);
             await _extended.ClosePortalsAsync().ConfigureAwait(false);
         }

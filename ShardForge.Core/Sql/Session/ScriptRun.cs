@@ -188,6 +188,9 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         {
             StatementResult? result = null;
             session.Engine.Client.Context.ThrowIfRejected();
+            if (IsTopLevel)
+                await StatementAdmission.EnterAsync(session, index is null ? null : Text.Statements[index.Value].Statement, Cancellation)
+                    .ConfigureAwait(false);
             if (!session.Lease.IsCertain)
                 await session.Lease.ConfirmAsync(Cancellation).ConfigureAwait(false);
             if (index is null)
@@ -196,11 +199,15 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
                 result = await RunAsync(index.Value).ConfigureAwait(false);
             session.DeliverNotices();
             _reading = measure;
+            if (IsTopLevel && measure is null)
+                session.Waits.Ticket.Dispose();
             return measure is null ? result : measure.Observe(result!);
         }
         catch (Exception error)
         {
             measure?.End(error);
+            if (IsTopLevel)
+                session.Waits.Ticket.Dispose();
 
             // A rollback may undo SET ROLE, so the current user is captured first.
             EvaluationContext asked = session.Context.Server is { } server ? session.Context.As(server.User) : session.Context;

@@ -77,6 +77,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>Whether statements get no span, because a driver in this process sends them for itself.</summary>
     public bool IsUntraced { get; set; }
 
+    /// <summary>Whether statements go past the admission queue, because they are an administrator's way to a full node.</summary>
+    public bool SkipsAdmission { get; set; }
+
     public UsageTally Tally => field ??= new UsageTally(Engine.Monitor.Usage);
 
     /// <summary>The name of the database, as the client gave it at startup.</summary>

@@ -91,17 +91,9 @@ internal sealed class BulkWrites(TransactionContext context)
     private async Task WriteAsync(int count, long bytes, Func<Deadline, ValueTask> send, CancellationToken cancellationToken)
     {
         using Deadline deadline = context.StartCallOf(IsPatient, TimeSpan.MaxValue, cancellationToken);
-        AdmissionGate calls = context.Gates.Of(bytes);
-        await calls.EnterAsync(bytes, deadline).ConfigureAwait(false);
-        try
-        {
-            await send(deadline).ConfigureAwait(false);
-            Interlocked.Add(ref _written, count);
-        }
-        finally
-        {
-            calls.Leave(bytes);
-        }
+        using AdmissionTicket? ticket = await context.Gate.EnterAsync(AdmissionKind.Internal, bytes, deadline).ConfigureAwait(false);
+        await send(deadline).ConfigureAwait(false);
+        Interlocked.Add(ref _written, count);
     }
 
     private ValueTask SendAsync(KeyWrite[] writes, Deadline deadline, CancellationToken cancellationToken) =>

@@ -53,16 +53,8 @@ internal sealed class RangeDelete(TransactionContext context)
         if (_few.Count == 0)
             return 0;
         using Deadline deadline = context.StartDeadline(cancellationToken);
-        AdmissionGate calls = context.Gates.Of(_fewBytes);
-        await calls.EnterAsync(_fewBytes, deadline).ConfigureAwait(false);
-        try
-        {
-            await BatchCommit.RunAsync(context, [.. _few], deadline.Remaining, cancellationToken).ConfigureAwait(false);
-            return _few.Count;
-        }
-        finally
-        {
-            calls.Leave(_fewBytes);
-        }
+        using AdmissionTicket? ticket = await context.Gate.EnterAsync(AdmissionKind.Internal, _fewBytes, deadline).ConfigureAwait(false);
+        await BatchCommit.RunAsync(context, [.. _few], deadline.Remaining, cancellationToken).ConfigureAwait(false);
+        return _few.Count;
     }
 }

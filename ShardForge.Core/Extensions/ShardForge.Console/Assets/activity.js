@@ -47,6 +47,7 @@ function waitTree(all) {
 
 function state({ state: text, blockedBy, waitEvent }) {
   if (blockedBy.length > 0) return twoLines(badge('blocked', 'bad'), `${waitEvent ?? 'lock'}, by ${blockedBy.join(', ')}`);
+  if (waitEvent === 'Admission') return twoLines(badge('queued', 'warn'), 'for admission');
   return badge(text, text === 'active' ? 'good' : text === 'idle' ? null : 'warn');
 }
 

@@ -18,6 +18,10 @@ const groups = {
     ['Retries', 'per second', rate, { Retries: 'retries' }],
     ['Lock waits', '99th percentile', seconds, { p99: 'locks.p99' }],
     ['Oldest snapshot or hold', 'age', seconds, { Oldest: 'history.age' }]]],
+  admission: ['Admission', [
+    ['Admission queue', 'statements and calls', number, { Waiting: 'admission.waiting' }],
+    ['Admission wait', '99th percentile', seconds, { p99: 'admission.p99' }],
+    ['Refused', 'per second', rate, { Refused: 'admission.refused' }]]],
   raft: ['Raft', [
     ['Proposals', 'per second', rate, { All: 'proposals' }],
     ['Replication latency', '99th percentile', seconds, { p99: 'proposals.p99' }],

@@ -182,7 +182,7 @@ internal sealed class TableCopy(
         SqlValue[][] rows = new SqlValue[stored.Count][];
         for (int i = 0; i < rows.Length; i++)
         {
-            await new ThreadPoolYield(waits: _turn.IsOver());
+            await _turn.YieldIfOver();
             _cancellation.ThrowIfCancellationRequested();
             rows[i] = await conversion.ConvertAsync(stored[i], snapshot).ConfigureAwait(false);
             conversion.AddEntries(rows[i], stored[i].Value, _entries);

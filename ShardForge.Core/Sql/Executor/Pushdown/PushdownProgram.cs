@@ -41,6 +41,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     public bool ReadsKeys => false;
 
+    public long Owner => Run.Owner;
+
     /// <summary>Whether the scan has proved to be large, so that preparations for each execution pay off.</summary>
     private bool IsLarge { get; init; }
 

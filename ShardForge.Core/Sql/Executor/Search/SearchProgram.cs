@@ -25,6 +25,8 @@ internal sealed record SearchProgram(byte[] Head, byte[] RowHead, KeyRange Reach
     // The first byte of a plain scan's program is its version, which stays below this.
     private const byte Mark = 128;
 
+    public long Owner => Recheck.Owner;
+
     // A reader that takes rows as they come may want only a few, so the first page is short.
     private const int FirstPageRows = 32, BlockMin = 24;
 

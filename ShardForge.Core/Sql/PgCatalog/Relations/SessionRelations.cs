@@ -81,6 +81,7 @@ internal static class SessionRelations
     private static (string? Type, string? Event) WaitOf(ClientReport client, ServerView server) => client.State switch
     {
         null => default,
+        "active" when client.IsQueued => ("IPC", "Admission"),
         "active" => LockRelations.WaitEventOf(server.Loaded.Waits!, client.ProcessId) is { } kind ? ("Lock", kind) : default,
         _ => ("Client", "ClientRead"),
     };

@@ -14,6 +14,7 @@ internal sealed class ClientChannel : IDisposable
     private static readonly SslApplicationProtocol s_protocol = new("postgresql");
 
     private readonly Socket? _socket;
+    private readonly PolledStream? _polled;
     private Stream _stream;
 
     public ClientChannel(Socket socket)
@@ -27,14 +28,17 @@ internal sealed class ClientChannel : IDisposable
 
         IsLocal = socket.RemoteEndPoint is not IPEndPoint address || IPAddress.IsLoopback(address.Address);
         PolledStream stream = new(socket, isClient: true);
-        (_stream, IsPolled) = (stream, stream.IsPolled);
+        (_stream, _polled) = (stream, stream.IsPolled ? stream : null);
         Reader = new MessageReader(_stream);
-        Writer = new MessageWriter(_stream);
+        Writer = new MessageWriter(_stream) { Input = Reader.Input };
     }
 
     /// <summary>Creates a local channel without a socket, which cannot begin with TLS.</summary>
-    public ClientChannel(Stream stream) =>
-        (_stream, IsLocal, Reader, Writer) = (stream, true, new MessageReader(stream), new MessageWriter(stream));
+    public ClientChannel(Stream stream)
+    {
+        (_stream, IsLocal, Reader) = (stream, true, new MessageReader(stream));
+        Writer = new MessageWriter(stream) { Input = Reader.Input };
+    }
 
     /// <summary>The stream below the reader and the writer.</summary>
     public Stream Stream => _stream;
@@ -47,7 +51,10 @@ internal sealed class ClientChannel : IDisposable
     public bool IsLocal { get; }
 
     /// <summary>Whether the <see cref="EventLoop"/> waits for the socket.</summary>
-    public bool IsPolled { get; }
+    public bool IsPolled => _polled is not null;
+
+    /// <summary>Whether only <see cref="HasEnded"/> can tell that the client has left while nobody reads.</summary>
+    public bool NeedsChecks => _socket is not null && !IsPolled;
 
     public bool IsUnixSocket => _socket?.AddressFamily == AddressFamily.Unix;
 
@@ -56,6 +63,25 @@ internal sealed class ClientChannel : IDisposable
 
     /// <summary>Creates a second writer. The caller must dispose it, and must never flush both at once.</summary>
     public MessageWriter CreateWriter() => new(_stream);
+
+    /// <inheritdoc cref="PolledStream.WatchForEnd"/>
+    public void WatchForEnd(Action onEnded) => _polled?.WatchForEnd(onEnded);
+
+    /// <summary>Whether the client has closed or reset its socket, which has no unread bytes.</summary>
+    public bool HasEnded()
+    {
+        try
+        {
+            // A read between the two questions would make any socket look like that.
+            int steps = Reader.Input.Steps;
+            return steps % 2 == 0 && _socket?.Poll(0, SelectMode.SelectRead) == true && _socket.Available == 0
+                && Reader.Input.Steps == steps;
+        }
+        catch (Exception error) when (error is SocketException or ObjectDisposedException)
+        {
+            return true;
+        }
+    }
 
     /// <summary>Returns the first byte without consuming it, or 0 if the client has disconnected.</summary>
     public async ValueTask<byte> PeekAsync(CancellationToken cancellationToken)
@@ -76,6 +102,9 @@ internal sealed class ClientChannel : IDisposable
     /// </summary>
     public async Task EncryptAsync(SslStreamCertificateContext certificate, bool isDirect, CancellationToken cancellationToken)
     {
+        // The answer to the client's hello is the costly step.
+        await PeekAsync(cancellationToken).ConfigureAwait(false);
+        await ThreadPoolYield.AsLongWork(LongWork.Logins);
         SslStream encrypted = new(_stream);
         _stream = encrypted;
         SslServerAuthenticationOptions options = new()
@@ -91,7 +120,7 @@ internal sealed class ClientChannel : IDisposable
         Writer.Dispose();
         Certificate = certificate.TargetCertificate;
         Reader = new MessageReader(encrypted);
-        Writer = new MessageWriter(encrypted);
+        Writer = new MessageWriter(encrypted) { Input = Reader.Input };
     }
 
     public void Dispose()

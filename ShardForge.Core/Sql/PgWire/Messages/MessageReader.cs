@@ -27,6 +27,8 @@ internal sealed class MessageReader(Stream stream) : IDisposable
     private int _next;
     private int _end;
 
+    public ClientInput Input { get; } = new(stream);
+
     /// <summary>The type byte of the current message, or 0 for a startup message.</summary>
     public byte Type { get; private set; }
 
@@ -103,7 +105,7 @@ internal sealed class MessageReader(Stream stream) : IDisposable
         Forget();
         if (_end == _buffer.Length)
             MakeRoom();
-        return stream.ReadAsync(_buffer.AsMemory(_end), cancellationToken);
+        return Input.ReadAsync(_buffer.AsMemory(_end), cancellationToken);
     }
 
     /// <returns>False if the client has disconnected.</returns>

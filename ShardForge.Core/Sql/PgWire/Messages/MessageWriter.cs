@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using ShardForge.Sql.Catalog.Sessions;
 
@@ -17,10 +18,16 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     private const int KeptBytesMax = 128 * 1024;
     private const int None = -1;
 
+    [SuppressMessage("Usage", "CA2213", Justification = "It never has a wait handle, and another thread may still release it.")]
+    private readonly SemaphoreSlim _writing = new(initialCount: 1);
+
     private byte[] _buffer = ArrayPool<byte>.Shared.Rent(BufferBytes);
     private int _count;
     private bool _isTorn;
     private int _messageStart = None;
+
+    /// <summary>What the same client sends, or null.</summary>
+    public ClientInput? Input { get; init; }
 
     /// <summary>The settings that name the client's encoding. Null before the login.</summary>
     public SessionSettings? Settings { get; set; }
@@ -121,16 +128,56 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
         _buffer = larger;
     }
 
+    /// <summary>Writes to a client. One that has said goodbye and left needs no answers, and the rest of its statements still run.</summary>
+    public static async ValueTask SendAsync(
+        Stream client, ClientInput? input, ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await client.WriteAsync(bytes, cancellationToken).ConfigureAwait(false);
+        }
+        catch (IOException) when (input is not null)
+        {
+            if (!await input.HasSaidGoodbyeAsync().WaitAsync(cancellationToken).ConfigureAwait(false))
+                throw;
+        }
+    }
+
+    /// <summary>Sends a message at once, from any thread, unless a flush is under way.</summary>
+    public async ValueTask SendBetweenAsync(ReadOnlyMemory<byte> message)
+    {
+        if (!await _writing.WaitAsync(TimeSpan.Zero).ConfigureAwait(false))
+            return;
+        try
+        {
+            if (!_isTorn)
+                await stream.WriteAsync(message).ConfigureAwait(false);
+        }
+        finally
+        {
+            _writing.Release();
+        }
+    }
+
     public async ValueTask FlushAsync(CancellationToken cancellationToken)
     {
         if (_count == 0)
             return;
         cancellationToken.ThrowIfCancellationRequested();
-        if (_isTorn)
-            throw new IOException("An earlier write to the client stopped within a message.");
-        _isTorn = true;
-        await stream.WriteAsync(_buffer.AsMemory(0, _count), cancellationToken).ConfigureAwait(false);
-        _isTorn = false;
+        await _writing.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            if (_isTorn)
+                throw new IOException("An earlier write to the client stopped within a message.");
+            _isTorn = true;
+            await SendAsync(stream, Input, _buffer.AsMemory(0, _count), cancellationToken).ConfigureAwait(false);
+            _isTorn = false;
+        }
+        finally
+        {
+            _writing.Release();
+        }
+
         _count = 0;
         if (_buffer.Length <= KeptBytesMax)
             return;

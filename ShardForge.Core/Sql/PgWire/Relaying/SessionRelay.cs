@@ -1,5 +1,6 @@
 using ShardForge.Network;
 using ShardForge.Sql.PgWire.Login;
+using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Databases;
 
@@ -10,7 +11,7 @@ namespace ShardForge.Sql.PgWire.Relaying;
 /// The client's bytes go as one-way messages, and a read is always waiting at the other node. Nothing is sent twice: after any loss the
 /// client's connection is closed without a message, as if its server had died.
 /// </remarks>
-internal sealed class SessionRelay(PeerNetwork network, string node, long id, Stream client)
+internal sealed class SessionRelay(PeerNetwork network, string node, long id, Stream client, ClientInput input)
 {
     // After this many bytes, the next ones wait until the session has taken them.
     private const int BufferBytes = 32 * 1024, WindowBytes = 256 * 1024;
@@ -29,7 +30,7 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
         if (!engine.Peers.Others.Any(each => each.NodeId == leader))
             return null;
         SessionRelay relay = new(
-            engine.Peers.Network, leader!, (long)(engine.Client.Context.NextRandom() * long.MaxValue), channel.Stream);
+            engine.Peers.Network, leader!, (long)(engine.Client.Context.NextRandom() * long.MaxValue), channel.Stream, channel.Reader.Input);
         try
         {
             await relay.AskAsync(RelayStep.Open, channel.Reader.StartupAndRest, s_answerLimit, cancellationToken).ConfigureAwait(false);
@@ -77,14 +78,14 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
             closing.ThrowIfCancellationRequested();
     }
 
-    /// <returns>Whether the client is still there.</returns>
+    /// <returns>Whether the session is to finish what it has got. Otherwise the client is lost, and its statement is cancelled.</returns>
     private async Task<bool> SendAsync(CancellationToken inputEnded, CancellationToken ended)
     {
         byte[] buffer = new byte[BufferBytes];
         long takenUpTo = _sent;
         try
         {
-            while (await client.ReadAsync(buffer, inputEnded).ConfigureAwait(false) is > 0 and int count)
+            while (await input.ReadAsync(buffer, inputEnded).ConfigureAwait(false) is > 0 and int count)
             {
                 ReadOnlyMemory<byte> bytes = buffer.AsMemory(0, count);
                 if (_sent - takenUpTo < WindowBytes
@@ -99,13 +100,16 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
                 takenUpTo = _sent;
             }
 
-            return false;
+            if (!await input.HasSaidGoodbyeAsync().ConfigureAwait(false))
+                return false;
         }
         catch (OperationCanceledException) when (!ended.IsCancellationRequested)
         {
-            await AskAsync(RelayStep.EndInput, bytes: default, s_answerLimit, ended).ConfigureAwait(false);
-            return true;
+            // This node is stopping.
         }
+
+        await AskAsync(RelayStep.EndInput, bytes: default, s_answerLimit, ended).ConfigureAwait(false);
+        return true;
     }
 
     private async Task ReceiveAsync(CancellationToken ended)
@@ -116,7 +120,7 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
             if (ReadAnswer(answer) == RelayAnswer.Ended)
                 return;
             _answers.Add(answer.Span[1..]);
-            await client.WriteAsync(answer.Memory[1..], ended).ConfigureAwait(false);
+            await MessageWriter.SendAsync(client, input, answer.Memory[1..], ended).ConfigureAwait(false);
         }
     }
 

@@ -23,7 +23,7 @@ internal static class InvertedScan
         for (MergeOutcome outcome = MergeOutcome.Moved; outcome != MergeOutcome.End;)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            await new ThreadPoolYield(waits: turn.IsOver());
+            await turn.YieldIfOver();
             outcome = merge.Step();
             if (outcome == MergeOutcome.Starved)
                 await LoadAsync(merge, layout.Home, store, cancellationToken).ConfigureAwait(false);

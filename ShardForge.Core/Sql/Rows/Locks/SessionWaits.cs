@@ -54,10 +54,14 @@ internal sealed class SessionWaits(IRowsSession session)
 
     private long _lastSince;
 
+    /// <summary>The running statement's place at the node's gate. A statement that waits for something else steps aside.</summary>
+    public AdmissionTicket Ticket { get; } = new(session.Engine.Client.Context.Gate, AdmissionPolicy.StatementWeight);
+
     /// <summary>Runs <paramref name="wait"/>, which ends when the lock is held or its token is cancelled.</summary>
     /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01 if this session is the deadlock victim.</exception>
     public async ValueTask RunAsync(SessionWait what, Func<CancellationToken, Task> wait, CancellationToken cancellationToken)
     {
+        Ticket.StepAside();
         SettingsView settings = session.Settings.View;
         TimeProvider clock = session.Engine.Client.Context.TimeProvider;
         what.Since = _lastSince = Math.Max(_lastSince + 1, Timestamps.ToMicroseconds(clock.GetUtcNow()));

@@ -167,7 +167,7 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
             long bytes = tree.Bytes + (4L * moved * notes[0].Length);
             if (!memory.Resize(bytes) || bytes > bytesMax)
                 break;
-            await ThreadPoolYield.Wait();
+            await ThreadPoolYield.AsLongWork(LongWork.Background);
         }
 
         tree.Save();

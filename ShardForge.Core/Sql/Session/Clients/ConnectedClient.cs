@@ -74,6 +74,7 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
                 : _isActive ? _queryAt : null,
             QueryAt = _queryAt == 0 ? null : _queryAt,
             StateAt = _stateAt,
+            IsQueued = _activity.IsQueued,
             Query = StatementText.WithoutPasswords(_query, QueryLengthMax),
             State = Describe(_isActive, status),
         };

@@ -45,6 +45,9 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
     /// <summary>The replication slot that the session uses, or null. A wire client has it here too.</summary>
     public SlotActivity? Slot { get; set; }
 
+    /// <summary>Whether the statement waits for admission. A wire client has it here too.</summary>
+    public bool IsQueued { get; set; }
+
     public long LastBegun => _begun;
 
     public string LastQuery => _query;
@@ -97,6 +100,7 @@ internal sealed class InProcessActivity(int processId, DatabaseId databaseId, st
             Slot = Slot,
             TransactionAt = Status == TransactionStatus.Open ? Timestamps.ToMicroseconds(TransactionAt) : _isActive ? begun : null,
             QueryAt = begun,
+            IsQueued = IsQueued,
             Query = StatementText.WithoutPasswords(_query, ConnectedClient.QueryLengthMax),
             State = ConnectedClient.Describe(_isActive, Status),
         };

@@ -45,6 +45,7 @@ internal static class FastPathRunner
         TextPlans plans = text.PlansFor(session.Settings.View);
         if (plans.KeyQuery is not { } query || lender.TryBorrow() is not { } parameters)
             return null;
+        LongWork.OfProcess.NoteShort();
         plans.NoteRun();
         if (StatementEntry.FindCounter(query.Counters, query.Scanned) is not { } counter || StatementMeasure.TimesAll(session))
             return TryRunTimed(session, query, text.ShapeOf(0), parameters, room) is { } timed ? (query.Columns, timed) : null;

@@ -98,6 +98,7 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         if (_hasEnded)
             return;
         _hasEnded = true;
+        _session.Waits.Ticket.Dispose();
         if (_session.Client is null)
             _session.Activity.End();
         End(error, Time.GetTimestamp(), scanned: null);
@@ -116,6 +117,8 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         {
             if (await _batches!.MoveNextAsync().ConfigureAwait(false))
             {
+                // From here on, the statement goes at the pace of its client.
+                _session.Waits.Ticket.Dispose();
                 _rows += _batches.Current.Count;
                 return true;
             }
