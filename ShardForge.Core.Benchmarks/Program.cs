@@ -6,6 +6,7 @@ using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Sql.Mapper;
 using ShardForge.Benchmarks.Sql.Oltp;
+using ShardForge.Benchmarks.Sql.Overload;
 using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Benchmarks.Sql.Space;
 using ShardForge.Benchmarks.Sql.Tpch;
@@ -52,6 +53,10 @@ if (args is ["routines", .. string[] routineArgs])
     return await RoutineBenchmark.RunAsync(routineArgs);
 if (args is ["oltp", .. string[] oltpArgs])
     return await new OltpBenchmark(oltpArgs).RunAsync();
+if (args is ["overload", .. string[] overloadArgs])
+    return await new OverloadBenchmark(overloadArgs).RunAsync();
+if (args is [OverloadBenchmark.BusyArgument])
+    return OverloadBenchmark.KeepBusy();
 if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
 if (args is ["mapper", .. string[] mapperArgs])

@@ -9,7 +9,7 @@ namespace ShardForge.Benchmarks.Sql.Servers;
 /// <summary>A ShardForge cluster with default settings, in which each node is a process of its own.</summary>
 internal sealed class NodeProcesses : SqlServers
 {
-    public const string Argument = "serve";
+    public const string Argument = "serve", AskForElections = "elections";
 
     private const string Ready = "Ready.", AskForLeader = "leader";
 
@@ -105,9 +105,18 @@ internal sealed class NodeProcesses : SqlServers
             new ConfigurationBuilder().AddEnvironmentVariables().Build().GetShardForgeConfig());
         await node.WaitUntilReadyAsync();
         await ConsumerBenchmark.HostAsync(node);
+        using ElectionCounter elections = new();
         Console.WriteLine(Ready);
         while (await Task.Factory.StartNew(Console.ReadLine, default, TaskCreationOptions.LongRunning, TaskScheduler.Default) is { } line)
-            Console.WriteLine(line == AskForLeader ? node.LeaderConnectionString : $"{await Keys.CallAsync(node, line)}");
+        {
+            Console.WriteLine(line switch
+            {
+                AskForLeader => node.LeaderConnectionString,
+                AskForElections => $"{elections.Count}",
+                _ => $"{await Keys.CallAsync(node, line)}",
+            });
+        }
+
         return 0;
     }
 
