@@ -1,4 +1,5 @@
 using System.Data.Common;
+using ShardForge.Common;
 using ShardForge.Node.Services;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.Transactions;
@@ -96,21 +97,28 @@ public sealed partial class ShardForgeCluster
     }
 
     /// <summary>Returns where the caller's writes go instead of straight to their shards, if it is in a scope or a term.</summary>
-    private TransactionKeys? AmbientWrites() => (_ambient.FindScope()?.Enlist(), _ambient.Term) switch
+    private TransactionKeys? AmbientWrites()
     {
-        (null, null) => null,
-        var (shared, term) => new TransactionKeys(_client, shared, term),
-    };
+        EventLoop.CheckCallerIsOffLoop();
+        return (_ambient.FindScope()?.Enlist(), _ambient.Term) switch
+        {
+            (null, null) => null,
+            var (shared, term) => new TransactionKeys(_client, shared, term),
+        };
+    }
 
     // A read of the past is not part of the ambient transaction.
     private TransactionKeys? AmbientReads(ReadOptions? options) =>
-        _ambient.Enlists && options is null or { At: null, AtTimestamp: null, MaxStaleness: null } ? EnlistedKeys() : null;
+        AmbientReads(isOfPresent: options is null or { At: null, AtTimestamp: null, MaxStaleness: null });
 
     private TransactionKeys? AmbientReads(ScanOptions? options) =>
-        _ambient.Enlists && options is null or { At: null, AtTimestamp: null, MaxStaleness: null } ? EnlistedKeys() : null;
+        AmbientReads(isOfPresent: options is null or { At: null, AtTimestamp: null, MaxStaleness: null });
 
-    private TransactionKeys? EnlistedKeys() =>
-        _ambient.FindScope() is { } scope ? new TransactionKeys(_client, scope.Enlist(), term: null) : null;
+    private TransactionKeys? AmbientReads(bool isOfPresent)
+    {
+        EventLoop.CheckCallerIsOffLoop();
+        return _ambient.Enlists && isOfPresent && _ambient.FindScope() is { } scope ? new(_client, scope.Enlist(), term: null) : null;
+    }
 
     /// <summary>Returns the term that fences a new transaction, which must not be nested in an ambient one.</summary>
     private LeaderTerm? TermOfTransaction(TransactionOptions? options) =>

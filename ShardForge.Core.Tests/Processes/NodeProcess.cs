@@ -52,7 +52,8 @@ internal sealed class NodeProcess : IAsyncDisposable
     /// <summary>Starts the process without waiting. All members of a cluster must be started before the first can become ready.</summary>
     public static NodeProcess Start(
         WriteRecord record, string directory, string nodeId, int shardCount, IReadOnlyDictionary<string, int> ports,
-        AddOnEngine? engine = null, int? postgresPort = null, bool sharesDirectory = false, bool allowsPartitions = false)
+        AddOnEngine? engine = null, int? postgresPort = null, bool sharesDirectory = false, bool allowsPartitions = false,
+        long? heapBytes = null)
     {
         ProcessStartInfo start = new(DotnetPath())
         {
@@ -67,6 +68,8 @@ internal sealed class NodeProcess : IAsyncDisposable
             start.Environment["NODEHOST_SHARE_DIRECTORY"] = "1";
         if (postgresPort is not null)
             start.Environment["NODEHOST_POSTGRES_PORT"] = $"{postgresPort}";
+        if (heapBytes is not null)
+            start.Environment["DOTNET_GCHeapHardLimit"] = $"{heapBytes:X}";
         if (allowsPartitions)
             start.Environment["NODEHOST_PARTITIONS"] = "1";
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));
@@ -87,6 +90,29 @@ internal sealed class NodeProcess : IAsyncDisposable
     {
         await CommandAsync(command);
         await AnswerAsync("done");
+    }
+
+    /// <summary>Returns the status and the description of the liveness check.</summary>
+    public async Task<string> CheckLivenessAsync()
+    {
+        await CommandAsync("live");
+        return string.Join(' ', await NextAnswerAsync());
+    }
+
+    /// <summary>Closes the node, and waits until the process has ended by itself.</summary>
+    public async Task ExitAsync()
+    {
+        await CommandAsync("exit");
+        await _process.WaitForExitAsync().WaitAsync(s_patience);
+        Assert.That(_process.ExitCode, Is.Zero, Errors());
+    }
+
+    /// <summary>Waits until a process that has crashed is gone, and returns its standard error.</summary>
+    public async Task<string> ReadLastWordsAsync()
+    {
+        await _process.WaitForExitAsync().WaitAsync(s_patience);
+        await _readingErrors.WaitAsync(s_patience);
+        return Errors();
     }
 
     public async Task StopWritersAsync()

@@ -49,9 +49,9 @@ internal sealed partial class BackgroundTasks
                     return;
                 Report(task, error);
 
-                // The next pause may fail too, or be a wait inside the round. Sleeping needs no memory, and keeps this loop from spinning.
+                // The next pause may fail too, or be a wait inside the round. This one needs no memory, and keeps this loop from spinning.
                 if (!hasPaused || error is OutOfMemoryException)
-                    Thread.Sleep(10);
+                    FullHeap.Pause();
             }
         }
     }

@@ -13,6 +13,7 @@ internal sealed class CancellationTimer : IDisposable
     public const long Never = long.MaxValue;
 
     private readonly Lock _gate = new();
+    private readonly Action<object?> _cancel = Cancel;      // made now, because the heap may be full when the timer fires
     private ITimer? _timer;
     private LoopTimer? _onLoop;
     private CancellationTokenSource? _running;
@@ -59,19 +60,24 @@ internal sealed class CancellationTimer : IDisposable
 
     private void SetTimerLocked()
     {
-        _firesAt = _dueAt;
         double milliseconds = Math.Ceiling(Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), _dueAt).TotalMilliseconds);
         TimeSpan delay = TimeSpan.FromMilliseconds(Math.Clamp(milliseconds, 1, int.MaxValue));
-        if (EventLoop.Current is null || !(_onLoop ??= new LoopTimer(Fire)).TryStart(delay))
+        if (EventLoop.Current is null || !(_onLoop ??= NewLoopTimer()).TryStart(delay))
             (_timer ??= CreateTimer()).Change(delay, Timeout.InfiniteTimeSpan);
+        _firesAt = _dueAt;
+    }
+
+    private LoopTimer NewLoopTimer()
+    {
+        Action fire = Fire;
+        return new(() => FullHeap.Retry(fire));
     }
 
     // The timer outlives the call that creates it, so it must not capture that call's execution context.
     private ITimer CreateTimer()
     {
         using AsyncFlowControl flow = ExecutionContext.SuppressFlow();
-        return TimeProvider.System.CreateTimer(
-            static timer => ((CancellationTimer)timer!).Fire(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        return LastResort.NewTimer(TimeProvider.System, Fire, Timeout.InfiniteTimeSpan, isRepeatable: true);
     }
 
     private void Fire()
@@ -87,9 +93,21 @@ internal sealed class CancellationTimer : IDisposable
         }
 
         // The waiters may be the application's, which must not resume on the loop.
-        if (EventLoop.IsOwnThread)
-            _ = over?.CancelAsync();
+        if (over is not null && EventLoop.IsOwnThread)
+            PoolWork.Queue(_cancel, over);
         else
-            over?.Cancel();
+            Cancel(over);
+    }
+
+    private static void Cancel(object? source)
+    {
+        try
+        {
+            ((CancellationTokenSource?)source)?.Cancel();
+        }
+        catch (Exception error) when (error is AggregateException or ObjectDisposedException)
+        {
+            // All callbacks have run. One of the application's may have thrown, which is no reason to stop the node.
+        }
     }
 }

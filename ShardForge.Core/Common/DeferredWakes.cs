@@ -45,8 +45,8 @@ internal readonly ref struct DeferredWakes
     /// <returns>False if no scope is open, in which case the caller must wake the sleeper itself.</returns>
     public static bool TryDefer(IWakeable sleeper)
     {
-        if (s_isOpen && !(s_deferred ??= []).Contains(sleeper))
-            s_deferred.Add(sleeper);
+        if (s_isOpen && s_deferred?.Contains(sleeper) != true)
+            FullHeap.Retry(sleeper, static sleeper => (s_deferred ??= []).Add(sleeper));
         return s_isOpen || EventLoop.TryDefer(sleeper);
     }
 

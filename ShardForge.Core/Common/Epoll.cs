@@ -6,7 +6,8 @@ namespace ShardForge.Common;
 /// <summary>Linux's edge-triggered wait for readable sockets, which another thread can interrupt. One thread waits at a time.</summary>
 internal sealed partial class Epoll : IDisposable
 {
-    private const int EventsMax = 256, CloseOnExec = 0x80000, NonBlocking = 0x800, OfThread = 1;
+    public const int EventsMax = 256;
+    private const int CloseOnExec = 0x80000, NonBlocking = 0x800, OfThread = 1;
     private const int AddOperation = 1, RemoveOperation = 2;
     private const uint Readable = 0x1, Failed = 0x8, HungUp = 0x10, PeerClosed = 0x2000, EdgeTriggered = 1u << 31;
 

@@ -18,6 +18,7 @@ namespace ShardForge.Common;
 /// further loops cannot relieve is paused, and only waits for sockets and timers.</para>
 /// <para>A waiter resumes on a loop only if it began to wait there, so the application's code stays on its own threads. A wait for a
 /// shared task needs <see cref="ThreadPoolYield.After"/> for that. A loop ends with its last socket and node. Thread-safe.</para>
+/// <para>An exception of a work item stops the nodes (<see cref="LastResort"/>), and the loop goes on.</para>
 /// </remarks>
 [SuppressMessage("Design", "CA1001", Justification = "Its threads dispose what it owns when they end.")]
 internal sealed partial class EventLoop
@@ -35,6 +36,8 @@ internal sealed partial class EventLoop
     // The CPU time after which a round gives its queue away, so that the heartbeats behind it are not late.
     private static readonly TimeSpan s_roundCpuMax = TimeSpan.FromMilliseconds(20);
 
+    private static readonly Action<object?> s_wake = static sleeper => ((DeferredWakes.IWakeable)sleeper!).WakeForWork();
+
     [ThreadStatic]
     private static Runner? s_runner;
 
@@ -42,7 +45,7 @@ internal sealed partial class EventLoop
     private readonly ConcurrentDictionary<long, PolledStream> _streams = new();
     private readonly KernelTimer _alarm;
     private readonly Lock _gate = new();
-    private readonly Queue<IThreadPoolWorkItem> _work = new();
+    private readonly Queue<(Action<object?> Work, object? State)> _work = new();
     private readonly List<DeferredWakes.IWakeable> _deferred = [];      // taken from the end
     private readonly SortedSet<LoopTimer.Start> _timers = new(LoopTimer.Start.Order);
     private volatile Runner? _runner;
@@ -59,21 +62,28 @@ internal sealed partial class EventLoop
     /// <summary>Whether the calling thread runs a loop, even a paused one, or did so until it was replaced.</summary>
     public static bool IsOwnThread => s_runner is not null;
 
-    /// <summary>Queues work on the calling thread's loop, or else on the preferred one, or else on the thread pool.</summary>
-    public static void Queue(IThreadPoolWorkItem work, EventLoop? preferred = null)
-    {
-        if ((Current ?? preferred)?.TryQueue(work) != true)
-            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
-    }
+    /// <summary>Asserts, in an entry point of the public API, that the application's code has not been resumed on a loop.</summary>
+    [Conditional("SHARDFORGE_INVARIANTS")]
+    public static void CheckCallerIsOffLoop() => Invariant.Check(!IsOwnThread);
+
+    /// <summary>Queues work on the calling thread's loop, or else on the preferred one, or else on the thread pool. Never throws.</summary>
+    public static void Queue(IThreadPoolWorkItem work, EventLoop? preferred = null) => Queue(PoolWork.ExecuteItem, work, preferred);
 
     /// <inheritdoc cref="Queue(IThreadPoolWorkItem, EventLoop)"/>
-    public static void Queue(Action work) => Queue(new ActionItem(work));
+    public static void Queue(Action work) => Queue(static work => ((Action)work!)(), work);
+
+    /// <inheritdoc cref="Queue(IThreadPoolWorkItem, EventLoop)"/>
+    public static void Queue(Action<object?> work, object? state, EventLoop? preferred = null)
+    {
+        if ((Current ?? preferred)?.TryQueue(work, state) != true)
+            PoolWork.Queue(work, state);
+    }
 
     /// <summary>Queues work on this loop, from any thread. It runs on the thread pool if the loop is paused or has ended.</summary>
     public void Resume(IThreadPoolWorkItem work)
     {
-        if (!TryQueue(work))
-            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+        if (!TryQueue(PoolWork.ExecuteItem, work))
+            PoolWork.Queue(work);
     }
 
     /// <summary>Wakes a sleeper at the end of the round. Returns false if the calling thread runs no loop.</summary>
@@ -85,6 +95,7 @@ internal sealed partial class EventLoop
         {
             if (loop._runner != s_runner)
                 return false;
+            FullHeap.Retry(loop._deferred, static deferred => deferred.EnsureCapacity(deferred.Count + 1));
             if (!loop._deferred.Contains(sleeper))
                 loop._deferred.Insert(sleeper.IsLast ? 0 : loop._deferred.Count, sleeper);
         }
@@ -136,11 +147,11 @@ internal sealed partial class EventLoop
         return null;
     }
 
-    private static bool TryStartThread(ThreadStart run, string name)
+    private static bool TryStartThread(Action run, string name)
     {
         try
         {
-            new Thread(run) { Name = name, IsBackground = true }.UnsafeStart();
+            LastResort.NewThread(name, () => FullHeap.KeepRunning(run)).UnsafeStart();
             return true;
         }
         catch (Exception error) when (error is OutOfMemoryException or ThreadStartException)
@@ -156,13 +167,13 @@ internal sealed partial class EventLoop
         _epoll.Interrupt();
     }
 
-    private bool TryQueue(IThreadPoolWorkItem work)
+    private bool TryQueue(Action<object?> work, object? state)
     {
         lock (_gate)
         {
             if (_isPaused || _isUnused)
                 return false;
-            _work.Enqueue(work);
+            FullHeap.Retry((_work, work, state), static given => given._work.Enqueue((given.work, given.state)));
             if (!_isWaiting || _isInterrupted)
                 return true;
             _isInterrupted = true;
@@ -181,9 +192,9 @@ internal sealed partial class EventLoop
             if (!_isUnused && (_wakesAt = next.DueAt) > now)
                 return (int)Math.Min(Math.Ceiling(Stopwatch.GetElapsedTime(now, next.DueAt).TotalMilliseconds), int.MaxValue);
             if (next.Timer.MayBeLong && _isBusy)
-                ThreadPool.UnsafeQueueUserWorkItem(next.Timer, preferLocal: false);
+                PoolWork.Queue(next.Timer);
             else
-                _work.Enqueue(next.Timer);
+                _work.Enqueue((PoolWork.ExecuteItem, next.Timer));
         }
 
         _wakesAt = long.MaxValue;
@@ -206,9 +217,8 @@ internal sealed partial class EventLoop
 
     private void GiveWorkAwayLocked()
     {
-        // An item leaves the queue only once the pool has it, in case memory runs out.
-        for (; _work.TryPeek(out IThreadPoolWorkItem? work); _work.Dequeue())
-            ThreadPool.UnsafeQueueUserWorkItem(work, preferLocal: false);
+        while (_work.TryDequeue(out (Action<object?> Work, object? State) next))
+            PoolWork.Queue(next.Work, next.State);
     }
 
     // The loop puts the alarm off while it makes progress, so only a long round wakes the watchdog. That never replaces a waiting thread,
@@ -267,11 +277,6 @@ internal sealed partial class EventLoop
         }
     }
 
-    private sealed class ActionItem(Action work) : IThreadPoolWorkItem
-    {
-        public void Execute() => work();
-    }
-
     /// <summary>One thread's time as the loop. It ends when the loop does, or after the work item during which it was replaced.</summary>
     private sealed class Runner(EventLoop loop)
     {
@@ -287,6 +292,7 @@ internal sealed partial class EventLoop
 
         private BusyPoll Poll => field ??= new BusyPoll(() => (_eventCount = loop._epoll.Wait(0)) > 0);
 
+        // If the loop's own steps run out of memory, this is called again. They lose neither work, nor a timer, nor a socket's event.
         public void Run()
         {
             s_runner = this;
@@ -296,10 +302,7 @@ internal sealed partial class EventLoop
                 long begun = Stopwatch.GetTimestamp();
                 _halfway = null;
                 while (TakeNext(IsLate(Stopwatch.GetElapsedTime(begun))) is { } next)
-                {
-                    next.Work?.Execute();
-                    next.Sleeper?.WakeForWork();
-                }
+                    LastResort.Run(next.State, next.Work);
 
                 _busy += Stopwatch.GetElapsedTime(begun);
             }
@@ -314,7 +317,7 @@ internal sealed partial class EventLoop
             return now.Cpu - before.Cpu > s_roundCpuMax || now.Blocks > before.Blocks || passed > s_starvedRoundMax;
         }
 
-        private (IThreadPoolWorkItem? Work, DeferredWakes.IWakeable? Sleeper)? TakeNext(bool isLate)
+        private (Action<object?> Work, object? State)? TakeNext(bool isLate)
         {
             lock (loop._gate)
             {
@@ -323,12 +326,12 @@ internal sealed partial class EventLoop
                 loop._steps++;
                 if (isLate)
                     loop.GiveWorkAwayLocked();
-                if (loop._work.TryDequeue(out IThreadPoolWorkItem? work))
-                    return (work, null);
+                if (loop._work.TryDequeue(out (Action<object?>, object?) next))
+                    return next;
                 if (loop._deferred is not [.., DeferredWakes.IWakeable sleeper])
                     return null;
                 loop._deferred.RemoveAt(loop._deferred.Count - 1);
-                return (null, sleeper);
+                return (s_wake, sleeper);
             }
         }
 
@@ -357,6 +360,8 @@ internal sealed partial class EventLoop
                 (loop._isWaiting, loop._isInterrupted) = (true, false);
             }
 
+            // The epoll reports an event only once, so nothing between the wait and the streams may need memory.
+            _active.EnsureCapacity(_active.Count + Epoll.EventsMax);
             _eventCount = 0;
             if (isIdle && _loneRounds >= LoneRoundsMin && !loop._isPaused)
                 Poll.Wait();
@@ -416,9 +421,10 @@ internal sealed partial class EventLoop
             (TimeSpan cpu, long blocks) = Epoll.ReadThreadUsage();
             LoopLoad load = new(passed, _busy, cpu - _cpu, blocks - _blocks, _messages, _rounds);
             bool counts = _windowAt != 0 && !loop._isPaused;
-            bool wantsPool = counts && load.WantsThreadPool(Environment.ProcessorCount, _active.Any(static stream => stream.IsClient));
+            bool wantsPool = false;
             try
             {
+                wantsPool = counts && load.WantsThreadPool(Environment.ProcessorCount, _active.Any(static stream => stream.IsClient));
                 if (counts)
                     loop.Balance(load, _active);
             }

@@ -50,7 +50,7 @@ internal sealed class LongWork(int cpus)
     public static long? CurrentOwner => s_current?.Owner;
 
     /// <summary>Gives a slice to a thread.</summary>
-    public Action<IThreadPoolWorkItem> Start { get; init; } = static slice => ThreadPool.UnsafeQueueUserWorkItem(slice, preferLocal: false);
+    public Action<IThreadPoolWorkItem> Start { get; init; } = PoolWork.Queue;
 
     /// <summary>A monotonic clock in milliseconds.</summary>
     public Func<long> Clock { get; init; } = static () => Environment.TickCount64;

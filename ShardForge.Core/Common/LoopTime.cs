@@ -29,10 +29,10 @@ internal sealed class LoopTime : TimeProvider
     public static TimeProvider Jobs => s_jobs;
 
     /// <summary>Returns <see cref="Jobs"/> in place of the system's clock. Any other clock keeps its own timers.</summary>
-    public static TimeProvider ForJobs(TimeProvider time) => time == System ? s_jobs : time;
+    public static TimeProvider ForJobs(TimeProvider time) => Choose(time, s_jobs);
 
     /// <summary>The same for short work, such as heartbeats, whose timers are not rounded and always fire on the loop.</summary>
-    public static TimeProvider Exact(TimeProvider time) => time == System ? s_exact : time;
+    public static TimeProvider Exact(TimeProvider time) => Choose(time, s_exact);
 
     /// <summary>Waits for the next round of a periodic job.</summary>
     public static Task NextRoundAsync(TimeSpan period, CancellationToken cancellationToken) =>
@@ -67,6 +67,9 @@ internal sealed class LoopTime : TimeProvider
         timer.Change(dueTime, period);
         return timer;
     }
+
+    private static TimeProvider Choose(TimeProvider time, LoopTime onLoop) =>
+        time == System ? onLoop : (time as IHoldsTimers)?.Over(onLoop) ?? time;
 
     /// <summary>A timer that chooses between the loop and a system timer each time that it is set.</summary>
     private sealed class SharedTimer : ITimer
@@ -113,9 +116,15 @@ internal sealed class LoopTime : TimeProvider
 
         private long After(long begun, TimeSpan pause) => _onLoop.MayBeLong ? Round(begun, pause) : CancellationTimer.After(pause, begun);
 
+        // A periodic timer that could not be set would never fire again.
         private void SetLocked(long dueAt)
         {
             _dueAt = dueAt;
+            FullHeap.Retry(this, static timer => timer.StartLocked(timer._dueAt));
+        }
+
+        private void StartLocked(long dueAt)
+        {
             bool isWanted = dueAt != CancellationTimer.Never;
             if (_onLoop.TryStartAt(dueAt, isWanted ? EventLoop.Main : null) || !isWanted)
             {
@@ -127,8 +136,7 @@ internal sealed class LoopTime : TimeProvider
             double milliseconds = Math.Ceiling(Stopwatch.GetElapsedTime(Stopwatch.GetTimestamp(), dueAt).TotalMilliseconds);
             TimeSpan delay = TimeSpan.FromMilliseconds(Math.Clamp(milliseconds, 1, int.MaxValue));
             using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-            _onPool ??= System.CreateTimer(
-                static timer => ((SharedTimer)timer!).Fire(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+            _onPool ??= LastResort.NewTimer(System, _onLoop.Execute, Timeout.InfiniteTimeSpan);
             _onPool.Change(delay, Timeout.InfiniteTimeSpan);
         }
 

@@ -21,6 +21,7 @@ internal sealed class LoopTimer(Action callback, bool mayBeLong = false) : IThre
         TryStartAt(CancellationTimer.After(delay, Stopwatch.GetTimestamp()), EventLoop.Current ?? preferred);
 
     /// <summary>The same for a <see cref="Stopwatch"/> time and a given loop.</summary>
+    /// <exception cref="OutOfMemoryException">The timer is not started, and an earlier start may have ended.</exception>
     public bool TryStartAt(long dueAt, EventLoop? loop)
     {
         Start? start = loop is null ? null : new(this, loop, dueAt);

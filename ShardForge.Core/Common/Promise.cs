@@ -38,12 +38,16 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
     }
 
     /// <summary>Sets an exception. Returns false if the promise was already completed.</summary>
-    public bool TrySetException(Exception error)
+    public unsafe bool TrySetException(Exception error)
     {
         if (Interlocked.Exchange(ref _isCompleted, 1) != 0)
             return false;
-        _core.SetException(error);
+
+        // Capturing the exception needs memory, and comes before the waiter is woken.
+        FullHeap.Retry(this, error, &Set);
         return true;
+
+        static void Set(Promise<T> promise, Exception error) => promise._core.SetException(error);
     }
 
     /// <summary>Waits for the result. May be called only once.</summary>
@@ -51,8 +55,7 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
     public ValueTask<T> WaitAsync(CancellationToken cancellationToken)
     {
         if (cancellationToken.CanBeCanceled && Volatile.Read(ref _isCompleted) == 0)
-            _registration = cancellationToken.UnsafeRegister(
-                static (promise, token) => ((Promise<T>)promise!).TrySetException(new OperationCanceledException(token)), this);
+            _registration = cancellationToken.UnsafeRegister(static (promise, token) => ((Promise<T>)promise!).Cancel(token), this);
         return new(this, _core.Version);
     }
 
@@ -71,4 +74,10 @@ internal class Promise<T>(TaskCreationOptions continuations) : IValueTaskSource<
     }
 
     void IThreadPoolWorkItem.Execute() => _core.SetResult(_result!);
+
+    private unsafe void Cancel(CancellationToken token)
+    {
+        FullHeap.Retry(this, token, &Set);
+        static void Set(Promise<T> promise, CancellationToken token) => promise.TrySetException(new OperationCanceledException(token));
+    }
 }

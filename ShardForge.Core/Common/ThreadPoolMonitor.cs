@@ -25,8 +25,12 @@ internal sealed class ThreadPoolMonitor : IDisposable
     private static bool s_isIdle;
 
     private readonly Action<int> _onStarved;
+    private int _faultCount = LastResort.Count;
 
     private ThreadPoolMonitor(Action<int> onStarved) => _onStarved = onStarved;
+
+    /// <summary>Called at each look after <see cref="LastResort"/> has caught an exception, until it has returned once.</summary>
+    public Action? OnFault { get; set; }
 
     /// <summary>Watches the pool until the result is disposed.</summary>
     /// <param name="onStarved">Called with the pool's thread count once for each episode of starvation. Runs on the watch thread, so it
@@ -36,12 +40,14 @@ internal sealed class ThreadPoolMonitor : IDisposable
         ThreadPoolMonitor watch = new(onStarved);
         lock (s_gate)
         {
-            s_users.Add(watch);
             if (s_thread is null)
             {
-                s_thread = new Thread(Run) { Name = "shardforge-pool", IsBackground = true };
-                s_thread.UnsafeStart();
+                Thread thread = LastResort.NewThread("shardforge-pool", () => FullHeap.KeepRunning(Run));
+                thread.UnsafeStart();
+                s_thread = thread;
             }
+
+            s_users.Add(watch);
         }
 
         return watch;
@@ -70,6 +76,9 @@ internal sealed class ThreadPoolMonitor : IDisposable
             s_wake.Set();
     }
 
+    /// <summary>Ends the pause before the next look.</summary>
+    public static void Wake() => s_wake.Set();
+
     /// <summary>Stops this user's watch. May be called more than once.</summary>
     public void Dispose()
     {
@@ -92,14 +101,30 @@ internal sealed class ThreadPoolMonitor : IDisposable
         long lookedAt = 0, endedCount = 0;
         while (!IsOver(minimum, usual))
         {
+            try
+            {
+                Look();
+            }
+            catch (Exception error)
+            {
+                // This thread has to outlive any error, because it is the one that stops the nodes.
+                if (error is not OutOfMemoryException)
+                    LastResort.StopNodes(error);
+                FullHeap.Pause();
+            }
+        }
+
+        void Look()
+        {
             bool isIdle = !s_hasWork && !probe.IsWaiting && minimum == usual;
             s_hasWork = false;
             Interlocked.Exchange(ref s_isIdle, isIdle);
             s_wake.WaitOne(probe.IsWaiting ? s_shortPause : isIdle && !s_hasWork ? s_idlePause : s_pause);
             Volatile.Write(ref s_isIdle, false);
+            TellFault();
             SpareDescriptors.Look();
             if (SpareDescriptors.AreShort)
-                continue;       // do not ask for threads now: if the pool cannot start one, the process aborts
+                return;     // do not ask for threads now: if the pool cannot start one, the process aborts
 
             // A stuck pool is either blocked or CPU-bound. It counts as CPU-bound if this thread woke up late or the process used at least
             // half of the CPUs. A loop of awaited reads counts as blocked even so: the reads complete synchronously, although the caller
@@ -138,6 +163,26 @@ internal sealed class ThreadPoolMonitor : IDisposable
         }
     }
 
+    private static void TellFault()
+    {
+        for (int count = LastResort.Count; count != 0 && FindUntold(count) is { } user; user._faultCount = count)
+            user.OnFault?.Invoke();
+    }
+
+    private static ThreadPoolMonitor? FindUntold(int count)
+    {
+        lock (s_gate)
+        {
+            foreach (ThreadPoolMonitor user in s_users)
+            {
+                if (user._faultCount < count)
+                    return user;
+            }
+
+            return null;
+        }
+    }
+
     private static void Tell(int threads)
     {
         ThreadPoolMonitor[] users;
@@ -160,7 +205,7 @@ internal sealed class ThreadPoolMonitor : IDisposable
             if (_isWaiting)
                 return;
             _isWaiting = true;
-            ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+            PoolWork.Queue(this);
         }
 
         void IThreadPoolWorkItem.Execute() => _isWaiting = false;

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Threading.Tasks.Sources;
 
 namespace ShardForge.Common;
 
@@ -8,7 +9,6 @@ namespace ShardForge.Common;
 /// </summary>
 /// <remarks><c>ForceYielding</c> is not enough: it goes to the front of the thread's local queue, so no other work runs first.</remarks>
 internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, bool onlyOnLoop = false, long? owner = null)
-    : ICriticalNotifyCompletion
 {
     public bool IsCompleted => !waits || (onlyOnLoop && !EventLoop.IsOwnThread);
 
@@ -33,20 +33,41 @@ internal readonly struct ThreadPoolYield(bool waits, bool staysOnLoop = false, b
     /// </remarks>
     public static ThreadPoolYield After(Task shared) => new(!shared.IsCompleted, EventLoop.Current is not null, onlyOnLoop: true);
 
-    public ThreadPoolYield GetAwaiter() => this;
+    // The runtime resumes an awaiter of its own without a delegate. For any other it allocates one, and ends the process if that fails.
+    public ConfiguredValueTaskAwaitable.ConfiguredValueTaskAwaiter GetAwaiter() =>
+        (IsCompleted ? default : new ValueTask(ChooseHop(), 0)).ConfigureAwait(false).GetAwaiter();
 
-    public void GetResult() { }
+    private Hop ChooseHop() => owner is not null ? new(staysOnLoop: false, owner) : staysOnLoop ? Hop.OnLoop : Hop.ToPool;
 
-    public void OnCompleted(Action continuation) =>
-        ThreadPool.QueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
-
-    public void UnsafeOnCompleted(Action continuation)
+    /// <summary>A source that is never complete, and queues each continuation at once.</summary>
+    private sealed class Hop(bool staysOnLoop, long? owner = null) : IValueTaskSource
     {
-        if (owner is not null)
-            LongWork.OfProcess.Queue(owner.Value, continuation);
-        else if (staysOnLoop)
-            EventLoop.Queue(continuation);
-        else
-            ThreadPool.UnsafeQueueUserWorkItem(static continuation => continuation(), continuation, preferLocal: false);
+        public static Hop OnLoop { get; } = new(staysOnLoop: true);
+
+        public static Hop ToPool { get; } = new(staysOnLoop: false);
+
+        public ValueTaskSourceStatus GetStatus(short token) => ValueTaskSourceStatus.Pending;
+
+        public void GetResult(short token)
+        {
+        }
+
+        public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
+        {
+            if (owner is not null)
+                QueueLong(owner.Value, continuation, state);
+            else if (staysOnLoop)
+                EventLoop.Queue(continuation, state);
+            else
+                PoolWork.Queue(continuation, state);
+        }
+
+        private static unsafe void QueueLong(long owner, Action<object?> continuation, object? state)
+        {
+            FullHeap.Retry(owner, (continuation, state), &Queue);
+
+            static void Queue(long owner, (Action<object?> Continuation, object? State) work) =>
+                LongWork.OfProcess.Queue(owner, () => work.Continuation(work.State));
+        }
     }
 }

@@ -79,6 +79,10 @@ internal sealed class Ticker : IThreadPoolWorkItem, IDisposable
             TimeSpan late = passed - interval, poolWait = MeasurePool();
             _tick(isEarly && passed < interval ? passed : interval, late > poolWait ? late : poolWait);
         }
+        catch (OutOfMemoryException)
+        {
+            // The tick is lost like a late one, and the next does its work.
+        }
         finally
         {
             lock (_gate)
@@ -98,7 +102,7 @@ internal sealed class Ticker : IThreadPoolWorkItem, IDisposable
         if (hasQueue)
         {
             Volatile.Write(ref _probedAt, Stopwatch.GetTimestamp());
-            ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+            PoolWork.Queue(this);
         }
 
         return wait;

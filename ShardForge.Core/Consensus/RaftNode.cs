@@ -247,6 +247,10 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         {
             work(this);
         }
+        catch (OutOfMemoryException)
+        {
+            // Logging would need memory too.
+        }
         catch (Exception error)
         {
             RaftLogMessages.TimerFailed(Options.Logger, error);

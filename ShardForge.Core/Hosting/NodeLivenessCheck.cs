@@ -3,8 +3,8 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 namespace ShardForge.Hosting;
 
 /// <summary>
-/// The liveness check: fails only if the node will not serve again without a restart, because it was stopped, its write-ahead log has
-/// failed, or its cluster has removed or refused it. It passes while the node waits for other nodes or catches up.
+/// The liveness check: fails only if the node will not serve again without a restart, because it was stopped or has stopped itself, its
+/// write-ahead log has failed, or its cluster has removed or refused it. It passes while the node waits for others or catches up.
 /// </summary>
 internal sealed class NodeLivenessCheck(ShardForgeCluster cluster) : IHealthCheck
 {
@@ -19,12 +19,16 @@ internal sealed class NodeLivenessCheck(ShardForgeCluster cluster) : IHealthChec
 
     private string? FindFault()
     {
+        if (cluster.Node.Fault is { } fault)
+            return fault;
         try
         {
             cluster.GetStatus();
             if (cluster.Node.FinalFailure is { } final)
                 return final.Message;
-            return cluster.Node.LogFailure is { } failure
+
+            // A log that has found the heap full is opened again within moments.
+            return cluster.Node.LogFailure is { InnerException: not OutOfMemoryException } failure
                 ? $"The log of {cluster.NodeId} accepts no writes until a restart: {failure.Message}"
                 : null;
         }

@@ -123,19 +123,19 @@ internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
         if (isBusy && !isUrgent && EventLoop.Current is null)
             QueuePump();
         else
-            _ = PumpAsync();
+            LastResort.Watch(PumpAsync());
     }
 
     // A write (a system call, plus waking a thread on the peer) costs more than all other work on a frame. While the CPUs are busy anyway,
     // waiting for more frames costs no time.
-    private void QueuePump() => ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
+    private void QueuePump() => PoolWork.Queue(this);
 
     void IThreadPoolWorkItem.Execute()
     {
         if (Interlocked.Decrement(ref _turnsLeft) >= 0 && ThreadPool.PendingWorkItemCount > 1)
             QueuePump();
         else
-            _ = PumpAsync();
+            LastResort.Watch(PumpAsync());
     }
 
     private bool OwesGoodbyeLocked => !_saidGoodbye && _connection.Cause!.SaysGoodbye;
@@ -156,11 +156,21 @@ internal sealed class FramePump : IThreadPoolWorkItem, DeferredWakes.IWakeable
         }
         catch (Exception error)
         {
+            Break(error);
+        }
+    }
+
+    private unsafe void Break(Exception error)
+    {
+        FullHeap.Retry(this, error, &Step);
+
+        static void Step(FramePump pump, Exception error)
+        {
             if (error is not (IOException or ObjectDisposedException or OperationCanceledException))
-                _connection.Report(error);
-            ReleaseBatch();
-            _connection.Break(error.Message);
-            EndPump();
+                pump._connection.Report(error);
+            pump.ReleaseBatch();
+            pump._connection.Break(error.Message);
+            pump.EndPump();
         }
     }
 

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.IO.Pipelines;
 using System.Net;
 using System.Threading.Channels;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -54,13 +55,22 @@ internal sealed class InMemoryTransport(InMemoryNetwork network) : ITransport
             return ValueTask.FromCanceled<ITransportConnection>(cancellationToken);
 
         IPEndPoint local = new(IPAddress.Loopback, network.NextPort());
-        PipeOptions options = new(
-            pauseWriterThreshold: BufferedBytes, resumeWriterThreshold: BufferedBytes / 2, useSynchronizationContext: false);
-        Pipe there = new(options), back = new(options);
+        Pipe there = NewPipe(LoopScheduler.Instance), back = NewPipe(PipeScheduler.ThreadPool);
         Connection dialled = new(back, there, local, endPoint), accepted = new(there, back, endPoint, local);
         return network.Find(endPoint)?.TryOffer(accepted) == true
             ? ValueTask.FromResult<ITransportConnection>(dialled)
             : ValueTask.FromException<ITransportConnection>(new IOException($"Connecting to {endPoint} failed: nobody listens there."));
+    }
+
+    private static Pipe NewPipe(PipeScheduler reader) => new(new PipeOptions(readerScheduler: reader,
+        pauseWriterThreshold: BufferedBytes, resumeWriterThreshold: BufferedBytes / 2, useSynchronizationContext: false));
+
+    /// <summary>Resumes the reads of an accepted connection on the <see cref="EventLoop"/>, as those of a socket are.</summary>
+    private sealed class LoopScheduler : PipeScheduler
+    {
+        public static LoopScheduler Instance { get; } = new();
+
+        public override void Schedule(Action<object?> action, object? state) => EventLoop.Queue(action, state, EventLoop.Main);
     }
 
     internal sealed class Listener(InMemoryNetwork network, EndPoint endPoint) : ITransportListener

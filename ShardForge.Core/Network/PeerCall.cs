@@ -40,8 +40,12 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkIt
     /// <summary>Registers for cancellation. Must be called before the sender gets the task.</summary>
     public void CancelWith(CancellationToken cancellationToken)
     {
+        // The request is queued already, so an exception must not tell the sender that it was not.
         if (cancellationToken.CanBeCanceled)
-            _registration = cancellationToken.UnsafeRegister(static (call, token) => ((PeerCall)call!).Cancel(token), this);
+        {
+            FullHeap.Retry((Call: this, Token: cancellationToken), static given => given.Call._registration =
+                given.Token.UnsafeRegister(static (call, token) => ((PeerCall)call!).Cancel(token), given.Call));
+        }
     }
 
     public void Complete(PeerBuffer answer)
@@ -57,7 +61,12 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkIt
         }
     }
 
-    public void Fail(Exception error) => _core.SetException(error);
+    /// <summary>Fails a call that has left its table, so that nobody else would, even if the heap is full.</summary>
+    public unsafe void Fail(Exception error)
+    {
+        FullHeap.Retry(this, error, &Set);
+        static void Set(PeerCall call, Exception error) => call._core.SetException(error);
+    }
 
     PeerBuffer IValueTaskSource<PeerBuffer>.GetResult(short token)
     {
@@ -76,9 +85,11 @@ internal sealed class PeerCall : IValueTaskSource<PeerBuffer>, IThreadPoolWorkIt
 
     void IThreadPoolWorkItem.Execute() => _core.SetResult(_answer!);
 
-    private void Cancel(CancellationToken token)
+    private unsafe void Cancel(CancellationToken token)
     {
         if (_table.TryGiveUp(this))
-            Fail(new OperationCanceledException(token));
+            FullHeap.Retry(this, token, &Fail);
+
+        static void Fail(PeerCall call, CancellationToken token) => call.Fail(new OperationCanceledException(token));
     }
 }

@@ -32,7 +32,7 @@ internal sealed class PeerCalls : IDisposable
         _gate = gate;
         _options = options;
         _timer = connection.Direction == LinkDirection.Outgoing || connection.IsTwoWay
-            ? LoopTime.Exact(options.TimeProvider).CreateTimer(FailOverdue, this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan)
+            ? LastResort.NewTimer(LoopTime.Exact(options.TimeProvider), FailOverdue, Timeout.InfiniteTimeSpan, isRepeatable: true)
             : null;         // this side only answers
     }
 
@@ -118,7 +118,7 @@ internal sealed class PeerCalls : IDisposable
     /// <summary>
     /// Fails all sent requests, because the peer's link to this node has closed and their replies may have been lost with it.
     /// </summary>
-    public void FailUnanswered()
+    public unsafe void FailUnanswered()
     {
         List<PeerCall> calls = [];
         lock (_gate)
@@ -134,8 +134,10 @@ internal sealed class PeerCalls : IDisposable
         }
 
         foreach (PeerCall call in calls)
-            call.Fail(new PeerUnavailableException(PeerFailure.LinkLost, mayHaveLeft: true,
-                $"The link from {_connection.Remote.NodeId}, by which it answers, was lost. The request may have been handled."));
+            FullHeap.Retry(call, _connection.Remote.NodeId, &Fail);
+
+        static void Fail(PeerCall call, string node) => call.Fail(new PeerUnavailableException(PeerFailure.LinkLost, mayHaveLeft: true,
+            $"The link from {node}, by which it answers, was lost. The request may have been handled."));
     }
 
     /// <summary>Abandons a call. Returns false if another thread is already completing it.</summary>
@@ -162,9 +164,7 @@ internal sealed class PeerCalls : IDisposable
         _timer!.Change(TimeSpan.FromMilliseconds(milliseconds), Timeout.InfiniteTimeSpan);
     }
 
-    private static void FailOverdue(object? calls) => ((PeerCalls)calls!).FailOverdue();
-
-    private void FailOverdue()
+    private unsafe void FailOverdue()
     {
         List<(PeerCall Call, bool HasLeft)> overdue = [];
         lock (_gate)
@@ -192,12 +192,16 @@ internal sealed class PeerCalls : IDisposable
         }
 
         foreach ((PeerCall call, bool hasLeft) in overdue)
-        {
-            string fate = hasLeft
-                ? "The request was sent: it may have been handled, or still may be."
-                : "The request was not sent, and will not be.";
-            call.Fail(new PeerUnavailableException(
-                PeerFailure.TimedOut, hasLeft, $"No answer over the {_connection} within the time limit. {fate}"));
-        }
+            FullHeap.Retry(call, (this, hasLeft), &Fail);
+
+        static void Fail(PeerCall call, (PeerCalls Calls, bool HasLeft) given) => call.Fail(given.Calls.TimeoutError(given.HasLeft));
+    }
+
+    private PeerUnavailableException TimeoutError(bool hasLeft)
+    {
+        string fate = hasLeft
+            ? "The request was sent: it may have been handled, or still may be."
+            : "The request was not sent, and will not be.";
+        return new(PeerFailure.TimedOut, hasLeft, $"No answer over the {_connection} within the time limit. {fate}");
     }
 }

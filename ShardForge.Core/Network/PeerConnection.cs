@@ -208,28 +208,33 @@ internal sealed class PeerConnection
     }
 
     /// <summary>Closes the connection and fails its pending calls. Only the first call has an effect.</summary>
-    public void Close(CloseCause cause)
+    public unsafe void Close(CloseCause cause)
     {
         List<(PeerCall Call, bool HasLeft)> calls;
         lock (_gate)
         {
             if (_isClosed)
                 return;
+
+            // What needs memory comes first, so that a close that finds none can be repeated.
+            if (cause.SaysGoodbye)
+                _goodbyeTimer ??= LastResort.NewTimer(TimeProvider.System, _transport.Abort, s_goodbyeTimeout, isRepeatable: true);
+            calls = _calls.TakeAllLocked();
             _cause = cause;
             Volatile.Write(ref _isClosed, true);
-            calls = _calls.TakeAllLocked();
             _pump.ClearLocked();
-            if (cause.SaysGoodbye)
-                _goodbyeTimer = TimeProvider.System.CreateTimer(AbortTransport, _transport, s_goodbyeTimeout, Timeout.InfiniteTimeSpan);
         }
 
         _calls.Dispose();
         foreach ((PeerCall call, bool hasLeft) in calls)
-            call.Fail(LostError(cause, hasLeft));
+            FullHeap.Retry(call, (this, hasLeft), &Fail);
         if (cause.SaysGoodbye)
             _pump.Flush();
         else
             _transport.Abort();
+
+        static void Fail(PeerCall call, (PeerConnection Link, bool HasLeft) given) =>
+            call.Fail(given.Link.LostError(given.Link.Cause!, given.HasLeft));
     }
 
     /// <summary>Called once per heartbeat interval to send a ping and to close a silent connection.</summary>
@@ -294,30 +299,17 @@ internal sealed class PeerConnection
             + $"{queuedBytes:N0} bytes are queued (limit {_options.Limits.PeerQueueBytesMax:N0}, Limits.PeerQueueBytesMax). The request was not sent.")
         { Reason = OverloadReason.PeerQueue };
 
-    private static void AbortTransport(object? transport) => ((ITransportConnection)transport!).Abort();
-
     private async Task RunAsync()
     {
-        CloseCause cause;
         try
         {
-            cause = await _reader.RunAsync().ConfigureAwait(false);
-        }
-        catch (PeerProtocolException error)
-        {
-            cause = new CloseCause(error.Code, error.Message, CloseKind.Refused);
-        }
-        catch (Exception error) when (error is IOException or ObjectDisposedException or OperationCanceledException)
-        {
-            cause = new CloseCause(RefusalCode.None, error.Message, CloseKind.Lost);
+            Close(await _reader.RunAsync().ConfigureAwait(false));
         }
         catch (Exception error)
         {
-            Report(error);
-            cause = new CloseCause(RefusalCode.None, error.Message, CloseKind.Lost);
+            CloseAfter(error);
         }
 
-        Close(cause);
         await ThreadPoolYield.OffLoop();
         try
         {
@@ -337,6 +329,20 @@ internal sealed class PeerConnection
         _reader.Dispose();
         if (_goodbyeTimer is not null)
             await _goodbyeTimer.DisposeAsync().ConfigureAwait(false);
+    }
+
+    private unsafe void CloseAfter(Exception error)
+    {
+        FullHeap.Retry(this, error, &Step);
+
+        static void Step(PeerConnection link, Exception error)
+        {
+            if (error is not (PeerProtocolException or IOException or ObjectDisposedException or OperationCanceledException))
+                link.Report(error);
+            link.Close(error is PeerProtocolException refusal
+                ? new CloseCause(refusal.Code, error.Message, CloseKind.Refused)
+                : new CloseCause(RefusalCode.None, error.Message, CloseKind.Lost));
+        }
     }
 
     /// <summary>

@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -163,23 +164,37 @@ internal sealed class PeerLink
         {
             try
             {
-                EstablishedConnection opened = await _network.Dialer.DialAsync(
-                    EndPoint, NodeId, HandshakePurpose.Link, _stop.Token).ConfigureAwait(false);
-                failures = await KeepAsync(opened, failures).ConfigureAwait(false);
+                failures = await DialAsync(failures).ConfigureAwait(false);
             }
-            catch (Exception error)
+            catch (OutOfMemoryException)
             {
-                // Any exception from the transport or the policy only fails this attempt and its waiters.
-                if (!_stop.IsCancellationRequested)
-                    ReportFailure(error, failures++);
-                Fail(error);
-                Volatile.Write(ref _endPoint, failures % OtherAddressTurn == 0 ? _network.OtherAddressOf(NodeId) ?? _told : _told);
+                FullHeap.Pause();
             }
-
-            await DelayAsync(_network.Dialer.ReconnectDelay(failures)).ConfigureAwait(false);
         }
 
         Fail(new OperationCanceledException("The link was removed."));
+    }
+
+    /// <summary>Opens the link and keeps it until it closes, and then pauses. Returns the new count of consecutive failures.</summary>
+    private async Task<int> DialAsync(int failures)
+    {
+        try
+        {
+            EstablishedConnection opened = await _network.Dialer.DialAsync(
+                EndPoint, NodeId, HandshakePurpose.Link, _stop.Token).ConfigureAwait(false);
+            failures = await KeepAsync(opened, failures).ConfigureAwait(false);
+        }
+        catch (Exception error)
+        {
+            // Any exception from the transport or the policy only fails this attempt and its waiters.
+            if (!_stop.IsCancellationRequested)
+                ReportFailure(error, failures++);
+            Fail(error);
+            Volatile.Write(ref _endPoint, failures % OtherAddressTurn == 0 ? _network.OtherAddressOf(NodeId) ?? _told : _told);
+        }
+
+        await DelayAsync(_network.Dialer.ReconnectDelay(failures)).ConfigureAwait(false);
+        return failures;
     }
 
     /// <returns>The new count of consecutive failures. A connection that closed soon after opening counts as a failure.</returns>
@@ -206,7 +221,7 @@ internal sealed class PeerLink
         // The network closes the connection of a removed link, but misses one that was still being opened.
         if (_stop.IsCancellationRequested)
             connection.Close(PeerNetwork.Removed);
-        await connection.Completion.ConfigureAwait(false);
+        await connection.Completion.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         _network.Forget(connection);
         bool lasted = time.GetElapsedTime(openedAt) >= _network.Options.ReconnectDelayMax;
         lock (_gate)

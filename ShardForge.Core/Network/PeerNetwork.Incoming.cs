@@ -1,4 +1,5 @@
 using System.Net;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -44,6 +45,10 @@ internal sealed partial class PeerNetwork
             catch (OperationCanceledException)
             {
                 return;
+            }
+            catch (OutOfMemoryException)
+            {
+                FullHeap.Pause();
             }
             catch (Exception error)
             {
@@ -93,7 +98,7 @@ internal sealed partial class PeerNetwork
 
             if (isLink)
                 counters.LinkedBack(isOpen: true);
-            await connection.Completion.ConfigureAwait(false);
+            await connection.Completion.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             Forget(connection);
             if (!isLink)
                 return;

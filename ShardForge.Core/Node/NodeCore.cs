@@ -48,6 +48,7 @@ internal sealed class NodeCore
     private readonly NodeEnvironment _environment;
     private readonly CancellationTokenSource _stopping = new();
     private readonly TaskCompletionSource _linksStarted = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly int _faultsBefore = LastResort.Count;
     private PeerMetadataLink? _metadataLink;
 
     public NodeCore(ShardForgeConfig config, NodeEnvironment environment)
@@ -100,6 +101,9 @@ internal sealed class NodeCore
 
     /// <summary>The registry of the node's background loops, for monitoring.</summary>
     public BackgroundTasks Tasks { get; }
+
+    /// <summary>The exception that has reached the top of a stack since the node was opened, so that it stops itself, or null.</summary>
+    public Exception? Fault => LastResort.Count == _faultsBefore ? null : field ??= LastResort.Last;
 
     /// <summary>Cancelled when the node stops.</summary>
     public CancellationToken Stopping => _stopping.Token;
@@ -363,8 +367,11 @@ internal sealed class NodeCore
     public void ThrowIfDisposed()
     {
         if (Stopping.IsCancellationRequested)
-            throw new ObjectDisposedException(nameof(ShardForgeCluster), $"Node {Config.NodeId} was stopped.");
+            throw new ObjectDisposedException(nameof(ShardForgeCluster), DescribeFault() ?? $"Node {Config.NodeId} was stopped.");
     }
+
+    public string? DescribeFault() => Fault is not { } fault ? null
+        : $"Node {NodeId} has stopped itself after an unexpected {fault.GetType().Name}. Restart the process. {fault.Message}";
 
     /// <summary>Throws if the cluster does not accept this node, or has removed it.</summary>
     public void ThrowIfRejected()

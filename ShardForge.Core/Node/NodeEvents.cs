@@ -79,6 +79,10 @@ internal static partial class NodeEvents
             + "Await the calls instead of blocking, and yield in loops that only read")]
     public static partial void LogPoolStarved(this ILogger logger, string node, int threads);
 
+    [LoggerMessage(EventId = 1017, Level = LogLevel.Critical,
+        Message = "Node {Node}: has stopped itself after an error that it cannot recover from. Restart the process")]
+    public static partial void LogStoppedItself(this ILogger logger, string node, Exception error);
+
     [LoggerMessage(EventId = 1021, Level = LogLevel.Warning,
         Message = "Node {Node}: still closing; it waits for its {What} to end")]
     public static partial void LogStillEnding(this ILogger logger, string node, string what);

@@ -91,7 +91,7 @@ internal sealed class NodeRuntime
         _core = new NodeCore(config, environment);
         config = _core.Config;
         _pool = ThreadPoolMonitor.Start(threads => _core.Logger.LogPoolStarved(config.NodeId, threads));
-        _loop = environment.Transport is null ? EventLoop.TryHold() : null;
+        _loop = EventLoop.TryHold();
         _snapshots = new OpenSnapshots(config.TimeProvider);
         _snapshotWatch = new SnapshotWatch(_snapshots, config.NodeId, _core.Loggers.CreateLogger("ShardForge.Transactions"));
 
@@ -107,6 +107,16 @@ internal sealed class NodeRuntime
         _bringUp = new BringUp(_core, _maps, _replicas, _folders, _faults, StartLoops);
         _list = new StorageListWatch(_core);
         Departure = new Departure(_core);
+        _pool.OnFault = StopItself;
+    }
+
+    private enum Ending
+    {
+        Graceful,
+
+        /// <summary>The open has failed or the node has stopped itself, so it hands nothing over.</summary>
+        Abrupt,
+        Killed,
     }
 
     public ShardForgeConfig Config => _core.Config;
@@ -175,6 +185,9 @@ internal sealed class NodeRuntime
     /// <summary>The failure that stopped the node's write-ahead log, or null if the log works.</summary>
     public Exception? LogFailure => _core.Directory.Log.Failure;
 
+    /// <summary>Why the node has stopped itself, or null if it has not.</summary>
+    public string? Fault => _core.DescribeFault();
+
     /// <summary>The refusal or the failure to open its replicas with which the node has given up for this run, or null.</summary>
     public Exception? FinalFailure => _core.Metadata.Membership.Failure;
 
@@ -226,11 +239,11 @@ internal sealed class NodeRuntime
             }
             catch
             {
-                await node.AbortAsync().ConfigureAwait(false);
+                await node.EndAsync(Ending.Abrupt).ConfigureAwait(false);
                 throw;
             }
 
-            await node.AbortAsync().ConfigureAwait(false);
+            await node.EndAsync(Ending.Abrupt).ConfigureAwait(false);
         }
     }
 
@@ -552,7 +565,7 @@ internal sealed class NodeRuntime
     public Task StopAsync()
     {
         lock (_stopGate)
-            return _stop ??= EndAsync(isKilled: false);
+            return _stop ??= EndAsync(_core.Fault is null ? Ending.Graceful : Ending.Abrupt);
     }
 
     /// <summary>
@@ -566,95 +579,84 @@ internal sealed class NodeRuntime
             if (_stop is null)
             {
                 _core.Network.Kill();
-                _stop = EndAsync(isKilled: true);
+                _stop = EndAsync(Ending.Killed);
             }
 
             return _stop;
         }
     }
 
-    private async Task EndAsync(bool isKilled)
+    // This is repeated if it runs out of memory. It needs neither the thread pool nor the event loop to end the node's part in the cluster.
+    private void StopItself()
     {
-        _core.Instruments.Dispose();
-        if (!isKilled)
-        {
-            await _core.EndStepAsync("replica moves", Departure.RunAsync).ConfigureAwait(false);
-
-            // Acknowledged transactions are already decided; draining their cleanup only saves other nodes from resolving their locks.
-            using CancellationTokenSource limit = new(s_drainLimit);
-            await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
-            await _core.EndStepAsync("archive", () => new ValueTask(Scheduler.FlushArchiveAsync())).ConfigureAwait(false);
-            using CancellationTokenSource leaseLimit = new(s_drainLimit);
-            await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
-            await TransferLeadershipAsync().ConfigureAwait(false);
-            using CancellationTokenSource sequenceLimit = new(s_drainLimit);
-            await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
-            if (!_core.IsClient)
-                await Transactions.LockLease!.GiveUpAsync().ConfigureAwait(false);
-            _administration.SaveEvents();
-        }
-
-        await _core.EndStepAsync("administration", _administration.DisposeAsync).ConfigureAwait(false);
-        await _core.CancelAsync().ConfigureAwait(false);
-        await _core.EndStepAsync("loops", () => new ValueTask(Task.WhenAll(_bringUp.WaitForEndAsync(), _saying))).ConfigureAwait(false);
-        await ThreadPoolYield.OffLoop();
-        Repair.EndReads();
-        _spills?.Dispose();
-        if (_core.IsClient)
-            await _clients.LeaveAsync().ConfigureAwait(false);
-
-        if (!isKilled)
-        {
-            await _core.EndStepAsync("metadata", () => new ValueTask(_core.Metadata.StopAsync())).ConfigureAwait(false);
-            await _core.EndStepAsync("logs", _release.RunForStopAsync).ConfigureAwait(false);
-        }
-
-        await _core.EndStepAsync("groups", () => _core.Raft.DisposeAsync()).ConfigureAwait(false);
-        await _core.EndStepAsync("metadata", () => _core.Metadata.DisposeAsync()).ConfigureAwait(false);
-        await Task.WhenAll(_replicas.Shards.Select(EndAsync)).ConfigureAwait(false);
-        await _core.EndStepAsync("children", _children.CloseAsync).ConfigureAwait(false);
-        await _core.EndStepAsync("links", () => _core.Network.DisposeAsync()).ConfigureAwait(false);
-        _core.Resources.Dispose();
-        _core.Admission.Dispose();
-        await _core.EndStepAsync("directory", isKilled ? _core.Directory.KillAsync : _core.Directory.DisposeAsync).ConfigureAwait(false);
-        await _core.EndStepAsync("disks", _core.Disks.DisposeAsync).ConfigureAwait(false);
-        _pool.Dispose();
-        _loop?.Dispose();
-        await ThreadPoolYield.OffLoop();
-        if (!isKilled)
-            _core.Logger.LogStopped(Config.NodeId);
-        Departure.LogOutage();
+        if (_core.Fault is not { } fault)
+            return;
+        _core.Network?.Kill();
+        _ = _core.CancelAsync();
+        _core.Raft?.FailAll(fault);
+        _core.Logger.LogStoppedItself(Config.NodeId, fault);
     }
 
-    private Task EndAsync(ShardReplica shard) => _core.EndStepAsync($"shard {shard.Shard}", shard.DisposeAsync);
-
-    /// <summary>Stops the components that had started before the open failed.</summary>
-    private async Task AbortAsync()
+    /// <summary>Stops the components in order. After an open that has failed, those that it has not reached are null.</summary>
+    private async Task EndAsync(Ending ending)
     {
+        _pool.OnFault = null;
         _core.Instruments.Dispose();
+        if (ending == Ending.Graceful)
+            await LeaveAsync().ConfigureAwait(false);
         if (_administration is { } administration)
             await _core.EndStepAsync("administration", administration.DisposeAsync).ConfigureAwait(false);
-        await _core.CancelAsync().ConfigureAwait(false);
-        await _saying.ConfigureAwait(false);
-        if (_core.Metadata is { } started)
-            await _core.EndStepAsync("metadata", () => new ValueTask(started.StopAsync())).ConfigureAwait(false);
+        await _core.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _core.EndStepAsync("loops", () => new ValueTask(Task.WhenAll(_bringUp.WaitForEndAsync(), _saying))).ConfigureAwait(false);
+        await ThreadPoolYield.OffLoop();
+        Repair?.EndReads();
+        _spills?.Dispose();
+        if (_core.IsClient && _clients is { } clients)
+            await clients.LeaveAsync().ConfigureAwait(false);
+        if (ending != Ending.Killed && _core.Metadata is { } running)
+            await _core.EndStepAsync("metadata", () => new ValueTask(running.StopAsync())).ConfigureAwait(false);
+        if (ending == Ending.Graceful)
+            await _core.EndStepAsync("logs", _release.RunForStopAsync).ConfigureAwait(false);
         if (_core.Raft is { } raft)
             await _core.EndStepAsync("groups", raft.DisposeAsync).ConfigureAwait(false);
         if (_core.Metadata is { } metadata)
             await _core.EndStepAsync("metadata", metadata.DisposeAsync).ConfigureAwait(false);
-        foreach (ShardReplica shard in _replicas.Shards)
-            await EndAsync(shard).ConfigureAwait(false);
+        await Task.WhenAll(_replicas.Shards.Select(EndAsync)).ConfigureAwait(false);
         await _core.EndStepAsync("children", _children.CloseAsync).ConfigureAwait(false);
         if (_core.Network is { } network)
             await _core.EndStepAsync("links", network.DisposeAsync).ConfigureAwait(false);
         _core.Resources?.Dispose();
         _core.Admission.Dispose();
-        if (_core.Directory is { } directory)
-            await _core.EndStepAsync("directory", directory.DisposeAsync).ConfigureAwait(false);
+        if (_core.Directory is { } home)
+            await _core.EndStepAsync("directory", ending == Ending.Killed ? home.KillAsync : home.DisposeAsync).ConfigureAwait(false);
         if (_core.Disks is { } disks)
             await _core.EndStepAsync("disks", disks.DisposeAsync).ConfigureAwait(false);
         _pool.Dispose();
         _loop?.Dispose();
         await ThreadPoolYield.OffLoop();
+        if (ending == Ending.Graceful)
+            _core.Logger.LogStopped(Config.NodeId);
+        Departure.LogOutage();
     }
+
+    /// <summary>Hands the node's work over to the others, while it still runs.</summary>
+    private async Task LeaveAsync()
+    {
+        await _core.EndStepAsync("replica moves", Departure.RunAsync).ConfigureAwait(false);
+
+        // Acknowledged transactions are already decided; draining their cleanup only saves other nodes from resolving their locks.
+        using CancellationTokenSource limit = new(s_drainLimit);
+        await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
+        await _core.EndStepAsync("archive", () => new ValueTask(Scheduler.FlushArchiveAsync())).ConfigureAwait(false);
+        using CancellationTokenSource leaseLimit = new(s_drainLimit);
+        await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
+        await TransferLeadershipAsync().ConfigureAwait(false);
+        using CancellationTokenSource sequenceLimit = new(s_drainLimit);
+        await Sql.Sequences.Server.GiveBackAsync(sequenceLimit.Token).ConfigureAwait(false);
+        if (!_core.IsClient)
+            await Transactions.LockLease!.GiveUpAsync().ConfigureAwait(false);
+        _administration.SaveEvents();
+    }
+
+    private Task EndAsync(ShardReplica shard) => _core.EndStepAsync($"shard {shard.Shard}", shard.DisposeAsync);
 }

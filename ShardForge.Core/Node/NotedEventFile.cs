@@ -35,7 +35,8 @@ internal sealed class NotedEventFile : IAsyncDisposable
             // The other nodes have seen most of these events too, and the next save replaces the file.
         }
 
-        _timer = timeProvider.CreateTimer(_ => Save(), state: null, s_saveEvery, s_saveEvery);
+        Action save = Save;
+        _timer = timeProvider.CreateTimer(_ => FullHeap.Retry(save), state: null, s_saveEvery, s_saveEvery);
     }
 
     public void Save()

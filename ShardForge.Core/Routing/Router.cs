@@ -220,6 +220,13 @@ internal sealed partial class Router(RouterOptions options)
             deadline.ThrowIfOwnerStopped();
             throw RouterErrors.Unavailable(this, _options.NodeId, call, deadline.Limit);
         }
+        catch (OutOfMemoryException) when (request is WriteRequest write && route is not null)
+        {
+            // Memory may have run out before the write was sent, or after it was answered.
+            if (hasLeftNode)
+                Abandon(write, deadline);
+            throw RouterErrors.OutcomeUnknown(write, route, target, call, "This node ran out of memory.", Locks);
+        }
     }
 
     // The leader may be at the other end of a link that is down.

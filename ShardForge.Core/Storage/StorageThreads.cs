@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Storage;
 
 /// <summary>Runs long blocking jobs, such as checkpoints, each on its own named thread. Disposal waits for the running jobs.</summary>
@@ -17,7 +19,7 @@ internal sealed class StorageThreads : IAsyncDisposable
             _running.Add(done.Task);
         }
 
-        Thread thread = new(() => Run(work, done)) { Name = $"shardforge-storage {name}", IsBackground = true };
+        Thread thread = LastResort.NewThread($"shardforge-storage {name}", () => Run(work, done));
         try
         {
             thread.UnsafeStart();
@@ -63,6 +65,6 @@ internal sealed class StorageThreads : IAsyncDisposable
         if (failure is null)
             done.SetResult();
         else
-            done.SetException(failure);
+            FullHeap.Fail(done, failure);
     }
 }

@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Storage;
 
 /// <summary>The engine side of a <see cref="StorageWriter"/>, which commits each group of writes.</summary>
@@ -115,7 +117,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
             // Start the thread before enqueuing, so that a failure to create it fails only this call.
             if (_thread is null)
             {
-                Thread thread = new(Run) { Name = $"shardforge-storage {name}", IsBackground = true };
+                Thread thread = LastResort.NewThread($"shardforge-storage {name}", Run);
                 thread.UnsafeStart();
                 _thread = thread;
             }
@@ -155,6 +157,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
                 Monitor.Wait(_gate);
             }
 
+            FullHeap.Retry((group, _queue.Count), static given => given.group.EnsureCapacity(given.Count));
             long bytes = 0;
             while (_queue.TryPeek(out StorageWrite? next)
                 && (group.Count == 0 || (next.Work is null && group[0].Work is null && bytes + next.Encoded.Length <= GroupBytesMax)))
@@ -176,7 +179,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
         }
         catch (Exception error)
         {
-            entry.Done.SetException(error);
+            FullHeap.Fail(entry.Done, error);
             return;
         }
 
@@ -189,7 +192,7 @@ internal sealed class StorageWriter(string name, IStorageCommitter committer) : 
         foreach (StorageWrite write in group)
         {
             if ((failure ?? write.Refusal) is { } error)
-                write.Done.SetException(error);
+                FullHeap.Fail(write.Done, error);
             else
                 write.Done.SetResult();
         }

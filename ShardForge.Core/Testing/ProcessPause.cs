@@ -1,8 +1,10 @@
+using ShardForge.Common;
+
 namespace ShardForge.Testing;
 
 /// <summary>The switch that pauses one test node, and the source of the timers that stand still with it. Thread-safe.</summary>
 /// <remarks>As in a stopped process, the clock goes on, and a timer that came due during the pause fires once at its end.</remarks>
-internal sealed class ProcessPause : TimeProvider
+internal sealed class ProcessPause : TimeProvider, IHoldsTimers
 {
     private TaskCompletionSource? _pause;
     private int _count;
@@ -29,7 +31,15 @@ internal sealed class ProcessPause : TimeProvider
     }
 
     public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
-        new HeldTimer(this, callback, state, dueTime, period);
+        new HeldTimer(this, System, callback, state, dueTime, period);
+
+    public TimeProvider Over(TimeProvider timers) => new HeldTime(this, timers);
+
+    private sealed class HeldTime(ProcessPause owner, TimeProvider timers) : TimeProvider
+    {
+        public override ITimer CreateTimer(TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period) =>
+            new HeldTimer(owner, timers, callback, state, dueTime, period);
+    }
 
     private sealed class HeldTimer : ITimer
     {
@@ -39,10 +49,10 @@ internal sealed class ProcessPause : TimeProvider
         private readonly ITimer _timer;
         private int _isHeld;
 
-        public HeldTimer(ProcessPause owner, TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
+        public HeldTimer(ProcessPause owner, TimeProvider timers, TimerCallback callback, object? state, TimeSpan dueTime, TimeSpan period)
         {
             (_owner, _callback, _state) = (owner, callback, state);
-            _timer = System.CreateTimer(static timer => ((HeldTimer)timer!).OnDue(), this, dueTime, period);
+            _timer = timers.CreateTimer(static timer => ((HeldTimer)timer!).OnDue(), this, dueTime, period);
         }
 
         public bool Change(TimeSpan dueTime, TimeSpan period)

@@ -152,6 +152,9 @@ internal sealed class ClientTransaction
     /// <summary>The commit timestamp, or null if the transaction has not committed.</summary>
     public Timestamp? Committed { get; private set; }
 
+    /// <summary>Whether the writes may have left this node, so that an error which says nothing of them may follow a commit.</summary>
+    public bool HasSentCommit { get; private set; }
+
     public bool IsOpen => _state == State.Open;
 
     /// <summary>
@@ -495,6 +498,7 @@ internal sealed class ClientTransaction
                 OnValidated = _rows is null || !Conditions.ReleasesEarly || !spec.HasReads || _staging is { HasSent: true }
                     ? null : _rows.End,
             };
+            HasSentCommit = true;
             Committed = await commit.RunAsync(deadline.Remaining, cancellationToken).ConfigureAwait(false);
             committed = spec.Writes;
             if (_staging is { HasSent: true })
@@ -504,7 +508,7 @@ internal sealed class ClientTransaction
         {
             throw TransactionContext.TimedOut(_options, error);
         }
-        catch (Exception error) when (error is OutcomeUnknownException or OperationCanceledException
+        catch (Exception error) when (error is OutcomeUnknownException or OperationCanceledException or OutOfMemoryException
             && (Lease.Number != 0 || Conditions.HasAdvisoryLocks))
         {
             resolve = error is OutcomeUnknownException unknown ? unknown.Resolver : commit?.Resolver;

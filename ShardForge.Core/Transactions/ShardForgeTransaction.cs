@@ -266,6 +266,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
     private ValueTask Buffer(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, WriteOptions? options,
         CancellationToken cancellationToken)
     {
+        EventLoop.CheckCallerIsOffLoop();
         if (cancellationToken.IsCancellationRequested)
             return ValueTask.FromCanceled(cancellationToken);
         NamespaceKey.RefuseReserved(key.Span);

@@ -1,5 +1,8 @@
 using System.Globalization;
 using System.Text;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using ShardForge.Common;
+using ShardForge.Hosting;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Processes;
@@ -12,6 +15,9 @@ namespace ShardForge.Tests.Processes;
 /// dump                        -> has {key} {number} .     for each key, read by scan and by get;  then  end {keys} .
 /// partition {milliseconds}    -> done .                   after the links to all peers have been silent for that time
 /// split {number}              -> done .                   after the shard at that position, modulo their count, has been split
+/// fill                        fills the heap and frees it again; answers "done"
+/// throw {loop|pool|thread}    throws at the top of such a stack of the library; answers "done"
+/// live                        answers with the result of the liveness check
 /// exit                        the process ends, the node closed
 /// </code>
 /// Writer w of node n puts the numbers first, first + 1, ... in turn under the keys <c>n/w/{number modulo 32}</c>, with a value that
@@ -57,6 +63,17 @@ internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : I
                     await node.SplitShardAsync(shards[int.Parse(words[1], CultureInfo.InvariantCulture) % shards.Count].ShardId);
                     Say("done");
                     break;
+                case "fill":
+                    HeapFiller.Run();
+                    Say("done");
+                    break;
+                case "throw":
+                    Throw(words[1]);
+                    Say("done");
+                    break;
+                case "live":
+                    await CheckLivenessAsync();
+                    break;
                 case "exit":
                     return;
                 default:
@@ -69,6 +86,24 @@ internal sealed class NodeSession(ShardForgeCluster node, TextWriter output) : I
     {
         await StopWritersAsync();
         _stop.Dispose();
+    }
+
+    private static void Throw(string place)
+    {
+        void Fail(object? state) => throw new InvalidOperationException($"A planned fault on the {place}.");
+
+        if (place == "thread")
+            LastResort.NewThread("planned", () => Fail(null)).Start();
+        else
+            EventLoop.Queue(Fail, state: null, place == "loop" ? EventLoop.Main : null);
+    }
+
+    private async Task CheckLivenessAsync()
+    {
+        NodeLivenessCheck check = new(node);
+        HealthCheckContext context = new() { Registration = new("live", check, failureStatus: null, tags: null) };
+        HealthCheckResult result = await check.CheckHealthAsync(context);
+        Say($"{result.Status} {result.Description} {LastResort.Last?.StackTrace}".ReplaceLineEndings(" "));
     }
 
     private void StartWriters(int writerCount, long first)

@@ -31,6 +31,7 @@ try
     if (args[0] == "descriptors")
         return await DescriptorSession.RunAsync(args);
 
+    HeapFiller.ReportCrashes();
     NodeArguments arguments = NodeArguments.Parse(args);
     ProcessPause? links = Environment.GetEnvironmentVariable("NODEHOST_PARTITIONS") is null ? null : new();
     NodeEnvironment environment = new() { Transport = links is null ? null : new PausableTransport(new TcpTransport(), links) };

@@ -70,6 +70,11 @@ internal static class LibraryHooks
     public static void FailInvariant(string condition, string file, int line) =>
         Report.Fail($"An invariant does not hold on {Scheduler.Current.Process.Name}: {condition} ({Path.GetFileName(file)}:{line}).");
 
+    // The library would stop the nodes of all simulated processes.
+    [Hook(typeof(LastResort), nameof(LastResort.StopNodes))]
+    public static void StopNodes(Exception error) =>
+        Report.Fail($"An exception has reached the top of a stack on {Scheduler.Current.Process.Name}: {error}");
+
     private static FieldInfo Field(Type type, string name) => type.GetField(name, BindingFlags.NonPublic | BindingFlags.Static)
         ?? throw new InvalidOperationException($"{type} has no field {name} any more.");
 }

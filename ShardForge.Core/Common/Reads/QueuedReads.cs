@@ -65,7 +65,7 @@ internal sealed class QueuedReads : TaskCompletionSource
         }
 
         // An abandoned read-ahead is never awaited, and must not raise UnobservedTaskException in the host.
-        SetException(_error);
+        FullHeap.Fail(this, _error);
         _ = Task.Exception;
     }
 }

@@ -34,7 +34,7 @@ internal static class ReaderThreads
                 s_threads++;
             if (s_threads > 0)
             {
-                s_waiting.Enqueue((reads, index));
+                FullHeap.Retry((reads, index), static read => s_waiting.Enqueue(read));
                 Monitor.Pulse(s_gate);
                 return;
             }
@@ -44,11 +44,11 @@ internal static class ReaderThreads
     }
 
     /// <summary>Starts a background thread. Returns false if the OS refuses it.</summary>
-    public static bool TryStartThread(string name, ThreadStart run)
+    public static bool TryStartThread(string name, Action run)
     {
         try
         {
-            new Thread(run) { IsBackground = true, Name = name }.UnsafeStart();
+            LastResort.NewThread(name, run).UnsafeStart();
             return true;
         }
         catch (Exception error) when (error is OutOfMemoryException or ThreadStartException)

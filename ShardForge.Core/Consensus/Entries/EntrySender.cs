@@ -40,6 +40,8 @@ internal sealed class EntrySender(RaftGroup group)
     /// <summary>Marks the group as queued for the next send pass. Returns false if it was already queued.</summary>
     public bool TryMarkQueued() => Interlocked.Exchange(ref _isDue, 1) == 0;
 
+    public bool IsQueued => Volatile.Read(ref _isDue) != 0;
+
     /// <summary>
     /// Sends new entries to the pipelined followers, and starts a replication round for the others. Called in a send pass of
     /// <see cref="RaftShipping"/>.

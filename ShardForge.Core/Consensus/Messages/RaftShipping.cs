@@ -61,10 +61,16 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
         }
         catch (Exception error)
         {
-            // This is most likely a lack of memory. Treat the messages as lost on the link, because an exception here would end the host's
-            // process.
-            RaftLogMessages.ShippingFailed(options.Logger, error);
+            // The messages count as lost on the link. A leader that was not visited is still marked as queued, so it has to stay queued.
             _open.Clear();
+            foreach (EntrySender sender in _sendersNow)
+            {
+                if (sender.IsQueued)
+                    AddTo(ref _senders, sender);
+            }
+
+            if (error is not OutOfMemoryException)
+                RaftLogMessages.ShippingFailed(options.Logger, error);
         }
 
         _sendersNow.Clear();
@@ -99,7 +105,7 @@ internal sealed class RaftShipping(IRaftLink link, RaftNodeOptions options) : IT
     {
         lock (_gate)
         {
-            list.Add(item);
+            FullHeap.Retry((list, item), static given => given.list.Add(given.item));
             if (_isQueued)
                 return;
             _isQueued = true;

@@ -55,7 +55,7 @@ internal sealed class DiskReserve : IAsyncDisposable
         _bytes = bytes;
         _marginBytes = bytes / 2;
         _logger = logger;
-        _thread = new Thread(Run) { Name = $"shardforge-reserve {nodeName}", IsBackground = true };
+        _thread = LastResort.NewThread($"shardforge-reserve {nodeName}", Run);
     }
 
     /// <summary>Raised on the reserve's thread when the disk becomes full, so that other components can free space.</summary>
@@ -119,6 +119,12 @@ internal sealed class DiskReserve : IAsyncDisposable
                 delay = Step(isReported, ref isRoomy);
                 if (wasRoomy != isRoomy)
                     Tell(isRoomy);
+            }
+            catch (OutOfMemoryException)
+            {
+                if (isReported)
+                    ReportFull();
+                FullHeap.Pause();
             }
             catch (Exception error)
             {

@@ -56,17 +56,20 @@ internal sealed class GroupCommit : DeferredWakes.IWakeable
             if (_failure is not null)
                 Throw(_failure);
             ObjectDisposedException.ThrowIf(_state != GroupCommitState.Open && !isOwn, typeof(NodeLog));
-            _waiting.EnsureCapacity(_waiting.Count + records.Length);       // so that running out of memory adds nothing
+
+            // Whatever may run out of memory comes first, and that includes a thread's first use of a thread-static field. After an
+            // exception the caller uses the records' indexes again, and a log that had them twice could never be opened.
+            _waiting.EnsureCapacity(_waiting.Count + records.Length);
+            bool followsOwn = DeferredWakes.Holds(this), isDeferred = followsOwn || DeferredWakes.TryDefer(this);
             foreach (ref readonly PendingRecord record in records)
             {
                 _waiting.Add(record);
                 Interlocked.Add(ref _waitingBytes, record.BodyBytes);
             }
 
-            bool followsOwn = DeferredWakes.Holds(this);
             _companionCount += followsOwn ? records.Length : records is [{ AtomicGroupCount: > 0 }, ..] ? records.Length - 1 : 0;
             _writerCount = _waiting.Count - _companionCount;
-            if (!followsOwn && !DeferredWakes.TryDefer(this))
+            if (!isDeferred)
                 WakeForWorkLocked();
         }
     }

@@ -36,7 +36,7 @@ internal sealed class LogSegmentSupply : IDisposable
         _changed = changed;
         if (!options.PreparesInBackground)
             return;
-        _thread = new Thread(Run) { Name = $"shardforge-log-segments {options.NodeName}", IsBackground = true };
+        _thread = LastResort.NewThread($"shardforge-log-segments {options.NodeName}", () => FullHeap.KeepRunning(Run));
         _thread.UnsafeStart();
     }
 

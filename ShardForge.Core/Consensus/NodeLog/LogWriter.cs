@@ -59,7 +59,7 @@ internal sealed partial class LogWriter
         _retainedBytes = RetainedNow();
         _pace = new GroupCommitDelay(ShortSleep.IsSupported ? options.GatherPause : TimeSpan.Zero, Stopwatch.Frequency);
         _supply = new LogSegmentSupply(store, options, recovered.Ready, queue.Wake);
-        _thread = new Thread(Run) { Name = $"shardforge-log {options.NodeName}", IsBackground = true };
+        _thread = LastResort.NewThread($"shardforge-log {options.NodeName}", Run);
     }
 
     public Task Ended => _ended.Task;
@@ -110,7 +110,10 @@ internal sealed partial class LogWriter
         }
         catch (Exception error)
         {
-            _log.Fail(error);
+            // The records of these waiters are durable, and no replica knows the waiters any more.
+            foreach (TaskCompletionSource waiter in _due)
+                waiter.TrySetResult();
+            FailLog(error);
         }
         finally
         {
@@ -119,6 +122,12 @@ internal sealed partial class LogWriter
                 segment.Dispose();
             _ended.TrySetResult();
         }
+    }
+
+    private unsafe void FailLog(Exception error)
+    {
+        FullHeap.Retry(_log, error, &Step);
+        static void Step(NodeLog log, Exception error) => log.Fail(error);
     }
 
     private void WriteAll()

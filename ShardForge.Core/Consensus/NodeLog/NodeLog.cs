@@ -310,7 +310,7 @@ internal sealed class NodeLog : IAsyncDisposable
             replica.TakeWaiters(waiters);
         foreach (TaskCompletionSource waiter in waiters)
         {
-            waiter.TrySetException(failure);
+            FullHeap.Fail(waiter, failure);
             _ = waiter.Task.Exception;                                      // observe it, in case the caller was cancelled
         }
     }

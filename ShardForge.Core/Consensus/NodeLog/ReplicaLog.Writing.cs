@@ -61,8 +61,8 @@ internal sealed partial class ReplicaLog
             _durableTicket = record.Ticket;
             while (_waiters.TryPeek(out TaskCompletionSource? waiter, out long ticket) && ticket <= _durableTicket)
             {
-                _waiters.Dequeue();
                 due.Add(waiter);
+                _waiters.Dequeue();
             }
         }
     }
@@ -94,6 +94,7 @@ internal sealed partial class ReplicaLog
     {
         lock (_gate)
         {
+            waiters.EnsureCapacity(waiters.Count + _waiters.Count);
             while (_waiters.TryDequeue(out TaskCompletionSource? waiter, out _))
                 waiters.Add(waiter);
         }

@@ -513,7 +513,7 @@ internal sealed partial class ReplicaLog : IReplicaLog
         Volatile.Write(ref _lastIndex, lastKept);
         for (int i = 0; i < count; i++)
             DropLocked(_entries.RemoveLast());
-        _configurations.RemoveAll(static entry => entry.IsDropped);
+        ForgetDroppedConfigurationsLocked();
     }
 
     // Lists the entries up to an index. The caller drops them from memory; their disk space is released when its record is durable.
@@ -529,7 +529,17 @@ internal sealed partial class ReplicaLog : IReplicaLog
     {
         for (int i = 0; i < count; i++)
             DropLocked(_entries.RemoveFirst());
-        _configurations.RemoveAll(static entry => entry.IsDropped);
+        ForgetDroppedConfigurationsLocked();
+    }
+
+    // The record is queued already, so this must not allocate, not even a delegate.
+    private void ForgetDroppedConfigurationsLocked()
+    {
+        for (int i = _configurations.Count - 1; i >= 0; i--)
+        {
+            if (_configurations[i].IsDropped)
+                _configurations.RemoveAt(i);
+        }
     }
 
     private void DropLocked(LogEntry entry)

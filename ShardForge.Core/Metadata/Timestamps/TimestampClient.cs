@@ -34,6 +34,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     private readonly CancellationTokenSource _stop = new();
     private readonly Lock _gate = new();
     private readonly Queue<Waiter> _waiting = new();
+    private readonly List<Waiter> _batch = [];      // belongs to the request loop
 
     /// <summary>Exists while the loop runs, and is completed when it ends.</summary>
     private TaskCompletionSource? _running;
@@ -106,24 +107,24 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
         lock (_gate)
         {
             ObjectDisposedException.ThrowIf(_stopped, this);
+            TaskCompletionSource running = _running ?? new(TaskCreationOptions.RunContinuationsAsynchronously);
             _waiting.Enqueue(waiter);
-            start = _running is null;
-            _running ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
+            (start, _running) = (_running is null, running);
         }
 
         if (start && !DeferredWakes.TryDefer(this))
-            _ = RunAsync();
+            WakeForWork();
 
         return waiter.Answered.WaitAsync(cancellationToken);
     }
 
-    void DeferredWakes.IWakeable.WakeForWork() => _ = RunAsync();
+    public void WakeForWork() => LastResort.Watch(RunAsync());
 
     /// <summary>The request loop. The task never faults, and <see cref="DisposeAsync"/> waits for it through <c>_running</c>.</summary>
     private async Task RunAsync()
     {
         int failures = 0;
-        List<Waiter> batch = [];
+        List<Waiter> batch = _batch;
         while (true)
         {
             TaskCompletionSource? ended = null;
@@ -162,7 +163,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 
             if (failure is not null)
             {
-                FailAll(batch, failure);
+                EndWith(failure);
                 return;
             }
 
@@ -187,6 +188,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     /// </summary>
     private void TakeBatchLocked(List<Waiter> batch)
     {
+        FullHeap.Retry((batch, _waiting.Count), static given => given.batch.EnsureCapacity(given.batch.Count + given.Count));
         batch.RemoveAll(static waiter => waiter.CancellationToken.IsCancellationRequested);
         while (batch.Count < BatchMax && _waiting.TryDequeue(out Waiter? waiter))
         {
@@ -195,18 +197,26 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
         }
     }
 
-    private void FailAll(List<Waiter> batch, Exception failure)
+    private unsafe void EndWith(Exception failure)
     {
+        FullHeap.Retry(this, failure, &Step);
+        static void Step(TimestampClient client, Exception failure) => client.FailAll(failure);
+    }
+
+    private void FailAll(Exception failure)
+    {
+        Waiter[] waiters;
         TaskCompletionSource ended;
         lock (_gate)
         {
-            batch.AddRange(_waiting);
+            waiters = [.. _batch, .. _waiting];
+            _batch.Clear();
             _waiting.Clear();
             ended = _running!;
             _running = null;
         }
 
-        foreach (Waiter waiter in batch)
+        foreach (Waiter waiter in waiters)
             waiter.Answered.TrySetException(failure);
 
         ended.SetResult();

@@ -95,7 +95,11 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             ProposeAll(leader);
     }
 
-    private void ProposeLater(LeaderState leader) => EventLoop.Queue(() => ProposeAll(leader));
+    private void ProposeLater(LeaderState leader) => FullHeap.Retry((Proposals: this, leader), static given =>
+    {
+        (Proposals proposals, LeaderState leader) = given;
+        EventLoop.Queue(() => proposals.ProposeAll(leader));
+    });
 
     private void ProposeAll(LeaderState leader)
     {

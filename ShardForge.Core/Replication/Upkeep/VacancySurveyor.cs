@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Apply;
 using ShardForge.Storage;
@@ -59,7 +60,7 @@ internal sealed class VacancySurveyor(ReplicaCore core, VacantRanges vacant) : R
     private void Start()
     {
         if (vacant.TryBecomeSurveyor())
-            ThreadPool.UnsafeQueueUserWorkItem(static surveyor => surveyor.Survey(), this, preferLocal: false);
+            PoolWork.Queue(static survey => FullHeap.Retry((Action)survey!), new Action(Survey));
     }
 
     private void Survey()

@@ -39,7 +39,8 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
         _hints = hints;
         _proposals = proposals;
         _timerOnLoop = new LoopTimer(Hurry);
-        _timer = new Timer(static ends => ((DeferredResolutions)ends!).Hurry(), this, Timeout.Infinite, Timeout.Infinite);
+        Action hurry = Hurry;
+        _timer = new Timer(_ => LastResort.Run(hurry), state: null, Timeout.Infinite, Timeout.Infinite);
     }
 
     /// <summary>The number of deferred steps.</summary>

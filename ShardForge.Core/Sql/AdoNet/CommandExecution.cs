@@ -35,6 +35,7 @@ internal sealed class CommandExecution : IDisposable
         ShardForgeConnection connection, ReadOnlySpan<(string Text, ShardForgeParameterCollection Parameters)> commands, int timeoutSeconds,
         ShardForgeBatchCommand[]? batch, CancellationToken cancellationToken)
     {
+        EventLoop.CheckCallerIsOffLoop();
         _batch = batch;
         _shared = connection.BeginCommand();
         SqlSession session = _session = connection.Session;

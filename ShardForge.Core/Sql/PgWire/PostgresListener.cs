@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
+using ShardForge.Common;
 
 namespace ShardForge.Sql.PgWire;
 
@@ -125,10 +126,16 @@ internal sealed class PostgresListener : IAsyncDisposable
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         while (!_stopping.IsCancellationRequested)
         {
+            Socket? accepted = null;
             try
             {
-                Socket accepted = await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false);
+                accepted = await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false);
                 Serve(new ClientConnection(_context.Current, accepted));
+            }
+            catch (OutOfMemoryException)
+            {
+                accepted?.Dispose();
+                FullHeap.Pause();
             }
             catch (SocketException)
             {

@@ -60,6 +60,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         }
         finally
         {
+            session.Outcome.NoteEnd(_store?.Transaction);
             session.Sequences.EndAttempt(drawsAgain: false);
             if (_job is not null)
                 await _job.EndAsync().ConfigureAwait(false);

@@ -16,6 +16,7 @@ namespace ShardForge.Sql.Session;
 internal sealed class BatchOutcome(CancellationToken stopping)
 {
     private Progress _progress;
+    private bool _hasSentCommit;
 
     private enum Progress
     {
@@ -26,7 +27,10 @@ internal sealed class BatchOutcome(CancellationToken stopping)
 
     public bool HasCommitted => _progress != Progress.Nothing;
 
-    public void BeginBatch() => _progress = Progress.Nothing;
+    public void BeginBatch() => (_progress, _hasSentCommit) = (Progress.Nothing, false);
+
+    /// <summary>Notes a transaction that has ended in any way. An <see cref="OutOfMemoryException"/> can replace any outcome.</summary>
+    public void NoteEnd(ClientTransaction? transaction) => _hasSentCommit |= transaction is { HasSentCommit: true };
 
     public void NoteCommit(ClientTransaction transaction, bool isResultPending)
     {
@@ -37,6 +41,8 @@ internal sealed class BatchOutcome(CancellationToken stopping)
     /// <returns>The error that the client gets, or null if the exception has no SQLSTATE and must be rethrown unchanged.</returns>
     public SqlException? Explain(Exception thrown)
     {
+        if (_hasSentCommit && thrown is OutOfMemoryException or SqlException { InnerException: OutOfMemoryException })
+            return new(SqlState.OutcomeUnknown, "out of memory: the transaction may or may not have committed", innerException: thrown);
         SqlException? error = ErrorTranslation.Translate(thrown);
 
         // A stop cancels the node's own work, for which the statement may have been waiting.

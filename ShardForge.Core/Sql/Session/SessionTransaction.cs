@@ -280,6 +280,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         }
         finally
         {
+            session.Outcome.NoteEnd(store?.Transaction);
             Rollback();
         }
     }

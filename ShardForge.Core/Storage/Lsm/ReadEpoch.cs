@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using ShardForge.Common;
 
 namespace ShardForge.Storage.Lsm;
 
@@ -69,7 +70,7 @@ internal readonly unsafe ref struct ReadEpoch
 
         // Only a reader that may have blocked reclamation triggers a collection, so one slow reader does not make all others trigger one.
         if (epoch < Volatile.Read(ref s_waitingStamp) && Interlocked.Exchange(ref s_isCollectQueued, 1) == 0)
-            ThreadPool.UnsafeQueueUserWorkItem(s_collector, preferLocal: false);
+            PoolWork.Queue(s_collector);
     }
 
     /// <summary>
@@ -98,7 +99,7 @@ internal readonly unsafe ref struct ReadEpoch
     public static void Retire(IRetired item)
     {
         lock (s_gate)
-            s_retired.Enqueue((Stamp(), item));
+            FullHeap.Retry(item, static item => s_retired.Enqueue((Stamp(), item)));
         Collect();
     }
 
@@ -193,10 +194,15 @@ internal readonly unsafe ref struct ReadEpoch
     {
         ~SlotOwner()
         {
-            lock (s_gate)
+            FullHeap.Retry(s_freeSlots, number, &Free);
+
+            static void Free(Stack<int> free, int number)
             {
-                ((Slot*)s_slots[number])->Epoch = 0;
-                s_freeSlots.Push(number);
+                lock (s_gate)
+                {
+                    ((Slot*)s_slots[number])->Epoch = 0;
+                    free.Push(number);
+                }
             }
         }
     }

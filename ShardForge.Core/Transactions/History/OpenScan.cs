@@ -14,7 +14,17 @@ internal sealed class OpenScan(OpenSnapshots.Registration registration) : IDispo
     /// <summary>The idle time after which the scan is reported in the status and the log.</summary>
     public static readonly TimeSpan IdleWarning = TimeSpan.FromMinutes(5);
 
-    ~OpenScan() => registration.Dispose();
+    ~OpenScan()
+    {
+        try
+        {
+            registration.Dispose();
+        }
+        catch (Exception)
+        {
+            // The constructor may have failed halfway, or the heap is full. A leak is better than the end of the process.
+        }
+    }
 
     /// <summary>Records that the reader has advanced.</summary>
     /// <exception cref="HistoryGoneException">The scan was idle for too long, and its snapshot was released.</exception>

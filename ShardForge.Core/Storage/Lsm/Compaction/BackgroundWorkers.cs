@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Storage.Lsm.Compaction;
 
 /// <summary>The threads that run memtable flushes and compactions for all engines of a node.</summary>
@@ -30,7 +32,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
                     return;
             }
 
-            job();
+            LastResort.Run(job);
         }
     }
 
@@ -77,7 +79,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
 
     private void StartThreadLocked()
     {
-        Thread thread = new(Run) { IsBackground = true, Name = $"shardforge-storage-{_threads.Count + 1}" };
+        Thread thread = LastResort.NewThread($"shardforge-storage-{_threads.Count + 1}", Run);
         try
         {
             thread.UnsafeStart();

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Storage.Lsm.Manifest;
 
 namespace ShardForge.Storage.Lsm.Compaction;
@@ -73,8 +74,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         if (_environment.Context.Resources is null || _contents.LevelZeroCount >= _options.LevelZeroSlowdownTables)
             ScheduleLocked();
         else if (IsDueLocked())
-            _first = _environment.Context.TimeProvider.CreateTimer(static self => ((CompactionScheduler)self!).BeginLate(), this,
-                s_firstDelay, Timeout.InfiniteTimeSpan);
+            _first = LastResort.NewTimer(_environment.Context.TimeProvider, BeginLate, s_firstDelay);
     }
 
     /// <summary>Flushes the memtable and runs a manual compaction of a key range.</summary>

@@ -18,7 +18,17 @@ internal sealed unsafe class Arena(NativeChunkPool pool) : IDisposable
     private long _allocatedBytes;
     private bool _freed;
 
-    ~Arena() => Free();
+    ~Arena()
+    {
+        try
+        {
+            Free();
+        }
+        catch (Exception)
+        {
+            // The constructor may have failed halfway, or the heap is full. A leak is better than the end of the process.
+        }
+    }
 
     /// <summary>Native memory held, in bytes.</summary>
     public long AllocatedBytes => Volatile.Read(ref _allocatedBytes);

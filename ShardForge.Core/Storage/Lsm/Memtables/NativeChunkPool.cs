@@ -31,7 +31,17 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
     private Thread? _thread;
     private bool _isWanted, _disposed;
 
-    ~NativeChunkPool() => FreeAll();
+    ~NativeChunkPool()
+    {
+        try
+        {
+            FreeAll();
+        }
+        catch (Exception)
+        {
+            // The constructor may have failed halfway, or the heap is full. A leak is better than the end of the process.
+        }
+    }
 
     /// <summary>Rents a whole chunk.</summary>
     public byte* Rent()
@@ -145,7 +155,7 @@ internal sealed unsafe class NativeChunkPool(int chunksMax) : IDisposable
             return;
         }
 
-        Thread thread = new(Run) { IsBackground = true, Name = "shardforge-memory" };
+        Thread thread = LastResort.NewThread("shardforge-memory", Run);
         try
         {
             thread.UnsafeStart();

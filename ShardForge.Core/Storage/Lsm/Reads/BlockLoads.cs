@@ -68,7 +68,7 @@ internal sealed class BlockLoads : IDisposable
         if (_reading.IsCompleted)
             Release();
         else
-            _reading.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(Release);
+            _reading.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(LastResort.Guard(Release));
     }
 
     private static Task ReadAsync(List<Load> wanted)

@@ -44,7 +44,17 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
             _shards[index] = new BlockCacheShard(_memory, PerShard(budgetBytes));
     }
 
-    ~BlockCache() => Close(clearsCells: false);
+    ~BlockCache()
+    {
+        try
+        {
+            Close(clearsCells: false);
+        }
+        catch (Exception)
+        {
+            // The constructor may have failed halfway, or the heap is full. A leak is better than the end of the process.
+        }
+    }
 
     public FilterCache Filters { get; }
 

@@ -49,7 +49,7 @@ internal sealed unsafe class FilterCache(long allowanceBytes, Action<long> charg
 
         // Retiring may close other objects, which a reader must not do.
         if (dropped.Count > 0)
-            ThreadPool.UnsafeQueueUserWorkItem<IRetired>(ReadEpoch.Retire, new RetiredFilters(dropped), preferLocal: false);
+            PoolWork.Queue(static retired => ReadEpoch.Retire((IRetired)retired!), new RetiredFilters(dropped));
         charge(change);
     }
 

@@ -36,7 +36,17 @@ internal sealed unsafe class TableReader : IDisposable
         _counters = counters;
     }
 
-    ~TableReader() => FreeMemory();
+    ~TableReader()
+    {
+        try
+        {
+            FreeMemory();
+        }
+        catch (Exception)
+        {
+            // The constructor may have failed halfway, or the heap is full. A leak is better than the end of the process.
+        }
+    }
 
     public string Path => _file.Path;
 

@@ -57,8 +57,7 @@ internal sealed class LogFilePool : IDisposable
 
         // The timer lives as long as the engine, so it must not capture the opening caller's execution context.
         using (ExecutionContext.SuppressFlow())
-            _idleTimer = timeProvider.CreateTimer(
-                static pool => ((LogFilePool)pool!).OnTimer(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+            _idleTimer = LastResort.NewTimer(timeProvider, OnTimer, Timeout.InfiniteTimeSpan, isRepeatable: true);
     }
 
     /// <summary>The total size of the pooled files.</summary>
@@ -219,6 +218,7 @@ internal sealed class LogFilePool : IDisposable
                 return;
             }
 
+            _obsolete.EnsureCapacity(_obsolete.Count + _kept.Count);
             _isBusy = false;
             while (_kept.Count > KeptIdleMax)
                 _obsolete.Add(_kept.Pop());
@@ -250,7 +250,7 @@ internal sealed class LogFilePool : IDisposable
             return;
         }
 
-        Thread thread = new(Run) { IsBackground = true, Name = $"shardforge-logs {_name}" };
+        Thread thread = LastResort.NewThread($"shardforge-logs {_name}", () => FullHeap.KeepRunning(Run));
         try
         {
             thread.UnsafeStart();
@@ -310,7 +310,7 @@ internal sealed class LogFilePool : IDisposable
             file ??= new LogFile(_files, _directory, _newNumber(), bytes, _isMapped);
             file.Prepare(Volatile.Read(ref _isFlushed));
         }
-        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException or OutOfMemoryException)
         {
             // The writer that needs a file will try again and get the error itself.
             if (file is not null)

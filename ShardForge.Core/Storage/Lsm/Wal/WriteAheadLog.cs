@@ -276,7 +276,7 @@ internal sealed class WriteAheadLog : IDisposable
         // create it fails only this call.
         if (_thread is null && !_closing)
         {
-            Thread thread = new(Run) { IsBackground = true, Name = $"shardforge-wal {_name}" };
+            Thread thread = LastResort.NewThread($"shardforge-wal {_name}", Run);
             thread.UnsafeStart();
             _thread = thread;
         }
@@ -326,6 +326,16 @@ internal sealed class WriteAheadLog : IDisposable
         _obsolete.Clear();
     }
 
+    private unsafe void FailFlush(TaskCompletionSource flush, Exception error)
+    {
+        FullHeap.Retry((this, flush), error, &Step);
+        static void Step((WriteAheadLog Log, TaskCompletionSource Flush) given, Exception error)
+        {
+            given.Log.Fail(error);
+            given.Flush.TrySetException(FlushFailed(error));
+        }
+    }
+
     private void Run()
     {
         long flushTicks = 0;
@@ -366,8 +376,7 @@ internal sealed class WriteAheadLog : IDisposable
             }
             catch (Exception error)
             {
-                Fail(error);
-                flush.TrySetException(FlushFailed(error));
+                FailFlush(flush, error);
                 return;
             }
             finally

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using ShardForge.Common;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
@@ -118,8 +119,8 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             StartTimeoutLocked(transaction);
     }
 
-    private void StartTimeoutLocked(ClientTransaction transaction) => _timeout = session.Engine.Client.Context.TimeProvider.CreateTimer(
-        _ => OnTimeout(transaction), state: null, transaction.TimeLeft + TimeSpan.FromMilliseconds(1), Timeout.InfiniteTimeSpan);
+    private void StartTimeoutLocked(ClientTransaction transaction) => _timeout = LastResort.NewTimer(
+        session.Engine.Client.Context.TimeProvider, () => OnTimeout(transaction), transaction.TimeLeft + TimeSpan.FromMilliseconds(1));
 
     // The client may never come back. A transaction whose commit has begun keeps its locks, and releases them itself.
     private void OnTimeout(ClientTransaction transaction)
