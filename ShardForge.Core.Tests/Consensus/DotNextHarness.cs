@@ -33,6 +33,9 @@ internal sealed class DotNextHarness : RaftGroupHarness
     /// <summary>The election timeout slack of the nodes that are opened from now on.</summary>
     public TimeSpan Slack { get; set; }
 
+    /// <summary>The size that replicas opened from now on give for their state, or null if they keep no retained log.</summary>
+    public long? ShardBytes { get; set; }
+
     public RaftConfiguration Configuration { get; }
 
     public override int Count => _replicas.Length;
@@ -70,6 +73,12 @@ internal sealed class DotNextHarness : RaftGroupHarness
     public async Task OpenAsync(int replica, RaftGroupOptions options)
     {
         Replica it = _replicas[replica];
+        if (ShardBytes is { } bytes)
+        {
+            options = options with { RetainedLogDirectory = $"/shards/{replica}", SnapshotBytes = () => bytes };
+            Options.FileSystem.CreateDirectory(options.RetainedLogDirectory);
+        }
+
         it.Node = new RaftNode(Hub.CreateLink(NodeOf(replica)), Options) { Slack = Slack };
         it.Group = await it.Node.OpenGroupAsync(Shard, it.Log, it.Machine, options);
     }

@@ -133,9 +133,5 @@ internal sealed class DotNextLogTests
         public void OnSnapshotRecorded(RaftSnapshot snapshot) { }
 
         public void OnLogFailed(Exception error) => Failure = error;
-
-        public ValueTask<RaftSnapshot?> PinSnapshotAsync(CancellationToken cancellationToken) => throw new NotSupportedException();
-
-        public ValueTask UnpinSnapshotAsync(RaftSnapshot snapshot) => default;
     }
 }

@@ -111,14 +111,14 @@ internal sealed class FollowerProgressTests
     [Test]
     public void Nothing_else_is_sent_while_a_snapshot_is_in_transfer() => Check("""
         log 900 0    | Probing 0
-        snapshot     | ReceivingSnapshot 0
-        probed 0     | ReceivingSnapshot 0
-        lost         | ReceivingSnapshot 0
-        acked 800    | ReceivingSnapshot 800
+        snapshot     | CatchingUp 0
+        probed 0     | CatchingUp 0
+        lost         | CatchingUp 0
+        acked 800    | CatchingUp 800
         end          | Probing 800
         probed 800   | Replicating 800, next 801
         end          | Replicating 800, next 801
-        snapshot     | ReceivingSnapshot 800
+        snapshot     | CatchingUp 800
         end          | Probing 800
         """);
 
@@ -170,10 +170,10 @@ internal sealed class FollowerProgressTests
                 case "quiet":
                     return follower.IsStalled(Number(1)) ? "yes" : "no";
                 case "snapshot":
-                    follower.BeginSnapshot();
+                    follower.BeginCatchUp();
                     break;
                 case "end":
-                    follower.EndSnapshot();
+                    follower.EndCatchUp();
                     break;
                 default:
                     throw new ArgumentException($"'{words[0]}' is nothing that happens to a follower.");

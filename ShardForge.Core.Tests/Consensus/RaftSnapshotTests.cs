@@ -1,12 +1,8 @@
 using System.Buffers.Binary;
-using DotNext.Net.Cluster;
-using DotNext.Net.Cluster.Consensus.Raft;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Messages;
-using ShardForge.Consensus.OnDotNext;
-using ShardForge.Consensus.Snapshots;
 using ShardForge.Network;
 
 namespace ShardForge.Tests.Consensus;
@@ -296,26 +292,6 @@ internal sealed class RaftSnapshotTests
         go.SetResult();
         await group.WaitForAppliedAsync(last, away);
         Assert.That(group.Machine(away).Commands, Has.Count.EqualTo(550), "by another one");
-    }
-
-    [Test]
-    public async Task A_snapshot_read_for_another_member_does_not_mark_this_member_as_reachable()
-    {
-        await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 4096);
-        int leader = await group.WaitForLeaderAsync();
-        await group.WaitForAppliedAsync(await WriteManyAsync(group, 1));
-        RaftGroup replica = (RaftGroup)group.Group(leader);
-        RaftMember member = group.Configuration.Members[(leader + 1) % 3];
-        DotNextMember peer = new(replica, replica.Members.View.FindRemote(member.Replica)!);
-        RaftSnapshot snapshot = new() { Index = new(1), Term = new(2), Configuration = default, Directory = "none" };
-        Assert.That((await AskAsync()).Value, Is.Not.EqualTo(HeartbeatResult.Rejected));
-        group.Isolate((leader + 1) % 3);
-        Assert.That(AskAsync, Throws.InstanceOf<MemberUnavailableException>());
-
-        Task<Result<HeartbeatResult>> AskAsync() =>
-            peer.InstallSnapshotAsync(
-                replica.Status.Term.Value, new DotNextSnapshot(snapshot), snapshot.Index.Value, DotNext.IO.IDataTransferObject.Empty, 0,
-                CancellationToken.None);
     }
 
     [Test]

@@ -76,6 +76,12 @@ internal interface IRaftGroup : IAsyncDisposable
     /// <summary>The highest index that another member is known to have stored, or null if this replica is not its leader.</summary>
     LogIndex? MatchedBy(ReplicaId member) => null;
 
+    /// <summary>Whether another member lacks entries that this replica no longer has. False if this replica is not its leader.</summary>
+    bool NeedsSnapshot(ReplicaId member) => false;
+
+    /// <summary>How long the next proposal should wait, so that a follower that has returned can catch up (R243). Normally zero.</summary>
+    TimeSpan ProposalDelay => TimeSpan.Zero;
+
     /// <summary>Brings a learner (a future member) up to date with a snapshot and entries, retrying until it is cancelled.</summary>
     /// <returns>False if this replica no longer leads in that term.</returns>
     ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken);

@@ -28,8 +28,9 @@ namespace ShardForge.Consensus;
 /// <see cref="StatusFeed"/> publishes role, term, leader and members.</item>
 /// <item><see cref="LeaderElection"/> runs elections, <see cref="Candidacy"/>, <see cref="LeaderWatch"/> and
 /// <see cref="ElectionAdmission"/> time them, and <see cref="Votes"/> handles vote requests.</item>
-/// <item><see cref="GroupMembers"/> holds the configuration, which <see cref="MemberChanges"/> changes after <see cref="LearnerCatchUp"/>
-/// has brought a new member up to date.</item>
+/// <item><see cref="GroupMembers"/> holds the configuration, which <see cref="MemberChanges"/> changes.</item>
+/// <item><see cref="ReplicaCatchUp"/> brings new members, and those that are far behind, up to date. <see cref="WriteBrake"/> slows the
+/// writers for a member that has returned.</item>
 /// <item><see cref="SnapshotCreator"/> creates snapshots, which go from <see cref="SnapshotSender"/> to
 /// <see cref="SnapshotReceiver"/>.</item>
 /// </list>
@@ -87,7 +88,9 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Admission = new ElectionAdmission(this);
         Votes = new Votes(this);
         Members = new GroupMembers(this);
-        Learners = new LearnerCatchUp(this);
+        CatchUp = new ReplicaCatchUp(this);
+        Brake = new WriteBrake(this);
+        Jobs = new GroupJobs(this);
         Changes = new MemberChanges(this);
         SnapshotsOut = new SnapshotSender(this);
         SnapshotsIn = new SnapshotReceiver(this);
@@ -107,6 +110,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     public LogIndex AppliedIndex => Applying.Applied;
 
     public bool HasRoom => Options.HasRoom() && Leader.MajorityHasRoom;
+
+    public TimeSpan ProposalDelay => Brake.Delay;
 
     internal RaftNode Node { get; }
 
@@ -153,7 +158,11 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     internal MemberChanges Changes { get; }
 
-    internal LearnerCatchUp Learners { get; }
+    internal ReplicaCatchUp CatchUp { get; }
+
+    internal WriteBrake Brake { get; }
+
+    internal GroupJobs Jobs { get; }
 
     internal SnapshotCreator SnapshotCreator { get; }
 
@@ -245,8 +254,10 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         Leader.Current is { } leadership && Members.View.FindRemote(member) is { Ordinal: >= 0 } peer
             ? leadership.Of(peer.Ordinal).Matched : null;
 
+    public bool NeedsSnapshot(ReplicaId member) => CatchUp.NeedsSnapshot(member);
+
     public ValueTask<bool> CatchUpAsync(Term term, RaftMember learner, CancellationToken cancellationToken) =>
-        Learners.CatchUpAsync(term, learner, cancellationToken);
+        CatchUp.CatchUpAsync(term, learner, cancellationToken);
 
     public ValueTask<bool> ChangeMemberAsync(Term term, RaftMember member, MemberChange change, CancellationToken cancellationToken) =>
         Changes.ChangeAsync(term, member, change, cancellationToken);
@@ -272,6 +283,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         await CloseElectionAsync().ConfigureAwait(false);
         await Applying.Ended.ConfigureAwait(false);
         await Candidacy.TimerRestarted.ConfigureAwait(false);
+        await Jobs.WaitAsync().ConfigureAwait(false);
+        Retention.Close();
         await SnapshotsIn.CloseAsync().ConfigureAwait(false);
         Feed.Publish();
         _stopping.Dispose();
@@ -320,7 +333,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
         }
 
         Admission.EndIfOverdue();
-        Retention.Compact();
+        Retention.Review();
+        Brake.Review();
         Heartbeats.RunPeriodicRound();
         _ = SnapshotsIn.DiscardSilentAsync();       // ends soon, and never fails
     }
@@ -342,6 +356,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
                 RaftMessageKind.SnapshotBegin => await SnapshotsIn.OnBeginAsync(header, body, cancellationToken).ConfigureAwait(false),
                 RaftMessageKind.SnapshotChunk => await SnapshotsIn.OnChunkAsync(header, body, cancellationToken).ConfigureAwait(false),
                 RaftMessageKind.SnapshotInstall => await SnapshotsIn.OnInstallAsync(header, body, cancellationToken).ConfigureAwait(false),
+                RaftMessageKind.SnapshotProgress => SnapshotsIn.OnProgress(header),
+                RaftMessageKind.PinLog => Retention.OnPin(header, body.Span),
                 _ => RaftMessage.Answer(header.Kind, RaftAnswerCode.NotUnderstood, default),
             };
         }
@@ -404,13 +420,6 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     void IDotNextLogOwner.OnLogFailed(Exception error) => OnLogFailed(error);
 
-    async ValueTask<RaftSnapshot?> IDotNextLogOwner.PinSnapshotAsync(CancellationToken cancellationToken) =>
-        await SnapshotsOut.AnyFollowerNeedsSnapshotAsync(cancellationToken).ConfigureAwait(false)
-            ? await SnapshotCreator.CopyAsync(cancellationToken).ConfigureAwait(false)
-            : null;
-
-    ValueTask IDotNextLogOwner.UnpinSnapshotAsync(RaftSnapshot snapshot) => new(SnapshotCreator.RemoveAsync(snapshot.Directory));
-
     private void OnCommitted()
     {
         Applying.Wake();
@@ -422,6 +431,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     private async Task StartAsync(CancellationToken cancellationToken)
     {
         IReplicaLog log = Log.Stored;
+        Retention.Open();
         bool leadsAtOnce = Members.View.IsAlone;
         if (leadsAtOnce)
         {

@@ -54,6 +54,14 @@ internal static partial class RaftLogMessages
         ILogger logger, ShardId shard, ReplicaId replica, MemberChange change, ReplicaId member, string node);
 
     [LoggerMessage(
+        3011, LogLevel.Warning,
+        "Shard {Shard}, replica {Replica}: the log retained for absent replicas was dropped after an error; they may need a snapshot")]
+    public static partial void RetainedLogDropped(ILogger logger, ShardId shard, ReplicaId replica, Exception error);
+
+    [LoggerMessage(3012, LogLevel.Information, "Shard {Shard}, replica {Replica}: writes are slowed while node {Node} catches up")]
+    public static partial void WritesSlowed(ILogger logger, ShardId shard, ReplicaId replica, string node);
+
+    [LoggerMessage(
         3020, LogLevel.Warning,
         "Shard {Shard}, replica {Replica}: the snapshot of generation {Generation} was abandoned and could not be deleted; the next "
         + "snapshot or restart will delete it")]

@@ -27,7 +27,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     private readonly ITimer _health;
     private readonly SnapshotFileThread _snapshotFiles;
     private readonly BusySlack _busy;
-    private long _slackTicks, _busyTicks;
+    private long _slackTicks, _busyTicks, _retainedLogBytes;
     private int _disposed;
 
     public RaftNode(IRaftLink link, RaftNodeOptions options)
@@ -38,6 +38,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         Shipping = new RaftShipping(link, options);
         SnapshotRate = new SnapshotRateLimiter(options.SnapshotBytesPerSecond);
         _snapshotFiles = new SnapshotFileThread(options.FileSystem);
+        RetainedLogFiles = new SnapshotFileThread(options.FileSystem);
         OutgoingSnapshots = new OutgoingSnapshots(_snapshotFiles);
         _busy = new BusySlack(options.ElectionTimeoutLower);
         Elections = new ElectionQueue(() => BusySlack > TimeSpan.Zero);
@@ -93,6 +94,12 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     internal RaftShipping Shipping { get; }
 
     internal SnapshotFileThread SnapshotFiles => _snapshotFiles;
+
+    /// <summary>The thread for the groups' retained logs. The node log waits for it, so it must not queue behind snapshots.</summary>
+    internal SnapshotFileThread RetainedLogFiles { get; }
+
+    /// <summary>The size of the retained logs of all open groups.</summary>
+    internal long RetainedLogBytes => Volatile.Read(ref _retainedLogBytes);
 
     /// <summary>The outgoing snapshots that this node holds for followers.</summary>
     internal OutgoingSnapshots OutgoingSnapshots { get; }
@@ -174,6 +181,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         Task[] closing = [.. _groups.Values.Select(static group => group.DisposeAsync().AsTask())];
         await Task.WhenAll(closing).ConfigureAwait(false);
         _snapshotFiles.Dispose();
+        RetainedLogFiles.Dispose();
     }
 
     /// <summary>Stops every replica after the node log has failed (R35).</summary>
@@ -182,6 +190,8 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         foreach (RaftGroup group in _groups.Values)
             group.Stop(error);
     }
+
+    internal void AddRetainedLogBytes(long bytes) => Interlocked.Add(ref _retainedLogBytes, bytes);
 
     internal void Add(RaftGroup group)
     {

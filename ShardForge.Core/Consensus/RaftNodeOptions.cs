@@ -34,12 +34,14 @@ internal sealed record RaftNodeOptions
     /// </summary>
     public long UnappliedBytesMax { get; init; } = 64 * 1024 * 1024;
 
-    /// <summary>The bytes of applied entries that are retained for lagging followers.</summary>
+    /// <summary>
+    /// The bytes of applied entries that stay in the node log for lagging followers, and the least limit of a retained log.
+    /// </summary>
     public long LogTailBytesMax { get; init; } = 16 * 1024 * 1024;
 
     /// <summary>
-    /// How large a replica's log may grow during a snapshot transfer. Above this it is compacted, and the follower needs another snapshot,
-    /// so the limit should exceed what is written during a typical transfer.
+    /// How large a replica's part of the node log may grow for a copy that cannot use a retained log, or while the retained log is written
+    /// too slowly. Above this it is compacted, and the copy has to be repeated.
     /// </summary>
     public long PinnedLogBytesMax { get; init; } = 1024L * 1024 * 1024;
 
@@ -51,6 +53,15 @@ internal sealed record RaftNodeOptions
 
     /// <summary>The timeout for one chunk, and for the follower's fsync and installation of a snapshot.</summary>
     public TimeSpan SnapshotProgressTimeout { get; init; } = TimeSpan.FromSeconds(20);
+
+    /// <summary>How long both sides keep a partial snapshot while the link between them is broken.</summary>
+    public TimeSpan SnapshotResumeTimeout { get; init; } = TimeSpan.FromMinutes(2);
+
+    /// <summary>Whether a connected node knows the messages with which a snapshot outlives a leadership (R242).</summary>
+    public Func<string, bool> ResumesSnapshots { get; init; } = static _ => true;
+
+    /// <summary>Whether nothing is known to be wrong with a node's disks and with the link to it (R243).</summary>
+    public Func<string, bool> IsSound { get; init; } = static _ => true;
 
     /// <summary>The interval of the periodic health check and maintenance of all replicas.</summary>
     public TimeSpan HealthInterval { get; init; } = TimeSpan.FromSeconds(1);
@@ -131,6 +142,12 @@ internal sealed record RaftGroupOptions
 
     /// <summary>Replaces <see cref="RaftNodeOptions.TemporaryDirectory"/> with a directory on the replica's own disk.</summary>
     public string? TemporaryDirectory { get; init; }
+
+    /// <summary>An existing directory for the replica's <see cref="RetainedLog"/>, or null if it keeps none.</summary>
+    public string? RetainedLogDirectory { get; init; }
+
+    /// <summary>Estimates the size of a snapshot of the replica, by which its retained log is limited. May do blocking file I/O.</summary>
+    public Func<long>? SnapshotBytes { get; init; }
 
     /// <summary>Replaces <see cref="RaftNodeOptions.HasRoom"/> for the replica's own disk.</summary>
     public Func<bool>? HasRoom { get; init; }

@@ -41,6 +41,9 @@ internal static class FeatureLevels
     /// <summary>Indexes and partition keys that record the settings with which they are computed, such as a time zone.</summary>
     public const int IndexSettings = Release06;
 
+    /// <summary>A snapshot outlives its sender's leadership (R242). It is enough that the two nodes of a message support this.</summary>
+    public const int ResumedSnapshots = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

@@ -148,6 +148,9 @@ internal sealed class NodeCore
     /// <inheritdoc cref="RaftNodeOptions.CanReadSnapshot"/>
     public Func<ShardId, bool> CanReadSnapshot { get; set; } = static _ => true;
 
+    /// <inheritdoc cref="RaftNodeOptions.IsSound"/>
+    public Func<string, bool> IsSound { get; set; } = static _ => true;
+
     public MetadataService Metadata { get; private set; } = null!;
 
     /// <summary>Starts everything except the peer connections, which <see cref="StartLinks"/> starts.</summary>
@@ -232,6 +235,8 @@ internal sealed class NodeCore
             SnapshotBytesPerSecond = Config.MoveBytesPerSecond,
             FileSystem = Resources.Cold?.Objects is { } cold ? new ColdFileSystem(Location.Files, cold) : Location.Files,
             CanReadSnapshot = shard => CanReadSnapshot(shard),
+            ResumesSnapshots = node => Network.ConnectedHellos(node) is [.., { FeatureLevel: >= FeatureLevels.ResumedSnapshots }],
+            IsSound = node => IsSound(node),
             Logger = Loggers.CreateLogger("ShardForge.Consensus"),
             Tasks = Tasks,
         });

@@ -116,8 +116,12 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         IRaftGroup shardGroup;
         try
         {
-            shardGroup = await core.Raft.OpenGroupAsync(descriptor.Shard, log, gate,
-                core.Disks.On(disk, GroupOptions(log.Replica, preferred, isNew)), cancellationToken).ConfigureAwait(false);
+            RaftGroupOptions openedAs = core.Disks.On(disk, GroupOptions(log.Replica, preferred, isNew)) with
+            {
+                RetainedLogDirectory = core.Config.DataDirectory is null ? null : options.Directory,
+                SnapshotBytes = () => replica.EngineStatistics is { } size ? size.DiskBytes + size.ColdBytes : 0,
+            };
+            shardGroup = await core.Raft.OpenGroupAsync(descriptor.Shard, log, gate, openedAs, cancellationToken).ConfigureAwait(false);
         }
         catch
         {

@@ -71,6 +71,9 @@ public static class HealthProblemKinds
     /// <summary>Replicas are far behind their leaders.</summary>
     public const string ReplicaLagging = "replica-lagging";
 
+    /// <summary>Replicas have missed more than the retained log, and need a snapshot of their whole shard.</summary>
+    public const string SnapshotNeeded = "snapshot-needed";
+
     /// <summary>Replicas were stopped by an error.</summary>
     public const string ReplicaStopped = "replica-stopped";
 

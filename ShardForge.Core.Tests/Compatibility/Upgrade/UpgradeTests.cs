@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Compatibility.Upgrade;
 [Category("Upgrade")]
 public sealed class UpgradeTests
 {
-    private const int Operations = 50, FillCount = 100, FillBytes = 1_000_000;
+    private const int Operations = 50, FillCount = 200, FillBytes = 1_000_000;
     private static readonly string[] s_nodes = ["n1", "n2", "n3"];
 
     [Test]

@@ -105,6 +105,7 @@ internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
                 await group.StateMachine.ApplyAsync(entries.AsMemory(0, read.Length), cancellationToken).ConfigureAwait(false);
                 Volatile.Write(ref _applied, applied.Value + read.Length);
                 group.Retention.OnApplied(Applied, bytes);
+                group.Brake.OnApplied(bytes);
                 group.Log.Waiters.Advance(applied.Next, entries.AsSpan(0, read.Length));
                 group.Retention.EvictPayloads(Applied);
                 group.Backlog.OnApplied();

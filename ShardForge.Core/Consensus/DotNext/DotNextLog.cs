@@ -175,8 +175,10 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
             return reader.ReadAsync<DotNextEntry, DotNextTermOnly>(new DotNextTermOnly(_log.TermAt(start) ?? new Term(-1)), null, token);
         if (startIndex > endIndex)
             return reader.ReadAsync<DotNextEntry, DotNextEntryList>(DotNextEntryList.Empty, null, token);
+
+        // DotNext is never given a snapshot, because it would send it inside a round (R241).
         return start <= _log.CompactedIndex
-            ? ReadSnapshotAsync(reader, start, new LogIndex(endIndex), token)
+            ? reader.ReadAsync<DotNextEntry, DotNextEntryList>(new(EntryRange.Gone(start, new LogIndex(endIndex))), null, token)
             : ReadEntriesAsync(reader, start, new LogIndex(endIndex), token);
     }
 
@@ -212,25 +214,6 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
     private ValueTask<TResult> ReadEntriesAsync<TResult>(
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token) =>
         reader.ReadAsync<DotNextEntry, DotNextEntryList>(new DotNextEntryList(EntryRange.Of(_log, start, end, _readBytesMax)), null, token);
-
-    private async ValueTask<TResult> ReadSnapshotAsync<TResult>(
-        ILogEntryConsumer<IRaftLogEntry, TResult> reader, LogIndex start, LogIndex end, CancellationToken token)
-    {
-        // DotNext does not say for which follower it reads. DotNext may also take an up-to-date follower for a lagging one, because it does
-        // not see pipelined entries.
-        if (await _owner.PinSnapshotAsync(token).ConfigureAwait(false) is not { } snapshot)
-            return await reader.ReadAsync<DotNextEntry, DotNextEntryList>(
-                new DotNextEntryList(EntryRange.Gone(start, end)), null, token).ConfigureAwait(false);
-        try
-        {
-            return await reader.ReadAsync<DotNextSnapshot, DotNextSnapshot[]>(
-                [new DotNextSnapshot(snapshot)], snapshot.Index.Value, token).ConfigureAwait(false);
-        }
-        finally
-        {
-            await _owner.UnpinSnapshotAsync(snapshot).ConfigureAwait(false);
-        }
-    }
 
     /// <summary>
     /// Saves term and vote, waiting while the disk is full. This runs under DotNext's lock, but few callers queue for it: requests with a
@@ -285,12 +268,4 @@ internal interface IDotNextLogOwner
     void OnSnapshotRecorded(RaftSnapshot snapshot);
 
     void OnLogFailed(Exception error);
-
-    /// <summary>
-    /// Writes a snapshot for a follower whose entries were compacted, and retains the log after its index until it is unpinned. Returns
-    /// null if no reachable follower needs one.
-    /// </summary>
-    ValueTask<RaftSnapshot?> PinSnapshotAsync(CancellationToken cancellationToken);
-
-    ValueTask UnpinSnapshotAsync(RaftSnapshot snapshot);
 }

@@ -70,22 +70,11 @@ internal sealed class DotNextMember(RaftGroup group, RaftPeer peer) : IRaftClust
                 new MemberUnavailableException(this, $"Unexpected entry list type {typeof(TList)}."));
     }
 
-    public async Task<Result<HeartbeatResult>> InstallSnapshotAsync(
+    /// <summary>Unused: snapshots are sent outside the rounds, and the log never offers DotNext one.</summary>
+    public Task<Result<HeartbeatResult>> InstallSnapshotAsync(
         long term, IRaftLogEntry snapshot, long snapshotIndex, IDataTransferObject configuration, long configurationVersion,
-        CancellationToken token)
-    {
-        try
-        {
-            AppendOutcome outcome = await _group.Rounds.SendSnapshotAsync(
-                Peer, new Term(term), ((DotNextSnapshot)snapshot).Snapshot, token).ConfigureAwait(false);
-            return new Result<HeartbeatResult> { Term = outcome.Term.Value, Value = (HeartbeatResult)outcome.Result };
-        }
-        catch (Exception error) when (error is not OperationCanceledException || !token.IsCancellationRequested)
-        {
-            throw new MemberUnavailableException(
-                this, $"{Peer} did not accept the snapshot at index {snapshotIndex}: {error.Message}", error);
-        }
-    }
+        CancellationToken token) =>
+        Task.FromException<Result<HeartbeatResult>>(new MemberUnavailableException(this, "A round sends no snapshot."));
 
     /// <summary>Unused: follower reads ask the leader's replica above the consensus layer, which checks its lease (R08).</summary>
     public Task<long?> SynchronizeAsync(long commitIndex, CancellationToken token) => Task.FromResult<long?>(null);

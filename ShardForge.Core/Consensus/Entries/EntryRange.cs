@@ -53,7 +53,8 @@ internal readonly struct EntryRange
     }
 
     /// <summary>Creates a range of entries that were compacted.</summary>
-    public static EntryRange Gone(LogIndex first, LogIndex last) => new(null, first, checked((int)(last.Value - first.Value + 1)));
+    public static EntryRange Gone(LogIndex first, LogIndex last) =>
+        new(null, first, (int)Math.Min(last.Value - first.Value + 1, int.MaxValue));
 
     /// <summary>Reads the entries from the log.</summary>
     /// <returns>A lease on the entries, or null if the range is empty or compacted.</returns>

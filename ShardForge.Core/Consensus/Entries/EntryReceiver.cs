@@ -71,7 +71,7 @@ internal sealed class EntryReceiver(RaftGroup group)
                 Term now = _log.Term;
                 if (now > header.Term)
                     return Answer(now, RaftAppendResult.Rejected, group.Log.Committed);
-                group.Retention.SetHeldByAll(head.KeptFrom);
+                group.Retention.SetHeldByAll(head);
                 group.Feed.OnLeaderHeard(header.Sender, header.Term);
                 if (outcome.Result != RaftAppendResult.Rejected)
                     OnLeaderCommit(head, count);
@@ -117,7 +117,7 @@ internal sealed class EntryReceiver(RaftGroup group)
             }
         }
 
-        group.Retention.SetHeldByAll(head.KeptFrom);
+        group.Retention.SetHeldByAll(head);
         group.Backlog.OnReceived(bytes);
         OnLeaderCommit(head, entries.Length);
         RefreshElectionTimer(header);

@@ -62,7 +62,7 @@ internal sealed class EntrySender(RaftGroup group)
                 {
                 }
 
-                needsRound |= !follower.IsReplicating && !group.Link.IsDown(peer.Member.NodeId);
+                needsRound |= follower.State == FollowerState.Probing && !group.Link.IsDown(peer.Member.NodeId);
             }
 
             if (needsRound)
@@ -148,6 +148,7 @@ internal sealed class EntrySender(RaftGroup group)
         if (!follower.TrySend(next, upTo, bytes, bytes > RaftShipping.PartBytesMax, commit, Stopwatch.GetTimestamp()))
             return false;
         NoteToldCommit(commit);
+        follower.AddSentBytes(bytes);
         RaftAppendHead head = new()
         {
             Previous = previous,

@@ -15,8 +15,8 @@ internal sealed class Follower
     private readonly FollowerProgress _progress = new();
     private int _state;             // _state and _matched mirror _progress for lock-free reads
     private long _matched;
-    private long _answeredSend;
-    private bool _hasNoRoom;
+    private long _answeredSend, _sentBytes;
+    private bool _hasNoRoom, _needsSnapshot;
 
     public FollowerState State => (FollowerState)Volatile.Read(ref _state);
 
@@ -31,6 +31,21 @@ internal sealed class Follower
 
     /// <summary>Whether the follower reported a full disk (R34).</summary>
     public bool HasNoRoom => Volatile.Read(ref _hasNoRoom);
+
+    /// <summary>Whether the follower's log has matched the leader's nowhere. This means nothing once it has a match index.</summary>
+    public bool NeedsSnapshot
+    {
+        get => Volatile.Read(ref _needsSnapshot);
+        set => Volatile.Write(ref _needsSnapshot, value);
+    }
+
+    /// <summary>Used only by <see cref="WriteBrake"/>.</summary>
+    public CatchUpPace Pace { get; } = new();
+
+    public void AddSentBytes(int bytes) => Interlocked.Add(ref _sentBytes, bytes);
+
+    /// <summary>Returns the bytes of entries that the follower has got since the previous call.</summary>
+    public long TakeSentBytes() => Interlocked.Exchange(ref _sentBytes, 0);
 
     /// <summary>Records that the follower answered, in this term, a request sent at <paramref name="sentAt"/>.</summary>
     public void OnAnswered(long sentAt) => Atomic.Raise(ref _answeredSend, sentAt);
@@ -72,22 +87,22 @@ internal sealed class Follower
         }
     }
 
-    /// <inheritdoc cref="FollowerProgress.BeginSnapshot"/>
-    public void BeginSnapshot()
+    /// <inheritdoc cref="FollowerProgress.BeginCatchUp"/>
+    public void BeginCatchUp()
     {
         lock (_gate)
         {
-            _progress.BeginSnapshot();
+            _progress.BeginCatchUp();
             PublishLocked();
         }
     }
 
-    /// <inheritdoc cref="FollowerProgress.EndSnapshot"/>
-    public void EndSnapshot()
+    /// <inheritdoc cref="FollowerProgress.EndCatchUp"/>
+    public void EndCatchUp()
     {
         lock (_gate)
         {
-            _progress.EndSnapshot();
+            _progress.EndCatchUp();
             PublishLocked();
         }
     }

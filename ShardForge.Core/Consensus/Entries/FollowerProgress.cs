@@ -10,7 +10,7 @@ namespace ShardForge.Consensus.Entries;
 ///    ▲    ▲                                                         │      │
 ///    │    └──── rejected, lost, or silent for too long ─────────────┘      │ the entries that it needs
 ///    │                                                                     │ were compacted
-///    └──────── installed, or abandoned ─── ReceivingSnapshot ◄─────────────┘ (also from Probing)
+///    └──────── nearly level, or gone ──────────── CatchingUp ◄─────────────┘ (also from Probing)
 ///
 ///   the leader's log     ── durable there ──────┬── in flight ──┬── not sent yet ──►       while Replicating
 ///                                            Matched          Next
@@ -67,15 +67,13 @@ internal sealed class FollowerProgress
             Leave(FollowerState.Probing);
     }
 
-    /// <summary>
-    /// Starts sending a snapshot, because the entries that the follower needs were compacted. No entries are sent meanwhile.
-    /// </summary>
-    public void BeginSnapshot() => Leave(FollowerState.ReceivingSnapshot);
+    /// <summary>Leaves the follower to a catch-up, because the entries that it needs were compacted.</summary>
+    public void BeginCatchUp() => Leave(FollowerState.CatchingUp);
 
-    /// <summary>Returns to probing after the snapshot was installed or abandoned.</summary>
-    public void EndSnapshot()
+    /// <summary>Returns to probing after the catch-up has ended or was abandoned.</summary>
+    public void EndCatchUp()
     {
-        if (State == FollowerState.ReceivingSnapshot)
+        if (State == FollowerState.CatchingUp)
             Leave(FollowerState.Probing);
     }
 
@@ -171,6 +169,6 @@ internal enum FollowerState
     /// <summary>The follower's position is known, so entries are pipelined.</summary>
     Replicating,
 
-    /// <summary>A snapshot is being sent.</summary>
-    ReceivingSnapshot,
+    /// <summary>The follower gets retained entries or a snapshot, outside the rounds.</summary>
+    CatchingUp,
 }

@@ -6,7 +6,6 @@ using ShardForge.Consensus.Members;
 using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Consensus.OnDotNext;
-using ShardForge.Consensus.Snapshots;
 using ShardForge.Network;
 
 namespace ShardForge.Consensus.Entries;
@@ -19,6 +18,8 @@ namespace ShardForge.Consensus.Entries;
 /// DotNext starts a round for all members at once (see <see cref="OnDotNext.LeaderElection"/>). A follower that <see cref="EntrySender"/>
 /// pipelines to gets only an empty append, or nothing if it has just answered. Every append has a time limit; otherwise a hung majority
 /// would keep the leader in office indefinitely.
+/// <para>A follower that is behind the start of the node log is left to <see cref="ReplicaCatchUp"/>, and also gets only empty appends. A
+/// round needs its answer whenever the other follower is late, so it must never queue behind a long transfer (R241).</para>
 /// </remarks>
 internal sealed class ReplicationRounds(RaftGroup group)
 {
@@ -49,7 +50,11 @@ internal sealed class ReplicationRounds(RaftGroup group)
         }
 
         LogIndex matched = follower?.Matched ?? default;
-        if (follower is null || matched == default || _log.TermAt(matched) is not { } matchedTerm)
+        Term? knownTerm = matched == default ? null : _log.TermAt(matched);
+        bool isCompacted = knownTerm is null && (matched != default || entries.IsGone);
+        if (follower is not null && (isCompacted || follower.State == FollowerState.CatchingUp))
+            return SendBesideCatchUpAsync(peer, leadership!, follower, cancellationToken);
+        if (follower is null || knownTerm is not { } matchedTerm)
         {
             return entries.IsGone
                 ? ValueTask.FromException<AppendOutcome>(new ReplicaUnavailableException($"Entries for {peer} were compacted."))
@@ -68,19 +73,25 @@ internal sealed class ReplicationRounds(RaftGroup group)
             : SendHeartbeatAsync(peer, follower, term, matched, matchedTerm, cancellationToken);
     }
 
-    /// <summary>Sends one follower a snapshot, in a round that found the needed entries compacted.</summary>
-    public async ValueTask<AppendOutcome> SendSnapshotAsync(
-        RaftPeer peer, Term term, RaftSnapshot snapshot, CancellationToken cancellationToken)
+    /// <summary>Sends an append of <see cref="ReplicaCatchUp"/>, which may take long and yields to all other traffic.</summary>
+    public ValueTask<AppendOutcome> SendOutsideRoundAsync(
+        RaftPeer peer, RaftLeadership leadership, EntryBatch batch, CancellationToken cancellationToken)
     {
-        // The snapshot was made for another, lagging member. This follower still counts towards the round, so send it a heartbeat.
-        if (group.Leader.In(term)?.Of(peer.Ordinal) is { } follower && follower.Matched is var matched
-            && _log.TermAt(matched) is { } matchedTerm)
-            return await SendHeartbeatAsync(peer, follower, term, matched, matchedTerm, cancellationToken).ConfigureAwait(false);
-        (Term answered, SnapshotResult result) = await group.SnapshotsOut.SendAsync(peer, term, snapshot,
-            cancellationToken).ConfigureAwait(false);
-        group.Election.RequestRound();
-        bool isRefused = result == SnapshotResult.Rejected;
-        return new(answered, isRefused ? RaftAppendResult.Rejected : RaftAppendResult.ReplicatedWithLeaderTerm, default);
+        // A leadership ends before any entry of another leader is appended, so if it is not over, the entries are ours.
+        leadership.Token.ThrowIfCancellationRequested();
+        return SendAppendAsync(peer, leadership.Term, batch, isInRound: false, cancellationToken);
+    }
+
+    /// <summary>Starts the follower's catch-up if none runs, and checks with an empty append that it still follows.</summary>
+    private ValueTask<AppendOutcome> SendBesideCatchUpAsync(
+        RaftPeer peer, RaftLeadership leadership, Follower follower, CancellationToken cancellationToken)
+    {
+        if (follower.State != FollowerState.CatchingUp)
+            group.CatchUp.Start(leadership, peer);
+        LogIndex last = _log.LastIndex;
+        return _log.TermAt(last) is { } lastTerm
+            ? SendAppendAsync(peer, leadership.Term, EntryRange.Empty, last, lastTerm, cancellationToken)
+            : ValueTask.FromException<AppendOutcome>(new ReplicaUnavailableException($"The log for {peer} has just changed."));
     }
 
     /// <summary>Sends the entries after the follower's match index, as many as fit into one append.</summary>
@@ -100,19 +111,37 @@ internal sealed class ReplicationRounds(RaftGroup group)
         return SendAppendAsync(peer, term, missing, matched, matchedTerm, cancellationToken);
     }
 
-    /// <summary>Sends entries, and updates the follower's progress from the response.</summary>
+    /// <summary>Sends a range of entries in a round.</summary>
     private async ValueTask<AppendOutcome> SendAppendAsync(
         RaftPeer peer, Term term, EntryRange entries, LogIndex previous, Term previousTerm, CancellationToken cancellationToken)
     {
-        LogIndex end = new(previous.Value + entries.Count);
+        using ReplicaLogLease? lease = Read(peer, entries);
+        AppendOutcome outcome = await SendAppendAsync(
+            peer, term, new(previous, previousTerm, lease?.Entries ?? default), isInRound: true, cancellationToken).ConfigureAwait(false);
+
+        // A follower with an apply backlog accepts less. One that rejects says where to compare the logs next, and is asked again at once
+        // only if that is a step back, to avoid spinning.
+        bool hasMore = outcome.Result == RaftAppendResult.Rejected
+            ? outcome.Term <= term && outcome.Last < previous
+            : entries.IsCapped && outcome.Last.Value >= previous.Value + entries.Count;
+        if (hasMore && group.Leader.In(term)?.Of(peer.Ordinal).State != FollowerState.CatchingUp)
+            group.Election.RequestRound();
+        return outcome;
+    }
+
+    /// <summary>Sends entries, and updates the follower's progress from the response.</summary>
+    private async ValueTask<AppendOutcome> SendAppendAsync(
+        RaftPeer peer, Term term, EntryBatch batch, bool isInRound, CancellationToken cancellationToken)
+    {
+        LogIndex previous = batch.Previous, end = new(previous.Value + batch.Entries.Length);
         RaftAppendHead head = new()
         {
             Previous = previous,
-            PreviousTerm = previousTerm,
+            PreviousTerm = batch.PreviousTerm,
             Commit = group.Sender.CommitToSend(end),
             KeptFrom = group.Leader.HeldByAll(),
         };
-        PeerBuffer message = WriteAppend(peer, term, head, entries);
+        PeerBuffer message = RaftMessage.Append(peer.Header(RaftMessageKind.Append, term), head, batch.Entries.Span);
         if (cancellationToken.IsCancellationRequested)
         {
             // The token is cancelled before any entry of another leader is appended, so the message may hold that leader's entries under
@@ -122,8 +151,9 @@ internal sealed class ReplicationRounds(RaftGroup group)
         }
 
         long sentAt = Stopwatch.GetTimestamp();
-        TimeSpan limit = TimeLimit(message.Length);
-        using PeerBuffer reply = await peer.RequestAsync(message, bulk: false, limit, cancellationToken).ConfigureAwait(false);
+        int bytes = message.Length;
+        TimeSpan limit = isInRound ? TimeLimit(bytes) : TimeLimit(bytes) + (group.Node.ElectionTimeoutMax * 10);
+        using PeerBuffer reply = await peer.RequestAsync(message, bulk: !isInRound, limit, cancellationToken).ConfigureAwait(false);
         RaftAnswer answer = peer.Read(reply, RaftMessageKind.Append, RaftMessage.AppendAnswerBytes);
         RaftAppendResult result = (RaftAppendResult)answer.Body.Span[0];
         LogIndex last = new(BinaryPrimitives.ReadInt64LittleEndian(answer.Body.Span[1..]));
@@ -136,20 +166,11 @@ internal sealed class ReplicationRounds(RaftGroup group)
         if (answer.Term <= term)
             OnAnswered(peer, term, sentAt, matched, hasRoom: answer.Body.Span[9] == 0);
 
-        if (isAccepted)
-        {
-            // Report every accepting follower as up to date: DotNext's rounds only confirm leadership and do not decide commits.
-            result = RaftAppendResult.ReplicatedWithLeaderTerm;
-            if (entries.IsCapped && last >= end)        // a follower with an apply backlog accepts less
-                group.Election.RequestRound();
-        }
-        else if (result == RaftAppendResult.Rejected && answer.Term <= term && last < previous)
-        {
-            // The follower has said where to compare the logs next. Retry at once only if that is a step back, to avoid spinning.
-            group.Election.RequestRound();
-        }
+        if (isAccepted && last >= end && end > previous)
+            group.Leader.In(term)?.Of(peer.Ordinal).AddSentBytes(bytes);
 
-        return new(answer.Term, result, last);
+        // Report every accepting follower as up to date: DotNext's rounds only confirm leadership and do not decide commits.
+        return new(answer.Term, isAccepted ? RaftAppendResult.ReplicatedWithLeaderTerm : result, last);
     }
 
     /// <summary>Sends an empty append at the follower's known match index, to check that it still follows.</summary>
@@ -195,12 +216,11 @@ internal sealed class ReplicationRounds(RaftGroup group)
             group.Node.Shipping.Add(group.Sender);
     }
 
-    private PeerBuffer WriteAppend(RaftPeer peer, Term term, in RaftAppendHead head, EntryRange entries)
+    private static ReplicaLogLease? Read(RaftPeer peer, EntryRange entries)
     {
         try
         {
-            using ReplicaLogLease? lease = entries.Read();
-            return RaftMessage.Append(peer.Header(RaftMessageKind.Append, term), head, lease is null ? default : lease.Entries.Span);
+            return entries.Read();
         }
         catch (ArgumentOutOfRangeException error)
         {

@@ -53,7 +53,7 @@ internal sealed class MemberChanges(RaftGroup group)
         if (change == MemberChange.Remove && (member.Replica == group.LocalReplica || view.Members.Count == 1))
             return false;
         if (change == MemberChange.Add
-            && !await group.Learners.CatchUpAsync(leadership, group.Members.PeerFor(member), cancellationToken).ConfigureAwait(false))
+            && !await group.CatchUp.CatchUpAsync(leadership, group.Members.PeerFor(member), cancellationToken).ConfigureAwait(false))
             return false;
 
         List<RaftMember> members = [.. view.Members.Where(other => other.Replica != member.Replica)];
@@ -100,7 +100,7 @@ internal sealed class MemberChanges(RaftGroup group)
                 return true;
             if (Stopwatch.GetElapsedTime(begun) > group.Node.ElectionTimeoutMax * 2)
                 return false;
-            await Task.Delay(LearnerCatchUp.RetryDelay, cancellationToken).ConfigureAwait(false);
+            await Task.Delay(ReplicaCatchUp.RetryDelay, cancellationToken).ConfigureAwait(false);
 
             bool Answers(RaftMember member)
             {

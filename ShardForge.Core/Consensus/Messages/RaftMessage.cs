@@ -26,6 +26,9 @@ namespace ShardForge.Consensus.Messages;
 /// snapshot chunk   | transfer 8 | file offset 8 | crc 4 | last of file 1 | name length 2 | name (UTF-8, '/') | bytes |
 ///                                                                                  answer | result 1 |
 /// snapshot install | transfer 8 | index 8 | index's term 8 | bytes 8 | files 4 | crc 4 | configuration |   answer | result 1 |
+/// snapshot progress  | |                                                           answer | index of the arriving snapshot, or 0 8 |
+/// pin log          | the last index that may be dropped 8 |                        answer | |
+///   term           0 in a chunk or install of a sender that no longer leads, and in the last two kinds; all since feature level 7
 ///   transfer       0 in a begin only asks whether a snapshot would be accepted; bytes is then the previous snapshot's size, or 0
 ///   engine, form   the leader's storage engine, and the SnapshotForm that the follower wants. Older builds omit and ignore both, and so
 ///                  do inquiries and the metadata group
@@ -62,7 +65,8 @@ internal static class RaftMessage
     public static bool TryReadHeader(ReadOnlySpan<byte> message, out RaftHeader header)
     {
         header = default;
-        if (message.Length < HeaderBytes || message[0] != Version || message[KindAt] is 0 or > (byte)RaftMessageKind.SnapshotInstall)
+        if (message.Length < HeaderBytes || message[0] != Version
+            || (RaftMessageKind)message[KindAt] is RaftMessageKind.None or RaftMessageKind.Shipment or > RaftMessageKind.PinLog)
             return false;
         header = new RaftHeader
         {
@@ -241,6 +245,8 @@ internal enum RaftMessageKind : byte
 
     /// <summary>A batch of one-way messages; see <see cref="RaftShipment"/>.</summary>
     Shipment = 8,
+    SnapshotProgress = 9,
+    PinLog = 10,
 }
 
 /// <summary>The status of a response. The values are sent on the wire and must never be reused.</summary>
@@ -289,6 +295,9 @@ internal enum SnapshotResult : byte
 
     /// <summary>The follower already has everything that the snapshot covers.</summary>
     NotNeeded = 2,
+
+    /// <summary>The follower knows no leader now, so the install must be repeated. Only a message of term 0 gets this answer.</summary>
+    Later = 3,
 }
 
 /// <summary>The form in which a follower wants a snapshot. The values are sent on the wire and must never be reused.</summary>

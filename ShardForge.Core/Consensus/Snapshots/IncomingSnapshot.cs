@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 
 namespace ShardForge.Consensus.Snapshots;
@@ -14,6 +15,7 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
     private ISnapshotImport? _import;
     private string _name = "";
     private long _offset;
+    private bool _isInstalling;
 
     public LogIndex Index { get; } = index;
 
@@ -25,6 +27,12 @@ internal sealed class IncomingSnapshot(ReplicaId sender, long transfer, LogIndex
 
     /// <summary>For a snapshot from another storage engine, the converter that takes its stream, which is sent as one file.</summary>
     public ISnapshotConverter? Converter { get; init; }
+
+    /// <summary>The <see cref="Stopwatch"/> time at which the transfer began.</summary>
+    public long BegunAt { get; } = Stopwatch.GetTimestamp();
+
+    /// <summary>Whether the install is under way. The log may name the directory at any moment, so nobody else may delete it.</summary>
+    public bool IsInstalling { get => Volatile.Read(ref _isInstalling); set => Volatile.Write(ref _isInstalling, value); }
 
     public long Bytes { get; private set; }
 

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
+using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Consensus.Snapshots;
@@ -22,17 +23,21 @@ internal sealed class SnapshotCreator(RaftGroup group)
             group.Options.TemporaryDirectory, $"snapshot-{group.LocalReplica.Value}-{Interlocked.Increment(ref _lastCopy)}");
         PendingSnapshot pending = new(directory, cancellationToken);
         group.Node.OutgoingSnapshots.Begin(directory);
-        group.Retention.SetPin(directory, _log.CompactedIndex);        // compact nothing until the snapshot's index is known
+        LogPins pins = group.Retention.Pins;
+        string earlyPin = directory + "-early";
         try
         {
+            // Until the snapshot's index is known, this replica compacts nothing, and the others keep what it has not applied.
+            pins.Set(directory, _log.CompactedIndex, LogPinKind.Firm);
+            pins.Set(earlyPin, group.Applying.Applied, LogPinKind.Sending);
+            group.Retention.RelayPins();
             _pending.Enqueue(pending);
             group.Applying.Wake();
             if (group.IsStopped)
                 await RefuseAllAsync().ConfigureAwait(false);        // the apply loop may have ended before the request was queued
             LogIndex index = await pending.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
             Invariant.Require(index >= _log.CompactedIndex && index <= group.Applying.Applied);
-            group.Retention.SetPin(directory, index, yields: true);
-            return new RaftSnapshot
+            RaftSnapshot snapshot = new()
             {
                 Index = index,
                 Term = _log.TermAt(index) ?? throw new InvariantViolatedException(
@@ -40,6 +45,8 @@ internal sealed class SnapshotCreator(RaftGroup group)
                 Configuration = _log.ConfigurationAt(index),
                 Directory = directory,
             };
+            pins.Set(directory, index, LogPinKind.Sending);
+            return snapshot;
         }
         catch
         {
@@ -48,12 +55,16 @@ internal sealed class SnapshotCreator(RaftGroup group)
                 await RemoveAsync(directory).ConfigureAwait(false);
             throw;
         }
+        finally
+        {
+            pins.End(earlyPin);
+        }
     }
 
     /// <summary>Deletes a snapshot and ends its pin. The call never fails.</summary>
     public Task RemoveAsync(string directory)
     {
-        group.Retention.EndPin(directory);
+        group.Retention.Pins.End(directory);
         return group.Node.OutgoingSnapshots.EndAsync(directory);
     }
 

@@ -19,7 +19,7 @@ namespace ShardForge.Consensus.Snapshots;
 internal sealed class SnapshotReceiver(RaftGroup group)
 {
     private readonly IReplicaLog _log = group.Log.Stored;
-    private IncomingSnapshot? _incoming;            // owned by the snapshot thread
+    private IncomingSnapshot? _incoming;            // changed only by the snapshot thread
     private long _lastGeneration;                   // the highest generation begun; owned by the snapshot thread
     private long _incomingHeardAt;
 
@@ -29,6 +29,8 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         long bytes = BinaryPrimitives.ReadInt64LittleEndian(body.Span[24..]);
         ISnapshotConverter? converter = group.StateMachine.SnapshotConverter;
         SnapshotForm form = ChooseForm(body.Span[32..], converter);
+        if (header.Term == default)
+            throw new InvalidDataException("A snapshot's begin message has no term, but only a leader may begin one.");
         if (await FollowAsync(header, index, cancellationToken).ConfigureAwait(false) is { } refusal)
             return refusal;
         bool isAccepted = await group.Node.SnapshotFiles.RunAsync(disk =>
@@ -94,15 +96,15 @@ internal sealed class SnapshotReceiver(RaftGroup group)
 
         if (await FollowAsync(header, group.Log.Committed.Next, cancellationToken).ConfigureAwait(false) is { } refusal)
             return refusal;
-        Volatile.Write(ref _incomingHeardAt, Stopwatch.GetTimestamp());
         bool isTaken = await group.Node.SnapshotFiles.RunAsync(disk =>
-            _incoming?.Is(header.Sender, transfer) == true && TryFill(disk, incoming =>
+            _incoming is { IsInstalling: false } current && current.Is(header.Sender, transfer) && TryFill(disk, incoming =>
             {
                 incoming.Write(disk, name, offset, content.Span, isLastOfFile);
 
                 // An older leader sends its files whatever this node's engine is. Once installed, they would stop the replica for good.
                 if (isLastOfFile)
                     group.StateMachine.SnapshotConverter?.CheckFiles(incoming.Generation);
+                Volatile.Write(ref _incomingHeardAt, Stopwatch.GetTimestamp());
             })).ConfigureAwait(false);
         return RaftMessage.Answer(header.Kind, _log.Term, (byte)(isTaken ? SnapshotResult.Accepted : SnapshotResult.Rejected));
     }
@@ -121,10 +123,18 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         if (await FollowAsync(header, index, cancellationToken).ConfigureAwait(false) is { } refusal)
             return refusal;
 
+        // A sender that no longer leads completes the transfer in the name of the present leader, whose log covers the snapshot (R242).
+        bool isFromLeader = header.Term != default;
+        RaftStatus status = group.Status;
+        (ReplicaId? leader, Term leadersTerm) = isFromLeader ? (header.Sender, header.Term) : (status.Leader, status.Term);
+        if (leader is null || leader == group.LocalReplica)
+            return RaftMessage.Answer(header.Kind, _log.Term, (byte)SnapshotResult.Later);
+
         IncomingSnapshot? staged = await group.Node.SnapshotFiles.RunAsync(disk =>
         {
             IncomingSnapshot? incoming = _incoming;
-            if (incoming is null || !incoming.Is(header.Sender, transfer) || incoming.Index != index || incoming.Term != term)
+            if (incoming is not { IsInstalling: false } || !incoming.Is(header.Sender, transfer) || incoming.Index != index
+                || incoming.Term != term)
                 return null;
             if (incoming.Bytes != stated || incoming.FileCount != fileCount || incoming.Crc != crc)
             {
@@ -134,7 +144,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
 
             if (!TryFill(disk, filled => filled.Complete(disk)))
                 return null;
-            _incoming = null;
+            incoming.IsInstalling = true;
             return incoming;
         }).ConfigureAwait(false);
         if (staged is null)
@@ -152,12 +162,12 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         try
         {
             // As with an append, a broken link must not cancel this: the snapshot's configuration takes effect once the log has it.
-            result = await group.Election.OnSnapshotAsync(header.Sender, header.Term, snapshot, group.Stopping).ConfigureAwait(false);
+            result = await group.Election.OnSnapshotAsync(leader.Value, leadersTerm, snapshot, group.Stopping).ConfigureAwait(false);
         }
         catch (Exception error) when (error is OperationCanceledException or OverloadedException)
         {
             // Nothing was recorded: the replica is closing, the disk is full, or the covered entries were committed meanwhile.
-            await group.Node.SnapshotFiles.RunAsync(disk => Discard(disk, staged)).ConfigureAwait(false);
+            await AbortInstallAsync(staged, mayBeRetried: false).ConfigureAwait(false);
             if (index <= group.Log.Committed)
                 return RaftMessage.Answer(header.Kind, header.Term, (byte)SnapshotResult.NotNeeded);
             throw;
@@ -170,10 +180,40 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             return RaftMessage.Answer(header.Kind, result.Term, (byte)SnapshotResult.Accepted);
         }
 
-        await group.Node.SnapshotFiles.RunAsync(disk => Discard(disk, staged)).ConfigureAwait(false);
-        bool hasAll = result.Term <= header.Term && index <= group.Log.Committed;
-        return RaftMessage.Answer(header.Kind, result.Term, (byte)(hasAll ? SnapshotResult.NotNeeded : SnapshotResult.Rejected));
+        bool isStale = result.Term > leadersTerm;
+        await AbortInstallAsync(staged, mayBeRetried: isStale).ConfigureAwait(false);
+        SnapshotResult outcome = !isStale && index <= group.Log.Committed ? SnapshotResult.NotNeeded
+            : isStale && !isFromLeader ? SnapshotResult.Later : SnapshotResult.Rejected;
+        return RaftMessage.Answer(header.Kind, result.Term, (byte)outcome);
     }
+
+    /// <summary>Tells a leader the index of the snapshot that is arriving, or 0 if there is none or its sender is silent.</summary>
+    /// <remarks>The more time a transfer has taken, the longer its sender may be silent before the leader starts over.</remarks>
+    public PeerBuffer OnProgress(in RaftHeader header)
+    {
+        long index = 0, heardAt = Volatile.Read(ref _incomingHeardAt);
+        if (Volatile.Read(ref _incoming) is { } incoming && incoming.Index > group.Log.Committed)
+        {
+            long patience = Math.Max(Ticks.Of(group.Node.ElectionTimeoutMin * 10),
+                Math.Min(heardAt - incoming.BegunAt, Ticks.Of(group.Options.SnapshotProgressTimeout)));
+            if (Stopwatch.GetTimestamp() - heardAt < patience)
+                index = incoming.Index.Value;
+        }
+
+        PeerBuffer answer = RaftMessage.Answer(header.Kind, RaftAnswerCode.Ok, default, 8);
+        RaftMessage.Write(answer, index);
+        return answer;
+    }
+
+    /// <summary>Takes a snapshot back that the log has not recorded. It is kept for a retry unless another has replaced it.</summary>
+    private Task AbortInstallAsync(IncomingSnapshot staged, bool mayBeRetried) => group.Node.SnapshotFiles.RunAsync(disk =>
+    {
+        staged.IsInstalling = false;
+        if (_incoming != staged)
+            Discard(disk, staged);
+        else if (!mayBeRetried)
+            DiscardIncoming(disk);
+    });
 
     /// <summary>
     /// Runs a step of the incoming snapshot, and discards the snapshot if the disk is full or fails. A failed fsync must not be retried
@@ -199,7 +239,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     {
         IncomingSnapshot? incoming = _incoming;
         _incoming = null;
-        if (incoming is not null)
+        if (incoming is { IsInstalling: false })
             Discard(disk, incoming);
     }
 
@@ -216,7 +256,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
         }
     }
 
-    /// <summary>Discards a partial snapshot that has received nothing for a long time. A sender that gives up does not say so.</summary>
+    /// <summary>Discards a partial snapshot that is obsolete or has been silent for long. A sender that gives up does not say so.</summary>
     public async Task DiscardSilentAsync()
     {
         if (Volatile.Read(ref _incoming) is null || !IsSilent())
@@ -234,20 +274,26 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             // The node is closing, or the thread is busy and the next health check retries.
         }
 
-        bool IsSilent() => Stopwatch.GetElapsedTime(Volatile.Read(ref _incomingHeardAt)) > 2 * group.Options.SnapshotProgressTimeout;
+        bool IsSilent() => Volatile.Read(ref _incoming)?.Index <= group.Log.Committed
+            || Stopwatch.GetElapsedTime(Volatile.Read(ref _incomingHeardAt)) > group.Options.SnapshotProgressTimeout
+                + (group.Options.HasRoom() ? group.Options.SnapshotResumeTimeout : group.Options.SnapshotProgressTimeout);
     }
 
     /// <summary>
-    /// Treats the message as a heartbeat of its sender. Returns a response if the sender's term is stale or the snapshot is not needed, or
-    /// null to continue.
+    /// Treats a leader's message as its heartbeat. Returns a response if the sender's term is stale or the snapshot is not needed, or null
+    /// to continue.
     /// </summary>
     private async ValueTask<PeerBuffer?> FollowAsync(RaftHeader header, LogIndex index, CancellationToken cancellationToken)
     {
-        group.Candidacy.EndCampaign();
-        Term term = await group.Election.OnHeartbeatAsync(header.Sender, header.Term, cancellationToken).ConfigureAwait(false);
-        if (term > header.Term)
-            return RaftMessage.Answer(header.Kind, term, (byte)SnapshotResult.Rejected);
-        group.Feed.OnLeaderHeard(header.Sender, header.Term);
+        if (header.Term != default)
+        {
+            group.Candidacy.EndCampaign();
+            Term term = await group.Election.OnHeartbeatAsync(header.Sender, header.Term, cancellationToken).ConfigureAwait(false);
+            if (term > header.Term)
+                return RaftMessage.Answer(header.Kind, term, (byte)SnapshotResult.Rejected);
+            group.Feed.OnLeaderHeard(header.Sender, header.Term);
+        }
+
         return index <= group.Log.Committed ? RaftMessage.Answer(header.Kind, header.Term, (byte)SnapshotResult.NotNeeded) : null;
     }
 

@@ -28,7 +28,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         List<HealthProblem> reported = CollectReported(state);
         return
         [
-            .. FindOfNodes(state), .. reported, .. FindLeaderless(leaderless), .. FindOfReplicas(state, reported),
+            .. FindOfNodes(state, reported), .. reported, .. FindLeaderless(leaderless), .. FindOfReplicas(state, reported),
             .. FindOfPlacement(state), .. FindOfHolds(state), .. upgrade.FindProblems(state),
         ];
     }
@@ -46,20 +46,21 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
 
         // Each leader reports its own lagging followers, and it takes a stopped one for lagging.
         HashSet<(string?, int)> stopped = StoppedReplicas(problems);
-        HealthProblem[] lagging = [.. problems.Where(static problem => problem.Kind == HealthProblemKinds.ReplicaLagging)];
-        problems.RemoveAll(static problem => problem.Kind == HealthProblemKinds.ReplicaLagging);
-        foreach (IGrouping<string, HealthProblem> node in lagging.GroupBy(static problem => problem.Node!, StringComparer.Ordinal))
-        {
-            int[] shards = [.. node.SelectMany(static problem => problem.Shards).Where(shard => !stopped.Contains((node.Key, shard)))
-                .Distinct().Order()];
-            if (shards.Length > 0 && core.IsReachable(node.Key))
-                problems.Add(ReplicaLag.Describe(node.Key, shards));
-        }
-
+        Merge(HealthProblemKinds.ReplicaLagging, ReplicaLag.Describe, core.IsReachable);
+        Merge(HealthProblemKinds.SnapshotNeeded, ReplicaLag.DescribeSnapshots, node => state.FindNode(node) is { IsRemoved: false });
         return problems;
+
+        void Merge(string kind, Func<string, int[], HealthProblem> describe, Func<string, bool> concerns)
+        {
+            (string, int)[] replicas = [.. problems.Where(problem => problem.Kind == kind && concerns(problem.Node!))
+                .SelectMany(static problem => problem.Shards, static (problem, shard) => (problem.Node!, shard))
+                .Where(replica => !stopped.Contains(replica))];
+            problems.RemoveAll(problem => problem.Kind == kind);
+            problems.AddRange(ReplicaLag.ByNode(replicas, describe));
+        }
     }
 
-    private IEnumerable<HealthProblem> FindOfNodes(ClusterState state)
+    private IEnumerable<HealthProblem> FindOfNodes(ClusterState state, List<HealthProblem> reported)
     {
         LeaderRanks ranks = LeaderRanks.Of(state);
         HashSet<string> unlisted = NodeListing.FindUnlisted(state, core.IsReachable);
@@ -82,8 +83,15 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
             {
                 string replaced = DeploymentPlanner.GraceOf(state, node) is { } after && state.HasReplicasOn(id)
                     ? $" After {after:c}, its replicas are rebuilt on other nodes if enough are left." : "";
+
+                // Leaders of an older version do not report who needs a snapshot.
+                string log = state.HasReplicasOn(id)
+                    && !reported.Exists(problem => problem.Kind == HealthProblemKinds.SnapshotNeeded && problem.Node == id)
+                    && state.Nodes.All(other => other.IsRemoved || other == node
+                        || (other.SupportedFeatureLevel >= FeatureLevels.ResumedSnapshots && core.IsReachable(other.NodeId)))
+                    ? " So far no leader expects it to need a snapshot." : "";
                 yield return HealthProblem.Degraded(HealthProblemKinds.NodeGone, id, $"Node {id} is not connected{WhyNotConnected(node)}",
-                    $"Start it, or repair the network. If it is gone for good, run `shardforge node remove {id}`.{replaced}");
+                    $"Start it, or repair the network.{log} If it is gone for good, run `shardforge node remove {id}`.{replaced}");
             }
             else if (peers.IsSilent(id))
             {

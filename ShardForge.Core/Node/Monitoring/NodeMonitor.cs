@@ -44,6 +44,8 @@ internal sealed class NodeMonitor
         _services = new ServiceReporter(core);
         Own = new NodeProblems(core, faults, _disk, _lag, snapshots);
         Peers = new PeerHealth(core, replicas, router);
+        core.IsSound = node => core.Network.IsSound(node) && Peers.Of(node)?.Problems.Any(static problem =>
+            problem.Kind is HealthProblemKinds.DiskFull or HealthProblemKinds.DiskFailing or HealthProblemKinds.DiskMissing) != true;
         Upgrade = new UpgradeWatch(core, Peers);
         CatchUp = new CatchUp(core, replicas, Peers);
         Own.Add(CatchUp.FindProblems);

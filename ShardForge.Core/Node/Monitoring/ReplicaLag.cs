@@ -25,12 +25,15 @@ internal sealed class ReplicaLag(NodeCore core, OpenReplicas replicas)
         TimeProvider time = core.Config.TimeProvider;
         long now = time.GetTimestamp();
         Dictionary<ReplicaId, Mark> marks = [];
-        List<(string Node, int Shard)> lagging = [];
+        List<(string Node, int Shard)> lagging = [], overtaken = [];
         foreach ((ShardId shard, IRaftGroup group) in replicas.Groups)
         {
             RaftStatus status = group.Status;
             foreach (RaftMember member in status.Fault is null ? status.Members : [])
             {
+                if (status.IsLeader && shard != ShardId.Metadata && group.NeedsSnapshot(member.Replica))
+                    overtaken.Add((member.NodeId, shard.Value));
+
                 // A follower on a node that is gone is reported with its node.
                 LogIndex? reached = member.Replica == group.LocalReplica ? group.AppliedIndex
                     : status.IsLeader && core.IsReachable(member.NodeId) ? group.MatchedBy(member.Replica) : null;
@@ -45,9 +48,20 @@ internal sealed class ReplicaLag(NodeCore core, OpenReplicas replicas)
         }
 
         _marks = marks;
-        _problems = [.. lagging.GroupBy(static each => each.Node, static each => each.Shard, StringComparer.Ordinal)
-            .Select(static node => Describe(node.Key, [.. node.Order()]))];
+        _problems = [.. ByNode(lagging, Describe), .. ByNode(overtaken, DescribeSnapshots)];
     }
+
+    /// <summary>Makes one problem for each node, of all its shards.</summary>
+    public static IEnumerable<HealthProblem> ByNode(
+        IEnumerable<(string Node, int Shard)> replicas, Func<string, int[], HealthProblem> describe) =>
+        replicas.GroupBy(static each => each.Node, static each => each.Shard, StringComparer.Ordinal)
+            .Select(node => describe(node.Key, [.. node.Distinct().Order()]));
+
+    public static HealthProblem DescribeSnapshots(string nodeId, int[] shards) => HealthProblem.Degraded(
+        HealthProblemKinds.SnapshotNeeded, nodeId,
+        $"{ProblemText.Replicas(shards, nodeId, "needs", "need")} a snapshot, because the retained log does not reach back far enough.",
+        $"Node {nodeId} gets whole shards by itself when it is up, and `shardforge tasks` shows them. Stop no other node until then.") with
+    { Shards = shards };
 
     public static HealthProblem Describe(string nodeId, int[] shards) => HealthProblem.Degraded(
         HealthProblemKinds.ReplicaLagging, nodeId,

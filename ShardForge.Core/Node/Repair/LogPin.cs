@@ -1,4 +1,5 @@
 using ShardForge.Consensus;
+using ShardForge.Consensus.Entries;
 
 namespace ShardForge.Node.Repair;
 
@@ -11,8 +12,8 @@ internal sealed class LogPin : IDisposable
     public LogPin(IRaftGroup? group)
     {
         _group = group as RaftGroup;
-        _group?.Retention.SetPin(_name, _group.Log.Stored.CompactedIndex, yields: true);
+        _group?.Retention.Pins.Set(_name, _group.Log.Stored.CompactedIndex, LogPinKind.Local);
     }
 
-    public void Dispose() => _group?.Retention.EndPin(_name);
+    public void Dispose() => _group?.Retention.Pins.End(_name);
 }

@@ -87,6 +87,12 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
             _proposingCount++;
         }
 
+        if (Core.Group!.ProposalDelay is { Ticks: > 0 } delay)
+        {
+            _ = ProposeAfterAsync(leader, delay);          // ends soon, and never fails
+            return;
+        }
+
         // A single write is proposed at once. Under load, more writes are waiting in the thread pool's queue, so proposing after them lets
         // one entry carry them all.
         if (leader.RegisteredCount > LoneWritesMax && !Options.RunContinuationsInline)
@@ -100,6 +106,12 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         (Proposals proposals, LeaderState leader) = given;
         EventLoop.Queue(() => proposals.ProposeAll(leader));
     });
+
+    private async Task ProposeAfterAsync(LeaderState leader, TimeSpan delay)
+    {
+        await Task.Delay(delay, Core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        ProposeAll(leader);
+    }
 
     private void ProposeAll(LeaderState leader)
     {
