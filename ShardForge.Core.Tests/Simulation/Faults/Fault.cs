@@ -35,6 +35,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("slow-disk", Lane.Environment, 2, MachineFaults.SlowDiskAsync),
         new("full-disk", Lane.Environment, 1, MachineFaults.FillDiskAsync),
         new("failing-disk", Lane.Environment, 1, MachineFaults.FailDiskAsync),
+        new("slow-snapshot", Lane.Environment, 2, SnapshotFaults.SlowAsync),
         new("suspect", Lane.Environment, 3, Misjudgements.SuspectOwnersAsync),
         new("doubt", Lane.Environment, 4, Misjudgements.LoseAnswersAsync),
         new("refuse", Lane.Environment, 3, Misjudgements.RefuseEntriesAsync),
@@ -67,6 +68,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("old-settings", Lane.Operator, 1, Mistakes.StartWithOldSettingsAsync),
         new("stray", Lane.Operator, 1, Mistakes.RunStrayAsync),
         new("lost-node", Lane.Lasting, 2, LastingFaults.LoseNodeAsync),
+        new("long-snapshot", Lane.Lasting, 1, SnapshotFaults.OutliveAsync),
         new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
     ];
 }

@@ -20,6 +20,7 @@ internal static class LibraryHooks
     {
         s_meter?.Dispose();
         s_instruments = null;
+        SnapshotFaults.Reset();
         Field(typeof(PeerCalls), "s_lastCorrelation").SetValue(null, 0UL);
         Field(typeof(ReadEpoch), "s_isCollectQueued").SetValue(null, 0);
         Field(typeof(ReadEpoch), "s_waitingStamp").SetValue(null, 0L);
