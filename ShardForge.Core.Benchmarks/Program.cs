@@ -3,6 +3,7 @@ using ShardForge.Benchmarks;
 using ShardForge.Benchmarks.Backup;
 using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
+using ShardForge.Benchmarks.Replication.CatchUp;
 using ShardForge.Benchmarks.Sql;
 using ShardForge.Benchmarks.Sql.Mapper;
 using ShardForge.Benchmarks.Sql.Oltp;
@@ -27,6 +28,10 @@ if (args is ["scrub"])
     return await ScrubBenchmark.RunAsync();
 if (args is ["replication", .. string[] rest])
     return await ReplicationBenchmark.RunAsync(rest);
+if (args is ["catch-up", .. string[] catchUpArgs])
+    return await new CatchUpBenchmark(catchUpArgs).RunAsync();
+if (args is [CatchUpNode.Argument, .. string[] release])
+    return await CatchUpNode.RunAsync(release.FirstOrDefault());
 if (args is ["tikv", .. string[] tikvArgs])
     return await TiKvBenchmark.RunAsync(tikvArgs);
 if (args is ["transactions", .. string[] transactionArgs])
