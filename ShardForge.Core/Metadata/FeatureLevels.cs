@@ -40,6 +40,11 @@ internal static class FeatureLevels
 
     /// <summary>Indexes and partition keys that record the settings with which they are computed, such as a time zone.</summary>
     public const int IndexSettings = Release06;
+    /// <summary>Commit timestamps that are rounded up to the next one that the oracle can issue (R174).</summary>
+    public const int SpacedCommits = Release06;
+
+    /// <summary>The messages of <c>pg_logical_emit_message</c>, which a stream of version 0.5 would leave out.</summary>
+    public const int LogicalMessages = Release06;
 
     /// <summary>A snapshot outlives its sender's leadership (R242). It is enough that the two nodes of a message support this.</summary>
     public const int ResumedSnapshots = Release06;

@@ -13,6 +13,9 @@ public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
 {
     internal const int CounterBits = 18;
 
+    /// <summary>The distance of two commits, which leaves logical replication the positions in between (R174).</summary>
+    internal const int Spacing = 64;
+
     internal static Timestamp Zero => default;
 
     internal static Timestamp Max => new(ulong.MaxValue);
@@ -23,6 +26,9 @@ public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
     internal Timestamp Next => new(Value + 1);
 
     internal Timestamp Previous => new(Value - 1);
+
+    /// <summary>The first multiple of <see cref="Spacing"/> at or after this timestamp.</summary>
+    internal Timestamp Spaced => new((Value + Spacing - 1) / Spacing * Spacing);
 
     internal long Milliseconds => (long)(Value >> CounterBits);
 

@@ -22,7 +22,7 @@ internal sealed record ReplicationRules
     /// <summary>R06: a commit timestamp is above the newest version of each key.</summary>
     public bool R06AboveNewestVersion { get; init; } = true;
 
-    /// <summary>R06: a write asks the oracle again rather than exceed its last timestamp by more than one.</summary>
+    /// <summary>R06: a write asks the oracle again rather than exceed the next timestamp that it can issue.</summary>
     public bool R06AsksAgain { get; init; } = true;
 
     /// <summary>R07: a read at R raises <c>highestRead</c> to R.</summary>

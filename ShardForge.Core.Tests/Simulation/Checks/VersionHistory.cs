@@ -94,7 +94,7 @@ internal sealed class VersionHistory
         _versions = ByKey(dated, static each => each.Puts.Concat(each.Deletes));
         _undatedDeletes = ByKey(_writes.Where(each => each.Commit is null && !IsVoid(each)), static each => each.Deletes);
 
-        // A timestamp of the oracle is below every later commit. A commit may be one above the oracle, so a later one can equal it.
+        // A timestamp of the oracle is below every later commit. A commit may have the oracle's next, so a later one can equal it.
         Floor acknowledged =
             new(dated.Where(static each => each.Outcome == Outcome.Done).Select(static each => (each.Ended, each.Commit!.Value)));
         Floor issued = new(_snapshots.Select(static each => (each.Ended, each.Timestamp)));

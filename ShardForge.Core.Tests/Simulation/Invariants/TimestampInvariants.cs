@@ -53,7 +53,7 @@ internal static class TimestampInvariants
     [Hook(typeof(LeaderState), nameof(LeaderState.FixLocked), Kind = HookKind.Observes)]
     public static void FixCommit(object leader, object write, Timestamp commit)
     {
-        if (commit > Issued.Next)
+        if (commit > Issued.Next.Spaced)
             Invariants.Fail($"gives a write the timestamp {commit}, although the oracle is only at {Issued}");
     }
 

@@ -48,6 +48,8 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     public LockLeases Leases => Volatile.Read(ref _leases);
 
+    public bool AreSpaced => known.Current?.FeatureLevel >= FeatureLevels.SpacedCommits;
+
     /// <summary>The node that leads the metadata group as far as this node knows, or null.</summary>
     public string? LeaderNode => Replica is { } replica ? replica.LeaderNode : Volatile.Read(ref _leaderHint);
 

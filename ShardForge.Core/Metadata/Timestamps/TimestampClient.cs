@@ -24,8 +24,8 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     /// </summary>
     private const int LoneWaitersMax = 1;
 
-    /// <summary>The most timestamps in one request.</summary>
-    private const int BatchMax = 4_096;
+    /// <summary>The most callers in one request. With the spacing between them, an oracle gives no more timestamps at once.</summary>
+    private const int BatchMax = 1_024;
 
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(100));
 
@@ -44,6 +44,8 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
     public Timestamp LastKnown => new(Volatile.Read(ref _lastKnown));
 
     public LockLeases Leases => _sender.Leases;
+
+    public bool AreSpaced => _sender.AreSpaced;
 
     public Timestamp LeasesKnownUpTo => new(Volatile.Read(ref _lastAnswer) + LockLeases.Reach);
 
@@ -146,9 +148,10 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 
             Timestamp? first = null;
             Exception? failure = null;
+            int step = AreSpaced ? Timestamp.Spacing : 1, count = ((batch.Count - 1) * step) + 1;
             try
             {
-                first = await _sender.RequestAsync(batch.Count, OldestOpenSnapshot(), _stop.Token).ConfigureAwait(false);
+                first = await _sender.RequestAsync(count, OldestOpenSnapshot(), _stop.Token).ConfigureAwait(false);
                 if (first is null)
                     await _sender.PauseAsync(s_backoff.After(++failures), _stop.Token).ConfigureAwait(false);
             }
@@ -170,10 +173,10 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
             if (first is { } timestamp)
             {
                 failures = 0;
-                NoteAnswer(new(timestamp.Value + (ulong)batch.Count - 1));
+                NoteAnswer(new(timestamp.Value + (ulong)count - 1));
                 bool isBusy = batch.Count > LoneWaitersMax;
                 for (int i = 0; i < batch.Count; i++)
-                    batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)i));
+                    batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)(i * step)));
                 batch.Clear();
 
                 // Yield to the callers queued in the thread pool, so that the next request serves them all.
@@ -238,6 +241,9 @@ internal interface ITimestampSender
 {
     /// <summary>The lock leases, as the oracle had them after it issued the timestamps that this sender has returned, or later.</summary>
     LockLeases Leases => LockLeases.None;
+
+    /// <inheritdoc cref="ITimestampSource.AreSpaced"/>
+    bool AreSpaced => false;
 
     /// <summary>Gets a fresh timestamp if the oracle is on this node and can issue one without waiting.</summary>
     bool TryNext(out Timestamp timestamp);

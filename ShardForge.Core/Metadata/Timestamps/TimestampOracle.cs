@@ -165,7 +165,7 @@ internal sealed class TimestampOracle(IOracleGroup group, TimeProvider timeProvi
             if (_group.Leases.LastEnd is var leaseEnd && leaseEnd != _skippedForLeaseEnd)
                 (_last, _skippedForLeaseEnd) = (_last + LockLeases.Reach, leaseEnd);     // R101
             ulong physical = (ulong)_clock.Milliseconds() << Timestamp.CounterBits;
-            ulong next = Math.Max(_last + 1, physical);
+            ulong next = Math.Max(new Timestamp(_last).Next.Spaced.Value, physical);
             ulong last = next + (ulong)count - 1;
             if (last >= _windowEnd)
                 return TakeResult.WindowUsedUp;

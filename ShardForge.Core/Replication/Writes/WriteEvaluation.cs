@@ -255,10 +255,12 @@ internal sealed class WriteEvaluation(
             if (write.Met is { } met)
                 commit = Timestamp.Later(commit, met.Highest.Next);
 
-            // The commit timestamp may exceed the oracle's last by at most one, so that a timestamp taken after the acknowledgement sees
-            // the write. A validation is a read at that timestamp, and a read may not exceed the oracle's last at all (R07, R16).
-            Timestamp last = Timestamps.LastKnown;
-            if (Rules.R06AsksAgain && commit > (validates ? last : last.Next))
+            // The commit timestamp may be the oracle's next one at most, so that a timestamp taken after the acknowledgement sees the
+            // write. A validation is a read at that timestamp, and a read may not exceed the oracle's last at all (R07, R16).
+            Timestamp last = Timestamps.LastKnown, next = last.Next;
+            if (Timestamps.AreSpaced)
+                (commit, next) = (commit.Spaced, next.Spaced);
+            if (Rules.R06AsksAgain && commit > (validates ? last : next))
                 return FixOutcome.AskAgain;
             if (!MayFixUnderLease(request, commit))
             {
