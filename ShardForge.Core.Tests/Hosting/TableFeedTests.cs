@@ -94,6 +94,31 @@ public sealed class TableFeedTests
     }
 
     [Test]
+    public async Task A_move_is_no_reset_unless_it_may_have_changed_values()
+    {
+        using CancellationTokenSource limit = new(SqlCalls.Limit);
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 2 });
+        await node.RunAsync("create table t (id int primary key, v text); insert into t values (1, 'a'), (2, 'b'), (3, 'c')");
+        await using IAsyncEnumerator<TableChangeSet> feed =
+            node.Sql.WatchTableAsync("t", await node.GetFeedPositionAsync()).GetAsyncEnumerator(limit.Token);
+        await node.RunAsync("vacuum full t");
+        await node.RunAsync("alter table t set (colocation = false)");
+        (string Statement, string Delivered)[] steps =
+        [
+            ("update t set v = 'x' where id = 1", "1,a>1,x"),
+            ("delete from t where id = 2; alter table t set (colocation = true); update t set v = 'y' where id = 3", "2,b> 3,c>3,y"),
+            ("alter table t alter v type text using v || '!'", "reset"),
+            ("alter table t set (colocation = false); alter table t alter v type text using v || '?'", "reset"),
+            ("delete from t where id = 1", "1,x!?>"),
+        ];
+        foreach ((string statement, string delivered) in steps)
+        {
+            await node.RunAsync(statement);
+            Assert.That(Show(await NextAsync(feed)), Is.EqualTo(delivered), statement);
+        }
+    }
+
+    [Test]
     public async Task Capitals_need_no_quotes_and_a_wrong_name_is_told_the_nearest_table()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });

@@ -97,6 +97,13 @@ public sealed class SubscriberTests
     }
 
     [Test]
+    public async Task The_client_for_node_loses_no_row_when_it_is_restarted()
+    {
+        string modules = Path.GetDirectoryName(Installed("node_modules", "pg-logical-replication"))!;
+        Assert.That(await _nodes[1].RunAsync("env", $"NODE_PATH={modules}", "node", "restarts.js"), Is.EqualTo("2401 written, 0 lost\n"));
+    }
+
+    [Test]
     public async Task Npgsql_gets_each_transaction_once_if_it_resumes_at_its_own_position()
     {
         await RunAsync(_nodes[0], "select lsn from pg_create_logical_replication_slot('s', 'pgoutput')");

@@ -145,7 +145,7 @@ internal static class ShardInvariants
         }
 
         // The rest is about what this request has done, and not an earlier attempt.
-        if (write.Step != WriteStep.Commit || commit <= arrival.Issued.Next)
+        if (write.Step != WriteStep.Commit || commit <= arrival.Issued.Next.Spaced)
             return;
         if ((write.Start ?? write.KnownTimestamp) < arrival.HistoryLimit)
             Invariants.Fail($"commits {write.Id}, which began below the history limit {arrival.HistoryLimit} (R12, R22)");

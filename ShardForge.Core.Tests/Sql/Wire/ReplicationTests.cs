@@ -5,6 +5,8 @@ using Npgsql.Replication.PgOutput;
 using Npgsql.Replication.PgOutput.Messages;
 using NpgsqlTypes;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Feed;
 
 namespace ShardForge.Tests.Sql.Wire;
 
@@ -12,28 +14,73 @@ namespace ShardForge.Tests.Sql.Wire;
 public sealed class ReplicationTests
 {
     private const string Items = "create table t (id int primary key, name text unique); insert into t values (1, 'a'), (2, 'b'), (3, 'c')";
+    private const string Swap =
+        "update t set name = 'x' where id = 1; update t set name = 'a' where id = 2; update t set name = 'b' where id = 1";
 
     private static readonly PgOutputReplicationSlot s_slot = new("s");
 
     private static readonly TestCaseData[] s_streams =
     [
+        Case("Changes_arrive_in_the_order_of_their_statements", Items,
+            "insert into t values (5, 'e'), (4, 'd'); delete from t where id in (1, 5); update t set name = null where id = 4 // "
+            + "update t set id = 7 where id = 3",
+            "insert t 5|e; insert t 4|d; delete t 1|; delete t 5|; update t 4|", "update t 3| -> 7|c"),
+        Case("Rows_swap_a_unique_value_as_their_statements_did", Items, Swap, "update t 1|x; update t 2|a; update t 1|b"),
+        Case("What_is_rolled_back_to_a_savepoint_is_not_sent", Items,
+            "begin; savepoint a; insert into t values (9, 'z'); select pg_logical_emit_message(true, 'p', 'no'); rollback to a; "
+            + "insert into t values (5, 'e'); savepoint b; update t set name = 'x' where id = 5; rollback to b; "
+            + "do $$ begin insert into t values (6, 'f'); insert into t values (1, 'g'); exception when others then end $$; "
+            + "insert into t values (4, 'd'); commit", "insert t 5|e; insert t 4|d"),
+        Case("Only_inserts_are_sent_as_they_were_made", Items,
+            "alter publication p set (publish = 'insert') // insert into t values (4, 'd'); update t set name = 'x' where id = 4 // "
+            + "delete from t where id = 1; insert into t values (1, 'n') // update t set id = 7 where id = 3 // "
+            + "insert into t values (8, 'h'); truncate t", "insert t 4|d", "insert t 1|n", "insert t 8|h"),
+        Case("Only_updates_are_sent_as_they_were_made", Items,
+            "alter publication p set (publish = 'update') // insert into t values (4, 'd'); update t set name = 'x' where id = 4 // "
+            + "delete from t where id = 1; insert into t values (1, 'n') // update t set id = 7 where id = 3",
+            "update t 4|x", "update t 3| -> 7|c"),
+        Case("An_upsert_and_a_trigger_send_each_step", Items + """
+            ; create function note() returns trigger language plpgsql as
+                $$ begin perform pg_logical_emit_message(true, 'row', new.name); return new; end $$;
+            create trigger note before update on t for each row execute function note()
+            """, "insert into t values (9, 'z'), (1, 'y') on conflict (id) do update set name = excluded.name",
+            "insert t 9|z; message row y; update t 1|y"),
+        Case("Messages_arrive_between_the_changes", Items,
+            "select pg_logical_emit_message(true, 'a', 'alone') // delete from t where id = 1; "
+            + "select pg_logical_emit_message(true, 'b', name::bytea) from t order by id; delete from t where id = 2 // "
+            + "select pg_logical_emit_message(true, 'c', null::text) // "
+            + "select pg_logical_emit_message(true, 'd', repeat('x', 99999), true)",
+            "message a alone", "delete t 1|; message b b; message b c; delete t 2|", "message d (99999)"),
+        Case("A_large_value_arrives_although_its_transaction_has_removed_it", "create table t (id int primary key, n int, big text)",
+            "insert into t values (1, 1, repeat('x', 99999)); update t set n = 2; update t set big = big || 'y'; delete from t // "
+            + "alter table t replica identity full // insert into t values (1, 1, repeat('x', 99999)); update t set n = 2; delete from t",
+            "insert t 1|1|(99999); update t 1|2|(unchanged); update t 1|2|(100000); delete t 1||",
+            "insert t 1|1|(99999); update t 1|1|(99999) -> 1|2|(unchanged); delete t 1|2|(99999)"),
+        Case("Rows_without_a_key_are_found_by_the_values_of_their_time", "create table t (n int); alter table t replica identity full",
+            "insert into t values (1); update t set n = 2; delete from t", "insert t 1; update t 1 -> 2; delete t 2"),
+        Case("A_new_table_has_its_rows_once", Items,
+            "create table n as select 1 a; alter table n replica identity full; update n set a = 2; insert into n values (3) // "
+            + "create table o (a int primary key); insert into o values (2), (1); alter table o set (colocation = false); "
+            + "update o set a = 3 where a = 2", "insert n 1; update n 1 -> 2; insert n 3", "insert o 1; insert o 3"),
+        Case("A_table_that_is_published_in_the_middle_of_a_transaction_has_net_changes", Items,
+            "drop publication p; insert into t values (5, 'e'), (6, 'f'); create publication p for all tables; "
+            + "update t set name = 'x' where id = 5; delete from t where id = 6", "insert t 5|x"),
         Case("Net_changes_arrive_by_transaction", Items,
-            "insert into t values (4, 'd'), (5, 'e'); delete from t where id in (1, 5); update t set name = null where id = 2 // "
-            + "update t set id = 7 where id = 3", "delete t 1|; update t 2|; insert t 4|d", "delete t 3|; insert t 7|c"),
+            Net("insert into t values (4, 'd'), (5, 'e'); delete from t where id in (1, 5); update t set name = null where id = 2") + " // "
+            + Net("update t set id = 7 where id = 3"), "delete t 1|; update t 2|; insert t 4|d", "delete t 3|; insert t 7|c"),
         Case("A_value_is_given_up_before_it_is_taken", Items,
-            "update t set name = 'x' where id = 3; update t set name = 'c' where id = 1", "update t 3|x; update t 1|c"),
-        Case("Rows_that_swap_a_unique_value_are_deleted_and_inserted", Items,
-            "update t set name = 'x' where id = 1; update t set name = 'a' where id = 2; update t set name = 'b' where id = 1",
+            Net("update t set name = 'x' where id = 3; update t set name = 'c' where id = 1"), "update t 3|x; update t 1|c"),
+        Case("Rows_that_swap_a_unique_value_are_deleted_and_inserted", Items, Net(Swap),
             "delete t 1|; delete t 2|; insert t 1|b; insert t 2|a"),
         Case("Rows_that_swap_excluded_ranges_are_deleted_and_inserted",
             "create table t (id int primary key, r int4range, exclude using gist (r with &&)); "
             + "insert into t values (1, '[1,2)'), (2, '[2,3)')",
-            "update t set r = '[3,4)' where id = 2; update t set r = '[2,3)' where id = 1",
+            Net("update t set r = '[3,4)' where id = 2; update t set r = '[2,3)' where id = 1"),
             "delete t 1|; delete t 2|; insert t 1|[2,3); insert t 2|[3,4)"),
         Case("Parents_are_inserted_first_and_deleted_last",
             "create table c (id int primary key, p int); create table p (id int primary key); "
             + "alter table c add foreign key (p) references p",
-            "insert into p values (1); insert into c values (1, 1) // delete from c; delete from p",
+            Net("insert into p values (1); insert into c values (1, 1)") + " // " + Net("delete from c; delete from p"),
             "insert p 1; insert c 1|1", "delete c 1|; delete p 1"),
         Case("The_replica_identity_selects_the_old_values",
             Items + "; alter table t alter name set not null, replica identity using index t_name_key",
@@ -46,7 +93,7 @@ public sealed class ReplicationTests
             "delete from t where id = 1; alter table t replica identity nothing", "delete t 1|a"),
         Case("Truncate_comes_before_the_rows_that_follow_it", Items,
             "insert into t values (9, 'z'); truncate t restart identity; insert into t values (1, 'n') // insert into t values (2, 'o')",
-            "truncate t restart; insert t 1|n", "insert t 2|o"),
+            "insert t 9|z; truncate t restart; insert t 1|n", "insert t 2|o"),
         Case("A_move_or_a_rewrite_sends_nothing", Items,
             "vacuum full t // alter table t set (colocation = false) // alter table t alter name type varchar(9) using name || '!' // "
             + "delete from t where id = 1", "delete t 1|"),
@@ -200,6 +247,8 @@ public sealed class ReplicationTests
     [TestCase("select pg_drop_replication_slot('x')", "42704")]
     [TestCase("select pg_replication_slot_advance('s', '0/1')", "55000")]
     [TestCase("create role r; set role r; select pg_drop_replication_slot('s')", "42501")]
+    [TestCase("select pg_logical_emit_message(false, 'p', 'x')", "0A000")]
+    [TestCase("create function f() returns pg_lsn stable return pg_logical_emit_message(true, 'p', 'x'); select f()", "0A000")]
     [TestCase("create publication q for table t (id)", "0A000")]
     [TestCase("create publication q for table t where (id > 0)", "0A000")]
     public async Task A_statement_is_refused(string statement, string state)
@@ -224,13 +273,106 @@ public sealed class ReplicationTests
     {
         await PublishAsync("create table t (id int primary key, place int unique, filler text default repeat('x', 90))");
         await _node.ExecuteAsync($"truncate t; insert into t select i, i from generate_series(1, {count}) i");
-        await _node.ExecuteAsync($"update t set place = -place; update t set place = {count} + 1 + place");
+        await _node.ExecuteAsync(Net($"update t set place = -place; update t set place = {count} + 1 + place"));
         string[][] sent = [.. (await ReadAllAsync()).Select(static transaction => transaction.Split("; "))];
         IEnumerable<int> ids = Enumerable.Range(1, count);
         Assert.That(sent, Has.Length.EqualTo(2));
         Assert.That(sent[0], Is.EqualTo(ids.Select(static id => $"insert t {id}|{id}|(90)").Prepend("truncate t")));
         Assert.That(sent[1],
             Is.EqualTo(ids.Select(static id => $"delete t {id}||").Concat(ids.Select(id => $"insert t {id}|{count + 1 - id}|(90)"))));
+    }
+
+    // The rows of "other" are written before they are published, so the commit has rows that its journal does not list.
+    [Test, Category("Slow")]
+    public async Task A_large_outbox_arrives_in_its_order([Values(5_000, 40_000)] int count)
+    {
+        await PublishAsync("create table t (id text primary key, filler text default repeat('x', 90)); create table other (n int)");
+        await _node.ExecuteAsync(Net("insert into other values (1)") + $"""
+            ; insert into t select left(md5(i::text), 20) from generate_series(1, {count}) i; delete from t where id < '8';
+            select pg_logical_emit_message(true, 'last', '')
+            """);
+        await using NpgsqlConnection sql = await _node.Cluster.ConnectAsync();
+        string[] ids = (string[])(await sql.AskAsync($"select array(select left(md5(i::text), 20) from generate_series(1, {count}) i)"))!;
+        Assert.That((await ReadAllAsync()).Single().Split("; "), Is.EqualTo(ids.Select(static id => $"insert t {id}|(90)")
+            .Concat(ids.Where(static id => id[0] < '8').Order(StringComparer.Ordinal).Select(static id => $"delete t {id}|"))
+            .Prepend("insert other 1").Append("message last ")));
+    }
+
+    [Test, Category("Slow")]
+    public async Task Every_change_has_its_own_position_wherever_a_stream_starts()
+    {
+        await PublishAsync("create table t (id bigserial primary key)");
+        await Task.WhenAll(Enumerable.Range(0, 8).Select(writer => Task.Run(async () =>
+        {
+            await using ShardForgeConnection connection = await _node.Cluster.Sql.OpenConnectionAsync();
+            for (int i = 0; i < 60; i++)
+            {
+                await using ShardForgeCommand insert = connection.CreateCommand();
+                insert.CommandText = $"insert into t select from generate_series(1, {(writer < 5 ? 3 : 300)})";
+                await insert.ExecuteNonQueryAsync();
+            }
+        })));
+        await _node.ExecuteAsync("truncate t");
+        List<(ulong Change, ulong Commit)> all = await ReadPositionsAsync(from: 0);
+        ulong[] commits = [.. all.Select(static each => each.Commit).Distinct()];
+        Assert.That(all, Has.Count.EqualTo(60 * ((5 * 3) + (3 * 300))));
+        Assert.That(all.Select(static each => each.Change).Concat(commits).Distinct().Count(), Is.EqualTo(all.Count + commits.Length));
+        Assert.That(all.TrueForAll(static each => each.Change < each.Commit));
+        Assert.That(commits.Zip(commits.Skip(1), static (one, next) => next - one).Min(), Is.GreaterThan(2), "a consumer may add one");
+        foreach ((ulong change, ulong commit) in all.Where((_, i) => i % 11_111 == 1))
+        {
+            foreach (ulong from in (ulong[])[commit, Math.Max(change, commit - 1), commit + 1])
+                Assert.That((await ReadPositionsAsync(from)).SequenceEqual(all.Where(each => each.Commit >= from)));
+        }
+
+        async Task<List<(ulong Change, ulong Commit)>> ReadPositionsAsync(ulong from)
+        {
+            await using LogicalReplicationConnection replication = await ConnectAsync();
+            (List<(ulong, ulong)> positions, ulong commit) = ([], 0);
+            await foreach (PgOutputReplicationMessage message in Start(replication, binary: false, from)
+                .TakeWhile(static each => each is not TruncateMessage))
+            {
+                if (message is BeginMessage begin)
+                    commit = (ulong)begin.TransactionFinalLsn;
+                if (message is InsertMessage)
+                    positions.Add(((ulong)message.WalStart, commit));
+            }
+
+            return positions;
+        }
+    }
+
+    [Test]
+    public async Task A_message_has_the_position_that_its_function_has_returned_and_is_sent_only_on_request()
+    {
+        await PublishAsync(Items);
+        await using NpgsqlConnection sql = await _node.Cluster.ConnectAsync();
+        object? returned = await sql.AskAsync("select pg_logical_emit_message(true, 'p', 'x')");
+        await sql.AskAsync("delete from t");
+        await using (LogicalReplicationConnection replication = await ConnectAsync())
+        {
+            LogicalDecodingMessage message = await Start(replication, binary: false).OfType<LogicalDecodingMessage>().FirstAsync();
+            Assert.That(message.MessageLsn, Is.EqualTo(returned));
+        }
+
+        await using LogicalReplicationConnection without = await ConnectAsync();
+        Assert.That(await without.StartReplication(s_slot, new PgOutputReplicationOptions("p", PgOutputProtocolVersion.V1), default)
+            .Skip(1).FirstAsync(), Is.TypeOf<RelationMessage>());
+    }
+
+    [Test]
+    public async Task Only_several_changes_of_published_tables_write_a_journal()
+    {
+        await _node.ExecuteAsync(Items + "; create table other (id int primary key); create publication p for table t");
+        Timestamp start = (await _node.Cluster.GetFeedPositionAsync()).Timestamp;
+        await _node.ExecuteAsync("insert into other values (1), (2); delete from other; delete from t where id = 1");
+        Assert.That(await CountAsync(), Is.Zero);
+        await _node.ExecuteAsync("delete from t");
+        Assert.That(await CountAsync(), Is.EqualTo(1));
+
+        async Task<int> CountAsync() => await _node.Cluster.Node.Client.ExportAsync(
+            JournalKeys.RangeOf(CatalogImage.Empty) with { Slots = SlotRange.All }, start,
+            (await _node.Cluster.GetFeedPositionAsync()).Timestamp, default).CountAsync();
     }
 
     [Test, Category("Slow")]
@@ -274,8 +416,12 @@ public sealed class ReplicationTests
     private static TestCaseData Case(string name, string tables, string transactions, params string[] expected) =>
         new TestCaseData(tables, transactions, expected).SetName(name);
 
-    private static IAsyncEnumerable<PgOutputReplicationMessage> Start(LogicalReplicationConnection replication, bool binary) =>
-        replication.StartReplication(s_slot, new PgOutputReplicationOptions("p", PgOutputProtocolVersion.V1, binary), default);
+    /// <summary>Hides the publication from a transaction, which then writes no journal, like one of version 0.5.</summary>
+    private static string Net(string statements) => $"drop publication p; {statements}; create publication p for all tables";
+
+    private static IAsyncEnumerable<PgOutputReplicationMessage> Start(
+        LogicalReplicationConnection replication, bool binary, ulong from = 0) => replication.StartReplication(s_slot,
+        new PgOutputReplicationOptions("p", PgOutputProtocolVersion.V1, binary, messages: true), default, new(from));
 
     private static async Task<string> ShowAsync(PgOutputReplicationMessage message) => message switch
     {
@@ -287,8 +433,15 @@ public sealed class ReplicationTests
         FullDeleteMessage delete => $"delete {delete.Relation.RelationName} {await ShowAsync(delete.OldRow)}",
         TruncateMessage truncate => $"truncate {string.Join(',', truncate.Relations.Select(static each => each.RelationName))}"
             + (truncate.Options.HasFlag(TruncateMessage.TruncateOptions.RestartIdentity) ? " restart" : ""),
+        LogicalDecodingMessage logical => $"message {logical.Prefix} {await ShowAsync(logical.Data)}",
         _ => "",
     };
+
+    private static async Task<string> ShowAsync(Stream content)
+    {
+        using StreamReader reader = new(content, leaveOpen: true);
+        return await reader.ReadToEndAsync() is var text && text.Length > 20 ? $"({text.Length})" : text;
+    }
 
     private static async Task<string> ShowAsync(ReplicationTuple row)
     {

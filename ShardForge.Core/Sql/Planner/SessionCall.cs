@@ -31,6 +31,9 @@ internal static class SessionCall
         SlotValue value = new(type, TypeModifier.None, slot);
         bool isOfTransactions = TransactionCallNode.Runs(call.Name.Name);
         plan.HasWaitingCall = true;
+
+        // A message is a write, so its query needs a transaction that commits, like one that calls a volatile function.
+        plan.CallsVolatileRoutine |= call.Name.Name == SessionCallNode.EmitMessage;
         plan.ReadsSystemRelation |= isOfTransactions;
 
         // A stable function has no arguments here, so it runs once like an uncorrelated subquery, and can bound an index scan.

@@ -540,6 +540,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             await Channels.PrepareCommitAsync(store, cancellationToken).ConfigureAwait(false);
         if (store == Transaction.Store)
             await Cursors.EndTransactionAsync(isCommitted: true).ConfigureAwait(false);
+        store.Journal?.Complete();
         CommitConditions conditions = store.Transaction.Writes.Count == 0 ? default
             : await new CommitChecks(store).PrepareAsync(cancellationToken).ConfigureAwait(false);
         bool hasAdvisoryLocks = await Lease.PrepareCommitAsync(store.Transaction, cancellationToken).ConfigureAwait(false);

@@ -184,62 +184,64 @@ internal sealed class TableFeed(ShardForgeDataSource source, string name, FeedPo
     private async Task<TableChangeSet> TranslateAsync(RowCommit commit, CancellationToken cancellationToken)
     {
         ChangeSet set = commit.Set;
-        Timestamp at = set.Position.Timestamp;
-        WatchedVersion earlier = _version!, version = earlier;
-        WatchedPart[] gone = [], added = [];
-        if (!HasPosition || commit.ChangesCatalog)
-        {
-            version = await _table!.GetAsync(at, cancellationToken).ConfigureAwait(false);
-            (gone, added) = (Except(earlier.Parts, version.Parts), Except(version.Parts, earlier.Parts));
-        }
-
+        WatchedVersion earlier = _version!;
+        WatchedVersion version =
+            HasPosition && !commit.ChangesCatalog ? earlier : await _table!.GetAsync(commit.At, cancellationToken).ConfigureAwait(false);
         bool isReset = set.IsProgress ? (Resets || _hasLeftDatabase) && !HasPosition
-            : version != earlier && ((_isGuessed && version.HasName) || version.HasRenamedValueOf(earlier)
-                || await HaveRowsAsync(gone, at.Previous, cancellationToken).ConfigureAwait(false)
-                || await HaveRowsAsync(added, at, cancellationToken).ConfigureAwait(false));
-        TableChangeSet? decoded = isReset ? null
-            : await DecodeAsync(commit, version, added.Length == 0 ? version.Parts : Except(version.Parts, added), cancellationToken)
-                .ConfigureAwait(false);
+            : version != earlier && ((_isGuessed && version.HasName) || version.HasRenamedValueOf(earlier));
+        TableChangeSet? decoded = isReset ? null : set.IsProgress ? new(set.Position, [], version)
+            : await DecodeAsync(commit, earlier, version, cancellationToken).ConfigureAwait(false);
         (_position, _version, _isGuessed) = (set.Position, version, _isGuessed && !version.HasName);
-        if (gone.Length + added.Length > 0)
+        if (!version.HasStoragesOf(earlier))
             await CloseAsync().ConfigureAwait(false);
         return decoded ?? new TableChangeSet(set.Position, changes: null, version);
-
-        static WatchedPart[] Except(WatchedPart[] all, WatchedPart[] others) => Array.FindAll(all, part => !others.Any(part.HasStorageOf));
     }
 
-    private ValueTask<bool> HaveRowsAsync(WatchedPart[] parts, Timestamp at, CancellationToken cancellationToken) => parts
-        .ToAsyncEnumerable()
-        .SelectMany(part => Client.ScanAsync(part.Rows, new ScanOptions { AtTimestamp = at, Limit = 1 }, cancellationToken))
+    private ValueTask<bool> HasRowsAsync(Table table, Timestamp at, CancellationToken cancellationToken) => Client
+        .ScanAsync(RowSnapshot.RowsOf(table), new ScanOptions { AtTimestamp = at, Limit = 1 }, cancellationToken)
         .AnyAsync(cancellationToken);
 
-    /// <returns>Null if the rows are too large to be held in memory.</returns>
+    /// <returns>Null for a reset: rows have come, gone or changed with their table, or are too large to be held in memory.</returns>
     private async Task<TableChangeSet?> DecodeAsync(
-        RowCommit commit, WatchedVersion version, WatchedPart[] parts, CancellationToken cancellationToken)
+        RowCommit commit, WatchedVersion earlier, WatchedVersion version, CancellationToken cancellationToken)
     {
-        ChangeSet set = commit.Set;
+        FeedPosition position = commit.Set.Position;
         RowSnapshot before = RowFeed.SnapshotAt(Client, commit.At.Previous), after = before with { At = commit.At };
         List<TableRowChange> deletes = [], others = [];
         Dictionary<(LargeValue, SqlType), SqlValue> known = [];
         long bytes = 0;
-        foreach (WatchedPart part in set.IsProgress ? [] : parts)
+        foreach (TableCommit table in await new CommitContents(Client, _rows!, commit, cancellationToken).ListAsync(
+            earlier.Catalog ?? CatalogImage.Empty, earlier.Tables, version.Tables).ConfigureAwait(false))
         {
-            await foreach (RowDelta[] some in _rows!.ChangesOf(commit, part.Rows, cancellationToken).ConfigureAwait(false))
+            WatchedPart? then = earlier.FindPart(table.Before), now = version.FindPart(table.After);
+            if (then is null || now is null || table.Effect is not (TableEffect.Kept or TableEffect.Moved))
             {
-                WatchedPart earlier = _version!.Parts.First(part.HasStorageOf);
-                foreach ((byte[] key, byte[]? old, byte[]? value) in some)
+                if ((then is not null && await HasRowsAsync(then.Table, before.At, cancellationToken).ConfigureAwait(false))
+                    || (now is not null && await HasRowsAsync(now.Table, after.At, cancellationToken).ConfigureAwait(false)))
                 {
+                    return null;
+                }
+
+                continue;
+            }
+
+            await foreach (RowDelta[] some in table.Read!().ConfigureAwait(false))
+            {
+                foreach (RowDelta change in some)
+                {
+                    (byte[] key, byte[]? old, byte[]? value) = change;
                     bytes += RowEncoding.LargeValuesOf(old).Union(RowEncoding.LargeValuesOf(value)).Sum(static each => (long)each.Length);
                     if ((bytes += key.Length + (old?.Length ?? 0) + (value?.Length ?? 0)) > Client.Context.Limits.TransactionBytesMax)
                         return null;
                     known.Clear();
-                    (value is null ? deletes : others).Add(new TableRowChange(set.Position,
-                        old is null ? null : await earlier.DecodeAsync(key, old, before, known, cancellationToken).ConfigureAwait(false),
-                        value is null ? null : await part.DecodeAsync(key, value, after, known, cancellationToken).ConfigureAwait(false)));
+                    (value is null ? deletes : others).Add(new TableRowChange(position,
+                        old is null ? null
+                            : await then.DecodeAsync(change.OldKey, old, before, known, cancellationToken).ConfigureAwait(false),
+                        value is null ? null : await now.DecodeAsync(key, value, after, known, cancellationToken).ConfigureAwait(false)));
                 }
             }
         }
 
-        return new TableChangeSet(set.Position, [.. deletes, .. others], version) { Bytes = bytes };
+        return new TableChangeSet(position, [.. deletes, .. others], version) { Bytes = bytes };
     }
 }

@@ -58,6 +58,7 @@ internal sealed class WatchedTable(WatchedDatabase database, string name)
             .Select(each => new WatchedPart(each, context, columns))];
         return new WatchedVersion(database, relation.Oid, new WatchedPart(relation.Table!, context, columns), parts)
         {
+            Catalog = catalog,
             IsHidden = named is not null && named != relation && columns is null,
             HasName = named == relation || columns is not null,
         };

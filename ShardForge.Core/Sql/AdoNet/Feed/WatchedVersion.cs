@@ -12,6 +12,8 @@ namespace ShardForge.Sql.AdoNet.Feed;
 /// <summary>A watched table in one version of the catalog. Immutable.</summary>
 internal sealed class WatchedVersion(WatchedDatabase database, uint oid, WatchedPart? root, WatchedPart[] parts)
 {
+    private Dictionary<long, WatchedPart>? _partsById;
+
     public WatchedDatabase Database => database;
 
     /// <summary>The table's OID, or 0 if it does not exist yet.</summary>
@@ -22,6 +24,11 @@ internal sealed class WatchedVersion(WatchedDatabase database, uint oid, Watched
 
     /// <summary>The tables that hold its rows.</summary>
     public WatchedPart[] Parts => parts;
+
+    public IEnumerable<Table> Tables => parts.Select(static part => part.Table);
+
+    /// <summary>The catalog, or null if the table does not exist yet.</summary>
+    public CatalogImage? Catalog { get; init; }
 
     /// <summary>Whether the name belongs to a view whose rows are not those of the table, which was followed by its OID.</summary>
     public bool IsHidden { get; init; }
@@ -43,6 +50,12 @@ internal sealed class WatchedVersion(WatchedDatabase database, uint oid, Watched
     public bool HasRenamedValueOf(WatchedVersion earlier) => ValuesOf(parts)
         .Join(ValuesOf(earlier.Parts), static now => now.Id, static then => then.Id, static (now, then) => now.Name != then.Name)
         .Contains(true);
+
+    public bool HasStoragesOf(WatchedVersion other) => other == this
+        || parts.Select(static part => part.Table.StorageId).SequenceEqual(other.Parts.Select(static part => part.Table.StorageId));
+
+    public WatchedPart? FindPart(Table table) =>
+        (_partsById ??= parts.ToDictionary(static part => part.Table.Id)).GetValueOrDefault(table.Id);
 
     /// <summary>Streams the rows at a timestamp at which this is the table's version.</summary>
     public async IAsyncEnumerable<TableRow> ReadAsync(Timestamp at, [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -112,8 +125,6 @@ internal sealed class WatchedPart(Table table, EvaluationContext context, (strin
             return shown.Length == table.PrimaryKey.Columns.Count ? shown : null;
         }
     }
-
-    public bool HasStorageOf(WatchedPart other) => table.StorageId == other.Table.StorageId;
 
     /// <summary>Decodes a row, with the large values that it has in a snapshot.</summary>
     /// <remarks>The versions of a row share the values in <paramref name="known"/>, so that an unchanged one is read once.</remarks>

@@ -69,6 +69,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["max_function_args"] = "100",
         ["max_wal_senders"] = "100",
         ["max_replication_slots"] = "100",
+        ["max_slot_wal_keep_size"] = "-1",
         ["archive_mode"] = "off",
         ["autovacuum"] = "on",
         ["reserved_connections"] = "0",
@@ -118,7 +119,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         "server_version", "server_version_num", "max_connections", "max_index_keys", "max_prepared_transactions", "wal_level",
         "shared_preload_libraries", "data_checksums", "max_function_args", "max_wal_senders", "track_commit_timestamp",
         "max_replication_slots", "archive_mode", "block_size", "autovacuum", "reserved_connections", "superuser_reserved_connections",
-        "track_activities", "track_counts", "data_directory_mode", "wal_segment_size",
+        "track_activities", "track_counts", "data_directory_mode", "wal_segment_size", "max_slot_wal_keep_size",
     };
 
     private static readonly SettingsView s_defaultView = SettingsView.Create(s_defaults);

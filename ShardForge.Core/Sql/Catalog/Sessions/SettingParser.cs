@@ -49,7 +49,8 @@ internal static partial class SettingParser
         "tcp_keepalives_idle" or "tcp_keepalives_interval" => "s",
         "log_parameter_max_length" or "wal_segment_size" => "B",
         "work_mem" or "temp_file_limit" or "maintenance_work_mem" or "max_stack_depth" or "gin_pending_list_limit" or "log_temp_files"
-            or "vacuum_buffer_usage_limit" => "kB",
+            or "vacuum_buffer_usage_limit" or "logical_decoding_work_mem" => "kB",
+        "max_slot_wal_keep_size" => "MB",
         "effective_cache_size" or "min_parallel_table_scan_size" or "min_parallel_index_scan_size" or "temp_buffers" => "8kB",
         _ => null,
     };

@@ -25,7 +25,7 @@ internal static class TuningSettings
         recursive_worktable_factor=10 track_io_timing=off vacuum_freeze_min_age=50000000 wal_compression=off
         geqo_effort=5 geqo_generations=0 geqo_pool_size=0 geqo_seed=0 geqo_selection_bias=2 jit_expressions=on jit_tuple_deforming=on
         commit_siblings=5 log_temp_files=-1 track_functions=none stats_fetch_consistency=cache vacuum_cost_limit=200
-        vacuum_freeze_table_age=150000000 vacuum_buffer_usage_limit=256kB
+        vacuum_freeze_table_age=150000000 vacuum_buffer_usage_limit=256kB logical_decoding_work_mem=64MB
         """;
 
     private static readonly Dictionary<string, string> s_all = Defaults.Split((char[])[' ', '\n'])

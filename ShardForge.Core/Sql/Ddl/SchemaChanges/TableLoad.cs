@@ -1,4 +1,7 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Rows.Vectors;
@@ -43,6 +46,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         if (_undoAfter is not null)
             await SettleAsync(run.Cancellation).ConfigureAwait(false);
         work.NoteWrite(table);
+        bool isRecorded = TransactionJournal.ModeOf(store, run.Context.Server?.Catalog, table, isLoad: true) != JournalMode.None;
         TableStorage storage = table.Storage;
         int largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_client.Context);
 
@@ -56,6 +60,12 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
             run.Observer?.NoteInsert(table, rows[i], run.Transaction);
             (StoredEntry stored, IEnumerable<StoredEntry> chunks) =
                 storage.LargeValues.EntriesOf(rows[i], run.TransactionId, largeKeyBytesMax);
+            if (isRecorded)
+            {
+                store.Journal!.Add(new JournalRecord(JournalAction.Insert, stored.Key,
+                    RowEncoding.HasLargeValues(stored.Value) ? storage.ValueOf(rows[i], transaction: 0) : stored.Value));
+            }
+
             for (int at = 0; at < table.Indexes.Count; at++)
             {
                 if (storage.InvertedOf(table.Indexes[at]) is { } inverted)

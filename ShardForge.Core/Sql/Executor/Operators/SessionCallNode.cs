@@ -1,3 +1,4 @@
+using System.Text;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Locks.Advisory;
@@ -11,6 +12,8 @@ namespace ShardForge.Sql.Executor.Operators;
 /// </summary>
 internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpression> arguments, int slot) : PlanNode
 {
+    public const string EmitMessage = "pg_logical_emit_message";
+
     private static readonly SqlValue s_void = SqlValue.From("");
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Unknown)];
@@ -20,7 +23,7 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
         or "pg_stat_get_live_tuples" or "pg_stat_get_dead_tuples";
 
     public static bool IsOfSlots(string name) => name is "pg_current_wal_lsn" or "pg_current_wal_insert_lsn" or "pg_current_wal_flush_lsn"
-        or "pg_create_logical_replication_slot" or "pg_replication_slot_advance" or "pg_drop_replication_slot";
+        or "pg_create_logical_replication_slot" or "pg_replication_slot_advance" or "pg_drop_replication_slot" or EmitMessage;
 
     public override string Describe() => function;
 
@@ -68,6 +71,8 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
                 : SqlValue.From(values[1].Array.Elements.Any(each => !each.IsNull && blockers.Contains((int)each.Integer)));
         }
 
+        if (function == EmitMessage && arguments[2].Type.IsString)
+            values[2] = SqlValue.From(Encoding.UTF8.GetBytes(values[2].Text));
         if (IsOfSlots(function))
             return await run.Session.CallSlotFunctionAsync(function, values, run).ConfigureAwait(false);
         if (IsMonitoring(function))

@@ -49,6 +49,12 @@ internal static class WaitingFunctions
         Add(slots, "pg_create_logical_replication_slot(slot_name name, plugin name, temporary bool = false, twophase bool = false) record");
         Add(slots, "pg_replication_slot_advance(slot_name name, upto_lsn pg_lsn) record");
         Add(slots, "pg_drop_replication_slot(name) void");
+        foreach (string content in (string[])["text", "bytea"])
+        {
+            Add(catalog.Since(FeatureLevels.LogicalMessages),
+                $"pg_logical_emit_message(transactional bool, prefix text, message {content}, flush bool = false) pg_lsn");
+        }
+
         foreach (string filter in (string[])["", "oid", "oid, oid", "oid, oid, int8"])
             Add(catalog.Since(FeatureLevels.Release03), $"pg_stat_statements_reset({filter}) void");
     }

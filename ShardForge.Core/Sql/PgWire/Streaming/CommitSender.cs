@@ -1,3 +1,4 @@
+using System.Text;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Feed;
@@ -9,20 +10,114 @@ namespace ShardForge.Sql.PgWire.Streaming;
 
 /// <summary>Sends the changes of a commit in an order in which a subscriber can apply them (R173).</summary>
 /// <remarks>
-/// The deletes come first, from the referencing tables to the referenced ones, and then each table's other steps, the other way round.
-/// A large commit is not held in memory. It is read once for each step that it needs.
+/// What a journal lists is sent in the order of its statements. Of other rows only the net change is known. Their deletes come first, from
+/// the referencing tables to the referenced ones, and then each table's other steps, the other way round. A large commit is not held in
+/// memory. It is read once for each step that it needs.
 /// </remarks>
-internal sealed class CommitSender(StoreClient client, SlotStream stream, CancellationToken cancellationToken)
+internal sealed class CommitSender(StoreClient client, SlotStream stream, bool sendsMessages, CancellationToken cancellationToken)
 {
+    private const int CountedMax = 65_536;
+
+    private static readonly byte[] s_onlyKey = RowEncoding.Encode(transaction: 0, [], [], []);
+
     private Timestamp _at;
 
-    public async ValueTask SendAsync(CommitContents contents, Timestamp at)
+    public async ValueTask SendAsync(PublishedCommit commit)
     {
-        _at = at;
-        List<PublishedChanges> parts = contents.Changes;
+        _at = commit.Commit.At;
+        stream.Output.Open(_at, await CountAsync(commit).ConfigureAwait(false));
+        if (commit is { BeforeTruncate: not null, Commit.Journal: not null })
+            await SendJournalAsync(commit, isBeforeTruncate: true).ConfigureAwait(false);
+        if (commit.Truncated.Length > 0)
+            stream.Output.WriteTruncate(commit.Truncated, commit.RestartsIdentity);
+        if (commit.Changes.Count > 0)
+            await SendNetAsync(commit.Changes).ConfigureAwait(false);
+        if (commit.Commit.Journal is not null)
+            await SendJournalAsync(commit, isBeforeTruncate: false).ConfigureAwait(false);
+    }
+
+    /// <summary>Returns a bound of the number of changes. A large commit is counted only if that can show that they have room.</summary>
+    private async ValueTask<long> CountAsync(PublishedCommit commit)
+    {
+        long room = stream.Output.Positions.RoomBefore(_at), count = 1 + (commit.Commit.Journal?.Held?.Length ?? 0);
+        if (room >= ReplicationSlot.Reach - 1)
+            return room;
+
+        // A net update may become a delete and an insert.
+        IAsyncEnumerable<int>? unknown = commit.Commit.Journal is { Held: null } journal
+            ? journal.ReadAsync(cancellationToken).Select(static some => some.Length) : null;
+        foreach (PublishedChanges part in commit.Changes)
+        {
+            count += 2 * (part.Held?.Length ?? 0);
+            if (part.Held is null)
+                unknown = (unknown ?? AsyncEnumerable.Empty<int>()).Concat(part.Read!().Select(static some => 2 * some.Length));
+        }
+
+        // The result must not depend on whether this stream holds the commit in memory.
+        long limit = Math.Min(room, CountedMax);
+        if (unknown is null || count > limit)
+            return count > limit ? long.MaxValue : count;
+        await foreach (int more in unknown.ConfigureAwait(false))
+        {
+            if ((count += more) > limit)
+                return long.MaxValue;
+        }
+
+        return count;
+    }
+
+    private async ValueTask SendJournalAsync(PublishedCommit commit, bool isBeforeTruncate)
+    {
+        CommitJournal journal = commit.Commit.Journal!;
+        await foreach (JournalRecord[] some in journal.ReadAsync(cancellationToken).ConfigureAwait(false))
+        {
+            foreach (JournalRecord record in some)
+            {
+                if (record.Action != JournalAction.Message && commit.Find(record.Key, isBeforeTruncate) is { } table)
+                    await SendAsync(journal, table, record).ConfigureAwait(false);
+                else if (record.Action == JournalAction.Message && sendsMessages && !isBeforeTruncate)
+                    stream.Output.WriteMessage(record.OldKey, Encoding.UTF8.GetString(record.Key), record.New);
+                if (stream.IsFull)
+                    await stream.FlushAsync().ConfigureAwait(false);
+            }
+        }
+    }
+
+    private async ValueTask SendAsync(CommitJournal journal, PublishedTable table, JournalRecord record)
+    {
+        PublishedActions action = record.Action switch
+        {
+            JournalAction.Insert => PublishedActions.Insert,
+            JournalAction.Update => PublishedActions.Update,
+            _ => PublishedActions.Delete,
+        };
+        if ((table.Actions & action) == PublishedActions.None)
+            return;
+        byte[]? value = action == PublishedActions.Delete ? null
+            : record.New ?? await journal.ReadStoredAsync(record.Key, cancellationToken).ConfigureAwait(false);
+        SqlValue[]? row = value is null ? null : table.Table.Storage.Read(record.Key, value);
+        if (action == PublishedActions.Insert)
+            stream.Output.WriteInsert(table, row!);
+        else if (row is null)
+            stream.Output.WriteDelete(table, await ReadOldAsync(table, record).ConfigureAwait(false));
+        else if (table.IsFoundByKey && record.OldKey is null)
+            stream.Output.WriteUpdate(table, old: null, row);
+        else
+            WriteUpdate(table, await ReadOldAsync(table, record).ConfigureAwait(false), row);
+    }
+
+    // A record lacks an old row that is needed only if its transaction has changed the replica identity afterwards.
+    private async ValueTask<SqlValue[]> ReadOldAsync(PublishedTable table, JournalRecord record)
+    {
+        byte[] key = record.OldKey ?? record.Key;
+        byte[]? old = record.Old ?? (table.IsFoundByKey ? null
+            : (await RowFeed.SnapshotAt(client, _at.Previous).GetManyAsync([key], cancellationToken).ConfigureAwait(false))[0]);
+        return await ReaderAt(_at.Previous).ReadAsync(table.Table, key, old ?? s_onlyKey, table.IsIdentity).ConfigureAwait(false);
+    }
+
+    private async ValueTask SendNetAsync(List<PublishedChanges> parts)
+    {
         parts.Sort(static (left, right) => left.Table.Rank.CompareTo(right.Table.Rank));
-        if (contents.Truncated.Length > 0)
-            stream.Output.WriteTruncate(contents.Truncated, contents.RestartsIdentity);
         for (int i = parts.Count - 1; i >= 0; i--)
         {
             if ((parts[i].Steps & ApplySteps.Delete) != ApplySteps.None)
@@ -104,9 +199,14 @@ internal sealed class CommitSender(StoreClient client, SlotStream stream, Cancel
         SqlValue[] row = await ReadNewAsync(table, change,
             ordinal => table.IsIdentity(ordinal) || Array.Exists(changed, each => each.ColumnId == columns[ordinal].Id))
                 .ConfigureAwait(false);
+        WriteUpdate(table, old, row);
+    }
+
+    private void WriteUpdate(PublishedTable table, SqlValue[] old, SqlValue[] row)
+    {
         bool needsOld = table.Relation.Identified.IsFull
             || table.Ordinals.Any(ordinal => table.IsIdentity(ordinal)
-                && !ApplyOrder.AreSame(columns[ordinal].Type, old[ordinal], row[ordinal]));
+                && (UnreadValue.Is(row[ordinal]) || !ApplyOrder.AreSame(table.Table.Columns[ordinal].Type, old[ordinal], row[ordinal])));
         stream.Output.WriteUpdate(table, needsOld ? old : null, row);
     }
 

@@ -1,3 +1,4 @@
+using System.Buffers;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Rows.Encodings;
@@ -16,23 +17,19 @@ namespace ShardForge.Sql.PgWire.Streaming;
 /// Relation   'R' | oid 4 | schema | name | replica identity 1 | count 2 | (is key 1 | name | type 4 | modifier 4) …
 /// Insert     'I' | oid 4 | 'N' tuple               Update   'U' | oid 4 | ['K' or 'O' tuple] | 'N' tuple
 /// Delete     'D' | oid 4 | 'K' or 'O' tuple        Truncate 'T' | count 4 | options 1 | oid 4 …
+/// Message    'M' | 1 | position 8 | prefix | length 4 | content
 /// tuple      count 2 | ('n' null, 'u' unchanged large value, or 't' text or 'b' binary | length 4 | bytes) …
 /// </code>
-/// A commit's position is its timestamp. Its changes are numbered from shortly before it, because Debezium tells changes apart by their
-/// positions. Whichever of those a consumer confirms, it gets the whole transaction again. The numbers depend only on the requested start
-/// and on the commits that were sent, and not on the feed's progress: after a restart, Debezium finds its place in one stream, and fails
-/// unless a second stream from the same start has the same positions.
+/// A commit's position is its timestamp, and its changes have lower ones. Whichever of those a consumer confirms, it gets the whole
+/// transaction again.
 /// </remarks>
-internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp requested, TimeProvider time)
+internal sealed class PgOutput(MessageWriter writer, bool isBinary, TimeProvider time)
 {
-    /// <summary>The most changes of a commit that get a position of their own. As a time, that is 64 milliseconds.</summary>
-    private const ulong NumberedChangesMax = 1 << 24;
-
     private const uint FirstDescribedOid = 10_000;
-    private const byte RestartIdentity = 2;
+    private const byte RestartIdentity = 2, Transactional = 1;
 
     private readonly Dictionary<uint, PublishedRelation> _described = [];
-    private Timestamp _commit, _position, _previousEnd = requested;
+    private Timestamp _commit;
     private long _now;
 
     /// <summary>The settings and the catalog with which values are formatted.</summary>
@@ -41,9 +38,10 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp re
     /// <summary>Whether Begin has been written without its Commit.</summary>
     public bool IsInTransaction { get; private set; }
 
-    /// <summary>Starts the commit at a timestamp. Nothing is written unless it has a published change.</summary>
-    public void Open(Timestamp commit) =>
-        (_position, _commit) = (Timestamp.Later(_previousEnd, new(commit.Value - Math.Min(commit.Value, NumberedChangesMax))), commit);
+    public ChangePositions Positions { get; } = new();
+
+    /// <summary>Starts a commit with at most <paramref name="count"/> changes. Nothing is written unless one is published.</summary>
+    public void Open(Timestamp commit, long count) => Positions.Open(_commit = commit, count);
 
     /// <returns>Whether the commit had a published change.</returns>
     public bool Close()
@@ -56,7 +54,7 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp re
         writer.WriteInt64((long)_commit.Next.Value);
         writer.WriteInt64(Timestamps.ToMicroseconds(_commit.Time));
         writer.End();
-        (IsInTransaction, _previousEnd) = (false, _commit.Next);
+        IsInTransaction = false;
         return true;
     }
 
@@ -89,7 +87,7 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp re
     public void WriteTruncate(PublishedRelation[] relations, bool restartsIdentity)
     {
         Array.ForEach(relations, Prepare);
-        Begin('T', NextPosition());
+        Begin('T', Positions.Take());
         writer.WriteInt32(relations.Length);
         writer.WriteByte(restartsIdentity ? RestartIdentity : (byte)0);
         foreach (PublishedRelation relation in relations)
@@ -97,7 +95,18 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp re
         writer.End();
     }
 
-    private Timestamp NextPosition() => _position = Timestamp.Earlier(_position.Next, _commit);
+    /// <summary>Writes a logical message. <paramref name="returned"/> is the position that its function has returned.</summary>
+    public void WriteMessage(ReadOnlySpan<byte> returned, string prefix, ReadOnlySpan<byte> content)
+    {
+        BeginTransaction();
+        Begin('M', Positions.Take());
+        writer.WriteByte(Transactional);
+        writer.Write(returned);
+        writer.WriteText(prefix, mustBeExact: true);
+        writer.WriteInt32(content.Length);
+        writer.Write(content);
+        writer.End();
+    }
 
     private void Begin(char kind, Timestamp position)
     {
@@ -112,24 +121,27 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, Timestamp re
     private void BeginChange(char kind, PublishedRelation relation)
     {
         Prepare(relation);
-        Begin(kind, NextPosition());
+        Begin(kind, Positions.Take());
         writer.WriteInt32((int)relation.Oid);
+    }
+
+    private void BeginTransaction()
+    {
+        if (IsInTransaction)
+            return;
+        (IsInTransaction, _now) = (true, Timestamps.ToMicroseconds(time.GetUtcNow()));
+        Begin('B', Positions.Next);
+        writer.WriteInt64((long)_commit.Value);
+        writer.WriteInt64(Timestamps.ToMicroseconds(_commit.Time));
+
+        // Transactions can share a timestamp, so the id is a hash of that. The ids below 3 are reserved.
+        writer.WriteInt32(Math.Max((int)(unchecked(_commit.Value * 0x9E3779B97F4A7C15) >> 33), 3));
+        writer.End();
     }
 
     private void Prepare(PublishedRelation relation)
     {
-        if (!IsInTransaction)
-        {
-            (IsInTransaction, _now) = (true, Timestamps.ToMicroseconds(time.GetUtcNow()));
-            Begin('B', Timestamp.Earlier(_position.Next, _commit));
-            writer.WriteInt64((long)_commit.Value);
-            writer.WriteInt64(Timestamps.ToMicroseconds(_commit.Time));
-
-            // Transactions can share a timestamp, so the id is a hash of that. The ids below 3 are reserved.
-            writer.WriteInt32(Math.Max((int)(unchecked(_commit.Value * 0x9E3779B97F4A7C15) >> 33), 3));
-            writer.End();
-        }
-
+        BeginTransaction();
         if (_described.GetValueOrDefault(relation.Oid) != relation)
             Describe(_described[relation.Oid] = relation);
     }

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
 
@@ -73,7 +74,7 @@ internal sealed class PublishedTables
 
     public PublishedTables(CatalogImage catalog, IReadOnlyList<Publication> publications)
     {
-        Catalog = catalog;
+        (Catalog, Journals) = (catalog, JournalKeys.RangeOf(catalog));
         Dictionary<long, PublishedRelation> relations = [];
         Dictionary<long, int> ranks = Rank(catalog);
         foreach (Table table in catalog.Tables.Where(static each => !each.IsPartitioned))
@@ -92,6 +93,8 @@ internal sealed class PublishedTables
 
     public CatalogImage Catalog { get; }
 
+    public PlacedRange Journals { get; }
+
     public Dictionary<long, PublishedTable> ById { get; } = [];
 
     /// <summary>Returns the table whose row has a key, or null for any other key.</summary>
@@ -102,8 +105,8 @@ internal sealed class PublishedTables
             ? table : null;
     }
 
-    public bool HasStoragesOf(PublishedTables other) =>
-        _byStorage.Count == other._byStorage.Count && _byStorage.Keys.All(other._byStorage.ContainsKey);
+    public bool HasRangesOf(PublishedTables other) => Journals.Slots == other.Journals.Slots
+        && _byStorage.Count == other._byStorage.Count && _byStorage.Keys.All(other._byStorage.ContainsKey);
 
     /// <summary>Returns disjoint ranges with all rows. Each is polled apart, so many tables share a few wider ones.</summary>
     public IEnumerable<PlacedRange> ListRanges() => _byStorage.OrderBy(static each => each.Key)

@@ -115,22 +115,22 @@ internal sealed class ReplicationCommands(ClientConnection connection, ClientCha
         if (session.Transaction.Status != TransactionStatus.Idle)
             throw new SqlException(SqlState.ActiveTransaction, "START_REPLICATION cannot run inside a transaction block");
         using SessionSlots.Use use = await session.Slots.TakeToReadAsync(command.Slot, cancellationToken).ConfigureAwait(false);
-        (string[] publications, bool isBinary) = ReadOptions(command.Options);
+        OutputOptions options = ReadOptions(command.Options);
         if (command.Position > (await session.Engine.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Next)
         {
             throw new SqlException(SqlState.InvalidParameterValue,
                 $"requested starting point {SlotActivity.Show(command.Position)} is ahead of this cluster's clock");
         }
 
-        using SlotStream stream = new(connection, channel, session, use, command.Position, isBinary);
-        await stream.RunAsync(publications, cancellationToken).ConfigureAwait(false);
+        using SlotStream stream = new(connection, channel, session, use, command.Position, options);
+        await stream.RunAsync(cancellationToken).ConfigureAwait(false);
         channel.Writer.WriteCompletion(SessionStatements.Done("COPY"), rowCount: 0);
     }
 
-    // A transaction is sent after its commit whatever `streaming` allows. There are no logical messages, and no change has an origin.
-    private static (string[] Publications, bool IsBinary) ReadOptions(IReadOnlyList<OptionItem> options)
+    // A transaction is sent after its commit whatever `streaming` allows. No change has an origin.
+    private static OutputOptions ReadOptions(IReadOnlyList<OptionItem> options)
     {
-        (string? version, string[] publications, bool isBinary) = (null, [], false);
+        (string? version, string[] publications, bool isBinary, bool sendsMessages) = (null, [], false, false);
         foreach (OptionItem option in options)
         {
             switch (option.Name, option.Value?.ToUpperInvariant())
@@ -144,9 +144,12 @@ internal sealed class ReplicationCommands(ClientConnection connection, ClientCha
                 case ("binary", _):
                     isBinary = option.ToBoolean();
                     break;
+                case ("messages", _):
+                    sendsMessages = option.ToBoolean();
+                    break;
                 case ("streaming", "PARALLEL") or ("origin", "ANY" or "NONE"):
                     break;
-                case ("streaming" or "messages" or "two_phase", _):
+                case ("streaming" or "two_phase", _):
                     if (option.ToBoolean() && option.Name == "two_phase")
                         throw SqlException.NotSupported("Decoding of two-phase commits");
                     break;
@@ -157,7 +160,7 @@ internal sealed class ReplicationCommands(ClientConnection connection, ClientCha
 
         return version is null || publications is [] ? throw new SqlException(
                 SqlState.InvalidParameterValue, $"option \"{(version is null ? "proto_version" : "publication_names")}\" missing")
-            : version is "1" or "2" or "3" or "4" ? (publications, isBinary)
+            : version is "1" or "2" or "3" or "4" ? new(publications, isBinary, sendsMessages)
             : throw new SqlException(SqlState.FeatureNotSupported, $"client sent proto_version={version} but server only supports 1 to 4");
     }
 

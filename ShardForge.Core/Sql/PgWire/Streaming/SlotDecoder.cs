@@ -11,7 +11,7 @@ namespace ShardForge.Sql.PgWire.Streaming;
 /// <summary>Follows the tables of some publications through all DDL, and sends each commit after a timestamp (R172).</summary>
 /// <remarks>As in the feed of one table, a commit is decoded with the catalog at its own timestamp (R140).</remarks>
 internal sealed class SlotDecoder(
-    SqlSession session, string[] publications, SlotStream stream, Timestamp after, CancellationToken cancellationToken)
+    SqlSession session, OutputOptions options, SlotStream stream, Timestamp after, CancellationToken cancellationToken)
 {
     private const int RowsAtOnce = 2_048;
 
@@ -22,12 +22,15 @@ internal sealed class SlotDecoder(
     private static readonly TimeSpan s_roundPause = TimeSpan.FromMilliseconds(25);
 
     private readonly StoreClient _client = session.Engine.Client;
-    private readonly CommitSender _sender = new(session.Engine.Client, stream, cancellationToken);
-    private Timestamp _position = after;
+    private readonly CommitSender _sender = new(session.Engine.Client, stream, options.SendsMessages, cancellationToken);
+
+    // The feed begins a little early, because the positions of the first changes depend on the commit before them. It looks
+    // no further back than the slot's hold has ever reached, so that all streams see the same commits.
+    private Timestamp _position = Timestamp.Later(ReplicationSlot.ReachBefore(after.Next), stream.Slot.First).Previous;
     private PublishedTables _tables = null!;
 
     /// <exception cref="Syntax.SqlException">42704: a publication does not exist.</exception>
-    public async Task OpenAsync() => Use(await ReadTablesAsync(_position).ConfigureAwait(false));
+    public async Task OpenAsync() => Use(await ReadTablesAsync(after).ConfigureAwait(false));
 
     /// <summary>Sends commits until it is cancelled or fails.</summary>
     public async Task RunAsync()
@@ -46,14 +49,22 @@ internal sealed class SlotDecoder(
 
                     // The earlier feed has kept the shards buffering, which saves the new one a scan of all tables.
                     await CloseAsync(Interlocked.Exchange(ref earlier, null)).ConfigureAwait(false);
-                    if (!await SendAsync(feed, commit).ConfigureAwait(false))
+                    if (commit.At > after && !await SendAsync(feed, commit).ConfigureAwait(false))
                         (earlier, feed) = (feed, null);
-                    if (feed?.HasMore == true)
+                    if (!commit.Set.IsProgress)
+                        stream.Output.Positions.Pass(commit.At);
+                    _position = commit.At;
+                    if (feed?.HasMore == true || commit.At <= after)
                         continue;
                     bool isRecent = _client.Context.Timestamps.LastKnown.Time - commit.At.Time < s_recent;
                     await stream.FlushAsync(isCaughtUp: isRecent).ConfigureAwait(false);
                     if (isRecent && feed is not null && commit is { Set.IsProgress: false, Rows: not null })
                         await Task.Delay(s_roundPause, time, cancellationToken).ConfigureAwait(false);
+                }
+                catch (HistoryGoneException) when (_position < after)
+                {
+                    await CloseAsync(Interlocked.Exchange(ref feed, null)).ConfigureAwait(false);
+                    _position = after;
                 }
                 catch (ShardForgeException error) when (error.IsTransient && !stream.Output.IsInTransaction)
                 {
@@ -83,6 +94,7 @@ internal sealed class SlotDecoder(
         new(_client, tables.ListRanges(), new FeedPosition(_position), s_options, RowsAtOnce, cancellationToken)
         {
             IsWanted = key => tables.Find(key) is not null,
+            Journals = tables.Journals,
         };
 
     /// <returns>False if the feed has to continue on other ranges.</returns>
@@ -90,18 +102,17 @@ internal sealed class SlotDecoder(
     {
         cancellationToken.ThrowIfCancellationRequested();
         PublishedTables before = _tables, now = commit.ChangesCatalog ? await ReadTablesAsync(commit.At).ConfigureAwait(false) : before;
-        bool keepsRanges = now == before || now.HasStoragesOf(before);
-        CommitContents contents = new(_client, feed, commit, cancellationToken);
-        if (keepsRanges)
-            contents.AddWatched(before, now);
+        bool keepsRanges = now == before || now.HasRangesOf(before);
+        PublishedCommit published = new(commit, before, now);
+        if (keepsRanges && commit.Rows is { } rows)
+            published.AddHeld(rows);
         else
-            await contents.AddAcrossDdlAsync(before, now).ConfigureAwait(false);
+            await published.AddAsync(new CommitContents(_client, feed, commit, cancellationToken)).ConfigureAwait(false);
         if (now != before)
             stream.Output.Context = session.CreateContext(now.Catalog);
-        stream.Output.Open(commit.At);
-        await _sender.SendAsync(contents, commit.At).ConfigureAwait(false);
+        await _sender.SendAsync(published).ConfigureAwait(false);
         stream.Reach(commit.At, isCommit: stream.Output.Close());
-        (_position, _tables) = (commit.At, now);
+        _tables = now;
         return keepsRanges;
     }
 
@@ -112,8 +123,8 @@ internal sealed class SlotDecoder(
     {
         CatalogImage catalog = await session.Engine.Catalogs.ReadAtAsync(_client, at, cancellationToken).ConfigureAwait(false)
             ?? throw DatabaseImage.Missing(session.DatabaseName);
-        Publication[] found = [.. catalog.Defined.Publications.Where(each => publications.Contains(each.Name))];
-        foreach (string missing in publications.Except(found.Select(static each => each.Name)))
+        Publication[] found = [.. catalog.Defined.Publications.Where(each => options.Publications.Contains(each.Name))];
+        foreach (string missing in options.Publications.Except(found.Select(static each => each.Name)))
         {
             CatalogImage latest = await session.Engine.Catalogs.ReadLatestAsync(_client, cancellationToken).ConfigureAwait(false);
             PublicationRelations.Get(latest, missing);

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Slots;
@@ -30,6 +31,7 @@ internal sealed class SlotStream : IDisposable
     private readonly ClientChannel _channel;
     private readonly SqlSession _session;
     private readonly SessionSlots.Use _use;
+    private readonly OutputOptions _options;
     private readonly TimeProvider _time;
     private readonly TimeSpan _timeout;
     private readonly CancellationTokenSource _silence;
@@ -37,13 +39,14 @@ internal sealed class SlotStream : IDisposable
     private readonly MessageWriter _changes;
     private readonly Lock _gate = new();
     private SlotActivity _state;
-    private ulong _encoded, _lastCommit, _confirmed;
+    private ulong _encoded, _lastCommit, _confirmed, _keepalive;
     private Timestamp _start;
     private long _heardAt, _toldAt;
+    private bool _addsOne;
     private volatile bool _owesReply;
 
-    public SlotStream(
-        ClientConnection connection, ClientChannel channel, SqlSession session, SessionSlots.Use use, Timestamp requested, bool isBinary)
+    public SlotStream(ClientConnection connection, ClientChannel channel, SqlSession session, SessionSlots.Use use, Timestamp requested,
+        OutputOptions options)
     {
         Timestamp start = Timestamp.Later(requested, use.Slot.Start);
         (_connection, _channel, _session, _use, _time) = (connection, channel, session, use, session.Engine.Client.Context.TimeProvider);
@@ -52,24 +55,30 @@ internal sealed class SlotStream : IDisposable
         _silence = new CancellationTokenSource(_timeout, _time);
         _changes = channel.CreateWriter();
         _changes.Settings = session.Settings;
-        Output = new PgOutput(_changes, isBinary, requested, _time);
+        (Output, _options) = (new PgOutput(_changes, options.IsBinary, _time), options);
         (_encoded, _confirmed, _heardAt) = (start.Value, use.Slot.Confirmed.Value, _time.GetTimestamp());
 
         // The consumer may have left out transactions by its starting point, and has still to confirm those.
         (_start, _lastCommit) = (use.Slot.Start, start > use.Slot.Start ? start.Value : 0);
         session.Activity.Slot = _state = new SlotActivity(use.Slot.Name) { State = "catchup", Sent = start.Value };
+        _keepalive = KeepalivePosition;
     }
 
     public PgOutput Output { get; }
 
+    public ReplicationSlot Slot => _use.Slot;
+
     public bool IsFull => _changes.IsFull;
 
+    // Some consumers confirm one more than they were told, and the next commit may be at the very position that the stream has reached.
+    private ulong KeepalivePosition => _encoded == _lastCommit ? _encoded : _encoded - 1;
+
     /// <summary>Streams until the consumer sends CopyDone, and answers that.</summary>
-    public async Task RunAsync(string[] publications, CancellationToken cancellationToken)
+    public async Task RunAsync(CancellationToken cancellationToken)
     {
         using CancellationTokenRegistration silent = _silence.Token.Register(_connection.Drop);
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, _connection.Closing);
-        SlotDecoder decoder = new(_session, publications, this, new Timestamp(_encoded).Previous, ending.Token);
+        SlotDecoder decoder = new(_session, _options, this, new Timestamp(_encoded).Previous, ending.Token);
         try
         {
             await decoder.OpenAsync().ConfigureAwait(false);
@@ -116,6 +125,7 @@ internal sealed class SlotStream : IDisposable
         try
         {
             await _changes.FlushAsync(_connection.Aborted).ConfigureAwait(false);
+            _keepalive = KeepalivePosition;
             Report(state => state with { Sent = _encoded, State = isCaughtUp ? "streaming" : state.State });
             if (isCaughtUp && _encoded > _lastCommit)
                 await SendKeepaliveAsync(asksForReply: false).ConfigureAwait(false);
@@ -145,7 +155,7 @@ internal sealed class SlotStream : IDisposable
         MessageWriter writer = _channel.Writer;
         writer.Begin('d');
         writer.WriteByte((byte)'k');
-        writer.WriteInt64((long)_state.Sent);
+        writer.WriteInt64((long)_keepalive);
         writer.WriteInt64(Timestamps.ToMicroseconds(_time.GetUtcNow()));
         writer.WriteByte((byte)(asksForReply ? 1 : 0));
         writer.End();
@@ -177,16 +187,23 @@ internal sealed class SlotStream : IDisposable
         if (kind != 'r')
             throw new SqlException(SqlState.ProtocolViolation, $"unexpected message type \"{(char)kind}\"");
 
-        // A position that was never sent would make the slot skip changes.
-        ulong sent = Volatile.Read(ref _encoded);
-        ulong written = Math.Min(BinaryPrimitives.ReadUInt64BigEndian(body.Take(sizeof(ulong))), sent);
-        ulong flushed = Math.Min(BinaryPrimitives.ReadUInt64BigEndian(body.Take(sizeof(ulong))), sent);
-        ulong applied = Math.Min(BinaryPrimitives.ReadUInt64BigEndian(body.Take(sizeof(ulong))), sent);
+        (ulong written, ulong flushed, ulong applied) = (ReadPosition(ref body), ReadPosition(ref body), ReadPosition(ref body));
         body.Take(sizeof(long));
         if (body.ReadByte() != 0)
             _owesReply = true;
         long now = Timestamps.ToMicroseconds(_time.GetUtcNow());
         Report(state => state with { Written = written, Flushed = Math.Max(flushed, state.Flushed), Applied = applied, RepliedAt = now });
+    }
+
+    // Commits below feature level 7 can be adjacent, so that one more than the end of a commit is the end of the next. A consumer that adds
+    // one shows that when it confirms a Relation message, whose position is zero.
+    private ulong ReadPosition(ref MessageBody body)
+    {
+        ulong position = BinaryPrimitives.ReadUInt64BigEndian(body.Take(sizeof(ulong)));
+        _addsOne |= position == 1;
+
+        // A position that was never sent would make the slot skip changes.
+        return Math.Min(_addsOne && position > 0 ? position - 1 : position, Volatile.Read(ref _encoded));
     }
 
     private async Task KeepTimeAsync(CancellationToken ending)

@@ -23,7 +23,7 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 25 to 28        sessions          see AdvisoryRows, LeaseRows
 /// 30 to 34        roles, privileges see SecurityTables
 /// 40 to 44        types, routines   see ObjectTables
-/// 50 row traces   (key of a row)    see RowTrace
+/// 50 row traces   (key of a row)    see RowTrace, and JournalKeys for the journals that share this table
 /// 65 row rules    (relation)        see RowRuleTable
 /// 66 event triggers (id)            see EventTriggerTable
 /// 67 definitions  (object, …)       see DefinitionTable

@@ -11,7 +11,7 @@ namespace ShardForge.Sql.Rows.Feed;
 /// <summary>A logical replication slot: a position in the cluster's history, and a hold that keeps what follows it (R170).</summary>
 /// <remarks><code>
 /// key     | "slot/" | name | 00 |          in the System namespace, which backups leave out, and in the catalog's shard
-/// value   a row: id, database, confirmed position, is temporary, is lost, its last user, number of its users, start
+/// value   a row: id, database, confirmed position, is temporary, is lost, its last user, number of its users, start, first position
 /// </code>
 /// A position (LSN) is a timestamp. It says that every commit with a lower timestamp has been delivered.
 /// </remarks>
@@ -23,16 +23,22 @@ internal sealed record ReplicationSlot(string Name, long Id, DatabaseId Database
 {
     public const string Plugin = "pgoutput";
 
+    /// <summary>How far before a commit the positions of its changes begin at most. As a time, that is 64 milliseconds.</summary>
+    public const long Reach = 1 << 24;
+
     private const string Prefix = "slot/";
 
     private static readonly TableStorage s_values = SystemTables.Define(0, "slots", 1, ("only", SqlTypes.Int4), ("id", SqlTypes.Int8),
         ("database", SqlTypes.Int8), ("confirmed", SqlTypes.Int8), ("is_temporary", SqlTypes.Boolean), ("is_lost", SqlTypes.Boolean),
-        ("user", SqlTypes.Int4), ("use_count", SqlTypes.Int8), ("start", SqlTypes.Int8)).Storage;
+        ("user", SqlTypes.Int4), ("use_count", SqlTypes.Int8), ("start", SqlTypes.Int8), ("first", SqlTypes.Int8)).Storage;
 
     private static readonly byte[] s_onlyKey = s_values.KeyOf([Number(0)]);
 
     /// <summary>Where the next stream begins. That is after the confirmed position if there was nothing to send in between.</summary>
     public Timestamp Start { get => Timestamp.Later(field, Confirmed); init; }
+
+    /// <summary>The position at which the slot was created, or zero if version 0.5 has written it since.</summary>
+    public Timestamp First { get; init; }
 
     public bool IsTemporary { get; init; }
 
@@ -46,6 +52,9 @@ internal sealed record ReplicationSlot(string Name, long Id, DatabaseId Database
     public long UseCount { get; init; }
 
     public string HoldName => $"{Prefix}{Name}/{Id:x}";
+
+    /// <summary>Returns the timestamp up to which commits cannot affect the positions of changes after another one.</summary>
+    public static Timestamp ReachBefore(Timestamp at) => new(at.Value - Math.Min(at.Value - 1, Reach));
 
     /// <summary>Returns the name of the slot that a hold belongs to, or null for any other hold.</summary>
     public static string? NameIn(string hold) => hold.StartsWith(Prefix, StringComparison.Ordinal) ? hold.Split('/')[1] : null;
@@ -84,9 +93,11 @@ internal sealed record ReplicationSlot(string Name, long Id, DatabaseId Database
             User = (int)row[6].Integer,
             UseCount = row[7].Integer,
             Start = new Timestamp((ulong)row[8].Integer),
+            First = new Timestamp((ulong)row[9].Integer),
         };
     }
 
     private byte[] Write() => s_values.ValueOf([default, Number(Id), Number(Database.Number), Number((long)Confirmed.Value),
-        Flag(IsTemporary), Flag(IsLost), Number(User), Number(UseCount), Number((long)Start.Value)], transaction: 0);
+        Flag(IsTemporary), Flag(IsLost), Number(User), Number(UseCount), Number((long)Start.Value), Number((long)First.Value)],
+        transaction: 0);
 }

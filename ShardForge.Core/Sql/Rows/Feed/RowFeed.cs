@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Replication;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Transactions;
@@ -16,10 +17,14 @@ internal readonly record struct RowDelta(byte[] Key, byte[]? Old, byte[]? New)
 /// <summary>A commit or a progress mark of a <see cref="RowFeed"/>.</summary>
 /// <param name="Set">The changes of keys.</param>
 /// <param name="ChangesCatalog">Whether the commit has run DDL.</param>
-/// <param name="Rows">The changes of rows in key order, or null if they are too many to be held in memory.</param>
+/// <param name="Rows">The changes of rows in key order, or null if they are too many to be held in memory. Those that
+/// <see cref="Journal"/> lists are left out.</param>
 internal sealed record RowCommit(ChangeSet Set, bool ChangesCatalog, RowDelta[]? Rows)
 {
     public Timestamp At => Set.Position.Timestamp;
+
+    /// <summary>The journals of the commit's transactions, or null if they have none or the feed does not read them.</summary>
+    public CommitJournal? Journal { get; init; }
 }
 
 /// <summary>Adds the old values to the change feed of rows, and tells which commits have changed the catalog (R140).</summary>
@@ -33,14 +38,16 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
     private static readonly PlacedRange s_version = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.Version.Id);
 
     private readonly Queue<RowCommit> _ahead = new();
-    private readonly IAsyncEnumerator<ChangeSet> _keys =
-        client.WatchAsync([s_version, .. ranges], from, options, mayOmit: true, watching).GetAsyncEnumerator(watching);
+    private IAsyncEnumerator<ChangeSet>? _keys;
+
+    /// <summary>The range of the journals, if the reader takes from there what they list.</summary>
+    public PlacedRange? Journals { get; init; }
 
     /// <summary>Selects the keys that are wanted, if the ranges have others too.</summary>
     public Predicate<byte[]> IsWanted { get; init; } = static _ => true;
 
     /// <summary>Whether the next commit has already been fetched.</summary>
-    public bool HasMore => _ahead.Count > 0 || _keys.Current?.HasMore == true;
+    public bool HasMore => _ahead.Count > 0 || _keys?.Current?.HasMore == true;
 
     public static RowSnapshot SnapshotAt(StoreClient client, Timestamp at) => new(client.Context.Reads, at, OwnWrites.None);
 
@@ -54,22 +61,30 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
     /// <summary>Returns a commit's changes of one watched table, in key order and in batches. It can be enumerated again.</summary>
     public IAsyncEnumerable<RowDelta[]> ChangesOf(RowCommit commit, PlacedRange rows, CancellationToken cancellationToken) =>
         commit.Rows is { } held ? new[] { Array.FindAll(held, change => rows.Contains(change.Key)) }.ToAsyncEnumerable()
-        : StoreClient.IsOmitted(commit.Set) ? ExportAsync(rows, commit.At, cancellationToken)
-        : WithOldAsync(commit.Set.Changes.Where(change => rows.Contains(change.Key)).ToAsyncEnumerable(), commit.At, cancellationToken);
+        : StoreClient.IsOmitted(commit.Set) ? ExportAsync(commit, rows, cancellationToken)
+        : WithOldAsync(commit, rows, commit.Set.Changes.Where(change => rows.Contains(change.Key)).ToAsyncEnumerable(), cancellationToken);
 
     /// <summary>Does the same for any table, by scanning it for the versions of the commit.</summary>
-    public IAsyncEnumerable<RowDelta[]> ExportAsync(PlacedRange rows, Timestamp at, CancellationToken cancellationToken) =>
-        WithOldAsync(client.ExportAsync(rows, at.Previous, at, cancellationToken)
-            .Select(static row => new KeyChange(row.Key, row.Version.IsDeleted ? null : row.Value.ToArray())), at, cancellationToken);
+    public IAsyncEnumerable<RowDelta[]> ExportAsync(RowCommit commit, PlacedRange rows, CancellationToken cancellationToken) =>
+        WithOldAsync(commit, rows, client.ExportAsync(rows, commit.At.Previous, commit.At, cancellationToken)
+            .Select(static row => new KeyChange(row.Key, row.Version.IsDeleted ? null : row.Value.ToArray())), cancellationToken);
 
-    public ValueTask DisposeAsync() => _keys.DisposeAsync();
+    public ValueTask DisposeAsync() => _keys?.DisposeAsync() ?? default;
 
     private async IAsyncEnumerable<RowDelta[]> WithOldAsync(
-        IAsyncEnumerable<KeyChange> changes, Timestamp at, [EnumeratorCancellation] CancellationToken cancellationToken)
+        RowCommit commit, PlacedRange rows, IAsyncEnumerable<KeyChange> changes,
+        [EnumeratorCancellation] CancellationToken cancellationToken)
     {
+        if (commit.Journal is { } journal)
+        {
+            if (await journal.FindUnlistedAsync(rows, cancellationToken).ConfigureAwait(false) is not { } isUnlisted)
+                yield break;
+            changes = changes.Where(change => isUnlisted(change.Key));
+        }
+
         await foreach (KeyChange[] some in changes.Chunk(rowsAtOnce).WithCancellation(cancellationToken).ConfigureAwait(false))
         {
-            byte[]?[] olds = await SnapshotAt(client, at.Previous)
+            byte[]?[] olds = await SnapshotAt(client, commit.At.Previous)
                 .GetManyAsync(Array.ConvertAll(some, static change => (ReadOnlyMemory<byte>)change.Key), cancellationToken)
                 .ConfigureAwait(false);
             yield return [.. some.Zip(olds, static (change, old) => new RowDelta(change.Key, old, change.Value)).Where(IsChange)];
@@ -81,45 +96,56 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
 
     private async ValueTask ReadAheadAsync(CancellationToken cancellationToken)
     {
+        _keys ??= client.WatchAsync(Journals is { } range ? [s_version, range, .. ranges] : [s_version, .. ranges],
+            from, options, mayOmit: true, watching).GetAsyncEnumerator(watching);
+
         // Each changed row has a place among the values. A large commit ends the batch, because the values would not follow it.
-        Dictionary<byte[], int> places = new(ByteOrder.Instance);
-        List<ReadOnlyMemory<byte>> keys = [];
-        List<(KeyChange Change, int Place)> changes = [];
-        List<(ChangeSet Set, int? End)> sets = [];
+        Dictionary<byte[], int> places = new(KeyComparer.Instance);
+        List<(ReadOnlyMemory<byte> Key, int Place)> unknown = [];
+        List<(KeyChange Change, int Place, bool IsListed)> changes = [];
+        List<(ChangeSet Set, CommitJournal? Journal, int? End)> sets = [];
         while (sets.Count == 0 || (_keys.Current.HasMore && changes.Count < rowsAtOnce && sets[^1].End is not null))
         {
             Invariant.Require(await _keys.MoveNextAsync().ConfigureAwait(false));
-            bool isLarge = _keys.Current.Changes.Count > rowsAtOnce || StoreClient.IsOmitted(_keys.Current);
-            foreach (KeyChange change in isLarge ? [] : _keys.Current.Changes)
+            ChangeSet set = _keys.Current;
+            CommitJournal? journal = Journals is { } journals ? CommitJournal.Of(client, journals, set) : null;
+            bool isLarge = set.Changes.Count > rowsAtOnce || StoreClient.IsOmitted(set);
+            foreach (KeyChange change in isLarge ? [] : set.Changes)
             {
                 if (IsVersion(change) || !IsWanted(change.Key))
                     continue;
+                bool isListed = journal?.Lists(change.Key) == true;
                 if (!places.TryGetValue(change.Key, out int place))
                 {
-                    places.Add(change.Key, place = keys.Count);
-                    keys.Add(change.Key);
+                    places.Add(change.Key, place = places.Count);
+                    if (!isListed)
+                        unknown.Add((change.Key, place));
                 }
 
-                changes.Add((change, place));
+                changes.Add((change, place, isListed));
             }
 
-            sets.Add((_keys.Current, isLarge ? null : changes.Count));
+            sets.Add((set, journal, isLarge ? null : changes.Count));
         }
 
-        byte[]?[] values = keys.Count == 0 ? []
-            : await SnapshotAt(client, sets[0].Set.Position.Timestamp.Previous).GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
+        byte[]?[] values = new byte[]?[places.Count], read = unknown.Count == 0 ? []
+            : await SnapshotAt(client, sets[0].Set.Position.Timestamp.Previous)
+                .GetManyAsync(unknown.ConvertAll(static each => each.Key), cancellationToken).ConfigureAwait(false);
+        for (int i = 0; i < read.Length; i++)
+            values[unknown[i].Place] = read[i];
+        List<RowDelta> rows = [];
         int next = 0;
-        foreach ((ChangeSet set, int? end) in sets)
+        foreach ((ChangeSet set, CommitJournal? journal, int? end) in sets)
         {
-            RowDelta[]? rows = end is null ? null : new RowDelta[end.Value - next];
-            for (int i = 0; i < rows?.Length; i++)
+            for (rows.Clear(); next < end; next++)
             {
-                ((byte[] key, byte[]? value), int place) = changes[next++];
-                (rows[i], values[place]) = (new RowDelta(key, values[place], value), value);
+                ((byte[] key, byte[]? value), int place, bool isListed) = changes[next];
+                if (!isListed && new RowDelta(key, values[place], value) is var change && IsChange(change))
+                    rows.Add(change);
+                values[place] = value;
             }
 
-            _ahead.Enqueue(new RowCommit(
-                set, set.Changes.Any(IsVersion), rows is null || Array.TrueForAll(rows, IsChange) ? rows : Array.FindAll(rows, IsChange)));
+            _ahead.Enqueue(new RowCommit(set, set.Changes.Any(IsVersion), end is null ? null : [.. rows]) { Journal = journal });
         }
     }
 

@@ -15,6 +15,12 @@ internal enum TableMark
 
     /// <summary>The transaction has rewritten the table, and has also inserted, updated or deleted rows.</summary>
     Written = 3,
+
+    /// <summary>The transaction has copied the rows as they were, as <c>vacuum full</c> does. Version 0.5 does not say so.</summary>
+    Moved = 4,
+
+    /// <summary>The transaction has computed new values while it rewrote the table.</summary>
+    Converted = 5,
 }
 
 /// <summary>Tells the reader of a commit why a table has new storage, which the catalog alone does not show (R172).</summary>

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Exclusions;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Monitoring;
@@ -34,6 +35,7 @@ internal sealed class TableWriter
     private readonly bool _leavesTraces;
     private readonly List<MovedValue> _moved = [];
     private readonly int _largeKeyBytesMax;
+    private readonly JournalMode _journal;
     private UniqueKeys? _keys;
 
     public TableWriter(Table table, IWriteRun run)
@@ -44,6 +46,7 @@ internal sealed class TableWriter
         Exclusions = table.Storage.Exclusions is [_, ..] rules ? new ExclusionRound(table, rules, run) : null;
         _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_store.Client.Context);
         _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
+        _journal = TransactionJournal.ModeOf(_store, run.Context.Server?.Catalog, table);
     }
 
     public UniqueKeys Keys => _keys ??= new UniqueKeys(_table, _run);
@@ -127,7 +130,8 @@ internal sealed class TableWriter
         _run.Observer?.NoteInsert(_table, row.Values, _store);
         if (_leavesTraces)
             RowTraces.Enter(_store.Transaction, row.Key);
-        PutRow(row.Key, old: null, row.Values);
+        JournalRecord? record = BeginRecord(JournalAction.Insert, row.Key, row.Key, old: null);
+        EndRecord(record, row.Values, PutRow(row.Key, old: null, row.Values));
         NoteVectors(row.Key, row.Values);
         for (int i = 0; i < _table.Indexes.Count; i++)
         {
@@ -144,6 +148,12 @@ internal sealed class TableWriter
         {
             await Keys.LockAsync(rows.SelectMany(row => Keys.KeysOfChange(row.Key, row.Row, row: null)), stopsAtDuplicate: false)
                 .ConfigureAwait(false);
+        }
+
+        for (int i = 0; _journal != JournalMode.None && i < rows.Count; i++)
+        {
+            byte[]? old = await ReadOldAsync(rows[i].Key, rows[i].Stored).ConfigureAwait(false);
+            EndRecord(BeginRecord(JournalAction.Delete, rows[i].Key, rows[i].Key, old), row: null, stored: null);
         }
 
         Delete(rows);
@@ -196,7 +206,9 @@ internal sealed class TableWriter
 
             bool updatesKeys = _store.Mode.SkipsLocks ? !keepsUniqueKeys && !RowVersions.KeepsKeys(_table, row.Old, row.New)
                 : _store.Transaction.Rows.Find(row.Key).Level.Mode == RowLockMode.Update;
-            Update(key, row, new RowReader(row.Stored).KeyUpdates + (updatesKeys ? 1 : 0));
+            byte[]? old = _journal == JournalMode.None ? null : await ReadOldAsync(row.Key, row.Stored).ConfigureAwait(false);
+            Update(key, row, new RowReader(row.Stored).KeyUpdates + (updatesKeys ? 1 : 0),
+                BeginRecord(JournalAction.Update, key, row.Key, old));
             if (Exclusions is not null && (!UniqueKeys.IsSame(key, row.Key) || TouchesExclusion(row)))
                 await Exclusions.CheckAsync(key, row.New, rows.Skip(at + 1).Select(static each => each.New)).ConfigureAwait(false);
         }
@@ -210,7 +222,7 @@ internal sealed class TableWriter
 
     private bool TouchesExclusion(ChangedRow row) => !Array.TrueForAll(Storage.Exclusions, rule => rule.IsUntouched(row.Old, row.New));
 
-    private void Update(byte[] key, ChangedRow row, long keyUpdates)
+    private void Update(byte[] key, ChangedRow row, long keyUpdates, JournalRecord? record)
     {
         Invariant.Check(KeepsChildrenOut(row.Key) || RowVersions.KeepsKeys(_table, row.Old, row.New));
         Usage?.Updated += 1;
@@ -227,7 +239,8 @@ internal sealed class TableWriter
         }
 
         byte[]? replaced = UniqueKeys.IsSame(key, row.Key) ? row.Stored : null;
-        PutRow(key, replaced, RowEncoding.HasLargeValues(replaced) ? Storage.LargeValues.WithKeptPointers(row) : row.New, keyUpdates);
+        SqlValue[] values = RowEncoding.HasLargeValues(replaced) ? Storage.LargeValues.WithKeptPointers(row) : row.New;
+        EndRecord(record, values, PutRow(key, replaced, values, keyUpdates));
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         foreach (TableIndex index in _table.Indexes)
         {
@@ -275,7 +288,29 @@ internal sealed class TableWriter
         index.AddEntries(row, rowKey, (key, value) => _store.WriteDerived(key.ToArray(), deletes ? null : value.ToArray()));
     }
 
-    private void PutRow(byte[] key, byte[]? old, SqlValue[]? row, long keyUpdates = 0)
+    // A later statement may delete the chunks of a large value, so the journal has the value itself.
+    private async ValueTask<byte[]?> ReadOldAsync(byte[] key, byte[] stored) =>
+        _journal != JournalMode.OldRows ? null : !RowEncoding.HasLargeValues(stored) ? stored
+        : Storage.ValueOf(
+            await new LargeValueReader(_run.View, _run.Cancellation).ReadAsync(_table, key, stored).ConfigureAwait(false), transaction: 0);
+
+    /// <summary>Call before a row is written. The result is null if the table's changes are not recorded.</summary>
+    private JournalRecord? BeginRecord(JournalAction action, byte[] key, byte[] oldKey, byte[]? old) => _journal == JournalMode.None ? null
+        : new JournalRecord(action, key, New: null)
+        {
+            OldKey = UniqueKeys.IsSame(key, oldKey) ? null : oldKey,
+            Old = old,
+            IsFirstOfKey = !_store.Transaction.Writes.Contains(key),
+            IsFirstOfOldKey = !UniqueKeys.IsSame(key, oldKey) && !_store.Transaction.Writes.Contains(oldKey),
+        };
+
+    private void EndRecord(JournalRecord? begun, SqlValue[]? row, byte[]? stored)
+    {
+        if (begun is { } record)
+            _store.Journal!.Add(record with { New = RowEncoding.HasLargeValues(stored) ? Storage.ValueOf(row, transaction: 0) : stored });
+    }
+
+    private byte[]? PutRow(byte[] key, byte[]? old, SqlValue[]? row, long keyUpdates = 0)
     {
         List<MovedValue>? moved = key.Length <= _largeKeyBytesMax ? _moved : null;
         byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId, keyUpdates, moved);
@@ -288,6 +323,7 @@ internal sealed class TableWriter
 
         _run.View.NoteWritten(key, value);
         Put(_table.PrimaryKey, key, value);
+        return value;
     }
 
     private void Put(TableIndex index, byte[] key, byte[]? value)

@@ -3,6 +3,7 @@ using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Exclusions;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Sql.Rows.Vectors;
@@ -128,6 +129,9 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>The number of notes that the transaction has added to vector indexes, by table id, or null if there are none.</summary>
     public Dictionary<long, long>? VectorNotes { get; private set; }
+
+    /// <summary>The changes of published tables and the logical messages, or null before the first one.</summary>
+    public TransactionJournal? Journal { get; set; }
 
     /// <summary>The constraint checks that wait for the commit, or null before the first statement that could defer one.</summary>
     public IDeferredChecks? DeferredChecks { get; set; }
@@ -419,11 +423,13 @@ internal sealed class TransactionStore : StoreView
         object? schema = Schema?.Mark;
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
+        TransactionJournal.Progress journal = Journal?.State ?? default;
         Timestamp loadedUpTo = PrivateAt;
         (int droppedCount, int rangeCount, int claimCount) = (DroppedKeys.Count, UnchangedRanges.Count, _claims?.Count ?? 0);
         return () =>
         {
             Rows.Traces = traces;
+            Journal?.State = journal;
             _claims?.RollBackTo(claimCount);
             Uncommitted?.Writes = catalogRows;
             if (undoDeferred is null)

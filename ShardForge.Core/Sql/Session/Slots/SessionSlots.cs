@@ -1,9 +1,11 @@
 using System.Buffers;
+using ShardForge.Metadata;
 using ShardForge.Metadata.History;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Transactions;
@@ -46,11 +48,13 @@ internal sealed class SessionSlots(SqlSession session)
             Hint = "Drop the slot, create it again, and copy the tables anew.",
         };
 
-    /// <summary>Runs <c>pg_current_wal_lsn</c>, its synonyms, or a function that changes a slot.</summary>
+    /// <summary>Runs <c>pg_current_wal_lsn</c>, its synonyms, <c>pg_logical_emit_message</c>, or a function that changes a slot.</summary>
     public async ValueTask<SqlValue> CallAsync(string function, SqlValue[] arguments, StatementRun run)
     {
         if (arguments is [])
             return ToLsn((await _client.TakeTimestampAsync(run.Cancellation).ConfigureAwait(false)).Next);
+        if (function == SessionCallNode.EmitMessage)
+            return ToLsn(await EmitAsync(arguments[0].Boolean, arguments[1].Text, arguments[2].Bytes, run).ConfigureAwait(false));
         RequireAttribute(run.Context.Server!.User, "use replication slots");
         string name = arguments[0].Text;
         if (function == "pg_drop_replication_slot")
@@ -95,7 +99,7 @@ internal sealed class SessionSlots(SqlSession session)
         HistoryHold hold = await holds
             .TakeAsync(slot.HoldName, at: null, SlotUpkeep.ReasonOf(slot), SlotUpkeep.LimitOf(_client), cancellationToken)
                 .ConfigureAwait(false);
-        slot = slot with { Confirmed = hold.At.Next };
+        slot = slot with { Confirmed = hold.At.Next, First = hold.At.Next };
         if (isTemporary)
             _temporary.Add(slot);
         if ((await ReplicationSlot.ChangeAsync(_client, name, old => old ?? slot, cancellationToken).ConfigureAwait(false))!.Id == slot.Id)
@@ -138,6 +142,30 @@ internal sealed class SessionSlots(SqlSession session)
     {
         if (_temporary.Count > 0)
             _client.Context.Background.Track(DropTemporaryAsync());
+    }
+
+    /// <returns>A position that no other message has, and that is below the commit.</returns>
+    private async ValueTask<Timestamp> EmitAsync(bool isTransactional, string prefix, byte[] content, StatementRun run)
+    {
+        if (!isTransactional)
+        {
+            throw new SqlException(SqlState.FeatureNotSupported, "logical messages outside a transaction are not supported")
+            {
+                Hint = "Pass true as the first argument.",
+            };
+        }
+
+        // The query around such a function may have no commit.
+        if (run.Context.Frame is { MayWrite: false })
+            throw new SqlException(SqlState.FeatureNotSupported, "pg_logical_emit_message is not allowed in a non-volatile function");
+        if (session.Transaction.ReadsPast)
+            throw ITransactionBlock.ReadOnly("pg_logical_emit_message()");
+        await _client.Context.Features.RequireAsync(FeatureLevels.LogicalMessages, run.Cancellation, "Logical messages")
+            .ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        Timestamp position = await _client.TakeTimestampAsync(run.Cancellation).ConfigureAwait(false);
+        TransactionJournal.AddMessage(run.Transaction, run.Context.Server!.Catalog, prefix, content, position.Previous);
+        return position.Previous;
     }
 
     private async Task DropTemporaryAsync()

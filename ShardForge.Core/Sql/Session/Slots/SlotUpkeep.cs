@@ -106,7 +106,10 @@ internal sealed class SlotUpkeep(SqlEngine engine)
 
             try
             {
-                await _holds.TakeAsync(slot.HoldName, slot.Start.Previous, ReasonOf(slot), life, stopping).ConfigureAwait(false);
+                // A stream also looks at the commits just before its start (R174).
+                Timestamp from = hold is null ? slot.Start.Previous
+                    : Timestamp.Later(hold.At, ReplicationSlot.ReachBefore(slot.Start.Previous));
+                await _holds.TakeAsync(slot.HoldName, from, ReasonOf(slot), life, stopping).ConfigureAwait(false);
                 return;
             }
             catch (HistoryGoneException)
