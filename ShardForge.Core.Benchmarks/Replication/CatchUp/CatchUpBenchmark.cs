@@ -70,7 +70,7 @@ internal sealed class CatchUpBenchmark(string[] args)
             Array.ForEach(_nodes, node => node.Start(build));
             foreach (CatchUpNode node in _nodes)
                 await UntilReadyAsync(node);
-            await QueryAsync("create table t (id int primary key, body bytea)");
+            await QueryAsync("create table if not exists t (id int primary key, body bytea)");
             await work();
             if (await QueryAsync($"select count(*) = {Rows} from t where length(body) = {RowWriters.RowBytes}") is not true)
                 throw new InvalidDataException("The table has lost rows.");
@@ -154,25 +154,46 @@ internal sealed class CatchUpBenchmark(string[] args)
     private async Task LoadAsync()
     {
         const int RowsPerCopy = 2_000;
-        await using NpgsqlConnection connection = RowWriters.Connect(_nodes[0].Port);
-        await connection.OpenAsync();
         for (int first = 0; first < Rows; first += RowsPerCopy)
         {
-            await using NpgsqlBinaryImporter copy = await connection.BeginBinaryImportAsync("copy t from stdin (format binary)");
-            copy.Timeout = s_patience;
-            for (int id = first; id < Math.Min(Rows, first + RowsPerCopy); id++)
-                await copy.WriteRowAsync(CancellationToken.None, id, RandomNumberGenerator.GetBytes(RowWriters.RowBytes));
-            await copy.CompleteAsync();
+            await RetryAsync(async connection =>
+            {
+                await using NpgsqlBinaryImporter copy = await connection.BeginBinaryImportAsync("copy t from stdin (format binary)");
+                copy.Timeout = s_patience;
+                for (int id = first; id < Math.Min(Rows, first + RowsPerCopy); id++)
+                    await copy.WriteRowAsync(CancellationToken.None, id, RandomNumberGenerator.GetBytes(RowWriters.RowBytes));
+                await copy.CompleteAsync();
+            });
         }
     }
 
     private async Task<object?> QueryAsync(string text)
     {
-        await using NpgsqlConnection connection = RowWriters.Connect(_nodes[0].Port);
-        await connection.OpenAsync();
-        await using NpgsqlCommand command = new(text, connection);
-        return await command.ExecuteScalarAsync();
+        object? result = null;
+        await RetryAsync(async connection =>
+        {
+            await using NpgsqlCommand command = new(text, connection);
+            result = await command.ExecuteScalarAsync();
+        });
+        return result;
     }
+
+    private Task<TimeSpan> RetryAsync(Func<NpgsqlConnection, Task> work) => UntilAsync("a statement succeeds", async () =>
+    {
+        try
+        {
+            await using NpgsqlConnection connection = RowWriters.Connect(_nodes[0].Port);
+            await connection.OpenAsync();
+            await work(connection);
+            return true;
+        }
+        catch (NpgsqlException error) when (error.IsTransient
+            || error.SqlState is PostgresErrorCodes.StatementCompletionUnknown or PostgresErrorCodes.UniqueViolation)
+        {
+            // A duplicate key shows that an attempt whose outcome was unknown has committed.
+            return error.SqlState == PostgresErrorCodes.UniqueViolation;
+        }
+    });
 
     private static Task<TimeSpan> UntilReadyAsync(CatchUpNode node) =>
         UntilAsync($"{node.Name} is ready", async () => (await node.AskAsync()).IsReady);
