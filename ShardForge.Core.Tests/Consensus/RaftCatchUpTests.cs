@@ -197,6 +197,33 @@ internal sealed class RaftCatchUpTests
         Assert.That(group.Log(Away).Generation, Is.EqualTo(2), "only one transfer has begun");
     }
 
+    [Test]
+    public async Task R243_Proposals_are_delayed_for_a_member_that_returns_and_does_not_gain_and_not_once_it_is_down()
+    {
+        string large = new('x', 4_000);
+        await using DotNextHarness group = await CreateWithoutOneAsync(LargeShard);
+        for (int i = 0; i < 20; i++)
+            await group.WriteAsync(large);
+        await WriteAndCompactAsync(group, 1);
+        IRaftGroup[] present = [group.Group(0), group.Group(1)];
+
+        // One entry is written for each that the member gets.
+        group.Hub.Before = async (_, to, message) =>
+        {
+            if (to == DotNextHarness.NodeOf(Away) && message.Length > large.Length && _isHolding)
+                await group.WriteAsync(large);
+        };
+        await group.RestartAsync(Away);
+        await group.WaitUntilAsync(IsDelaying, "the leader to delay proposals");
+
+        _isHolding = false;
+        await group.KillAsync(Away);
+        int undelayed = 0;
+        await group.WaitUntilAsync(() => (undelayed = IsDelaying() ? 0 : undelayed + 1) > 200, "whole periods without a delay");
+
+        bool IsDelaying() => present.Any(static replica => replica.ProposalDelay > TimeSpan.Zero);
+    }
+
     private RaftNodeOptions CreateOptions(bool resumes = true) => DotNextHarness.CreateOptions() with
     {
         ElectionTimeoutLower = TimeSpan.FromMilliseconds(300),
