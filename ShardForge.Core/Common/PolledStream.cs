@@ -27,6 +27,9 @@ internal sealed class PolledStream : NetworkStream
 
     public bool IsPolled { get; }
 
+    /// <summary>Whether the loop has seen the other side close or reset the connection.</summary>
+    public bool HasEnded => Volatile.Read(ref _hasEnded);
+
     /// <summary>The loop that waits for the socket. The loops set this and <see cref="Id"/>, under their static lock.</summary>
     public EventLoop? Loop { get; set; }
 
@@ -46,7 +49,7 @@ internal sealed class PolledStream : NetworkStream
     public void WatchForEnd(Action onEnded)
     {
         Interlocked.Exchange(ref _onEnded, onEnded);
-        if (Volatile.Read(ref _hasEnded))
+        if (HasEnded)
             OnReadable(hasEnded: true);
     }
 
@@ -72,7 +75,7 @@ internal sealed class PolledStream : NetworkStream
         while (true)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if ((_mayHaveBytes || Volatile.Read(ref _hasEnded)) && TryReceive(buffer.Span) is { } count)
+            if ((_mayHaveBytes || HasEnded) && TryReceive(buffer.Span) is { } count)
                 return count;
             using (cancellationToken.UnsafeRegister(static signal => ((WorkSignal)signal!).Set(), _readable))
                 await _readable.WaitAsync().ConfigureAwait(false);

@@ -39,7 +39,7 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
         for (int i = 0; i < connections; i++)
         {
             Slot slot = new(servers.Ports[i % servers.Ports.Count]) { Connection = new() };
-            await slot.Connection.OpenAsync(slot.Port, servers.User, CancellationToken.None);
+            await slot.Connection.OpenAsync(slot.Port, servers.User);
             _free.Enqueue(slot);
         }
     }
@@ -105,20 +105,28 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
     private async Task<bool> AttemptAsync(Slot slot, TimeSpan patience)
     {
         using CancellationTokenSource limit = new(patience);
+        bool logsIn = slot.Connection is null;
+        WireConnection connection = slot.Connection ??= new();
         string? failure;
-        string step = "login";
         try
         {
-            failure = slot.Connection is null ? await (slot.Connection = new()).OpenAsync(slot.Port, servers.User, limit.Token) : null;
-            step = "request";
-            failure ??= await RunAsync(slot.Connection, limit.Token);
-            if (slot.Connection.IsInTransaction)
-                await slot.Connection.RunAsync([("rollback", null)], limit.Token);
+            await using CancellationTokenRegistration clock = limit.Token.Register(connection.GiveUp);
+            failure = logsIn ? await connection.OpenAsync(slot.Port, servers.User) : null;
+            logsIn = failure is not null;
+            failure ??= await RunAsync(connection);
+            if (failure is not (null or WireConnection.Closed) && connection.IsInTransaction)
+                await connection.RunAsync([("rollback", null)]);
         }
-        catch (Exception error) when (error is OperationCanceledException or SocketException)
+        catch (Exception error) when (error is SocketException or ObjectDisposedException)
         {
-            failure = error is SocketException ? "closed" : $"{step}s given up";
-            slot.Connection?.Dispose();
+            failure = WireConnection.Closed;
+        }
+
+        if (limit.IsCancellationRequested)
+            failure = logsIn ? "logins given up" : "requests given up";
+        if (limit.IsCancellationRequested || failure == WireConnection.Closed)
+        {
+            connection.Dispose();
             slot.Connection = null;
         }
 
@@ -128,14 +136,13 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
     }
 
     // The rows are updated in the order of their keys, so there is no deadlock.
-    private async ValueTask<string?> RunAsync(WireConnection connection, CancellationToken cancellationToken)
+    private async ValueTask<string?> RunAsync(WireConnection connection)
     {
         (string, int?) sum = (Sum, Random.Shared.Next(Rows - 200));
-        return isBatched ? await connection.RunAsync([sum, Change(0), Change(1), Change(2)], cancellationToken)
-            : await connection.RunAsync([("begin", null), sum], cancellationToken)
-            ?? await connection.RunAsync([Change(0)], cancellationToken) ?? await connection.RunAsync([Change(1)], cancellationToken)
-            ?? await connection.RunAsync([Change(2)], cancellationToken)
-            ?? await connection.RunAsync([("commit", null)], cancellationToken);
+        return isBatched ? await connection.RunAsync([sum, Change(0), Change(1), Change(2)])
+            : await connection.RunAsync([("begin", null), sum]) ?? await connection.RunAsync([Change(0)])
+            ?? await connection.RunAsync([Change(1)]) ?? await connection.RunAsync([Change(2)])
+            ?? await connection.RunAsync([("commit", null)]);
 
         static (string, int?) Change(int third) => (Update, (third * (Rows / 3)) + Random.Shared.Next(Rows / 3));
     }

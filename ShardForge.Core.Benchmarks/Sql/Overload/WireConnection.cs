@@ -9,6 +9,9 @@ namespace ShardForge.Benchmarks.Sql.Overload;
 /// <summary>A minimal client of PostgreSQL's extended protocol. It shares the CPUs with the servers, so an error is no exception.</summary>
 internal sealed class WireConnection : IDisposable
 {
+    /// <summary>Stands for the SQLSTATE when the connection has ended.</summary>
+    public const string Closed = "closed";
+
     private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
     private readonly ArrayBufferWriter<byte> _output = new(512);
     private readonly byte[] _input = new byte[4_096];
@@ -17,16 +20,16 @@ internal sealed class WireConnection : IDisposable
     public bool IsInTransaction { get; private set; }
 
     /// <returns>The SQLSTATE of an error, or null.</returns>
-    public async ValueTask<string?> OpenAsync(int port, string user, CancellationToken cancellationToken)
+    public async ValueTask<string?> OpenAsync(int port, string user)
     {
-        await _socket.ConnectAsync(new IPEndPoint(IPAddress.Loopback, port), cancellationToken);
+        await _socket.ConnectAsync(new IPEndPoint(IPAddress.Loopback, port));
         Write(type: null, $"\0\u0003\0\0user\0{user}\0database\0postgres\0\0");
-        return await ExchangeAsync(cancellationToken);
+        return await ExchangeAsync();
     }
 
     /// <summary>Runs statements in one round trip. Their parameters are integers.</summary>
     /// <returns>The SQLSTATE of an error, or null.</returns>
-    public ValueTask<string?> RunAsync(ReadOnlySpan<(string Text, int? Value)> statements, CancellationToken cancellationToken)
+    public ValueTask<string?> RunAsync(ReadOnlySpan<(string Text, int? Value)> statements)
     {
         foreach ((string text, int? value) in statements)
         {
@@ -37,7 +40,20 @@ internal sealed class WireConnection : IDisposable
         }
 
         Write('S', "");
-        return ExchangeAsync(cancellationToken);
+        return ExchangeAsync();
+    }
+
+    /// <summary>Ends the connection and the wait for an answer, from any thread.</summary>
+    public void GiveUp()
+    {
+        try
+        {
+            _socket.Shutdown(SocketShutdown.Both);
+        }
+        catch (SocketException)
+        {
+            _socket.Dispose();
+        }
     }
 
     public void Dispose() => _socket.Dispose();
@@ -51,9 +67,9 @@ internal sealed class WireConnection : IDisposable
         Encoding.ASCII.GetBytes(body, _output);
     }
 
-    private async ValueTask<string?> ExchangeAsync(CancellationToken cancellationToken)
+    private async ValueTask<string?> ExchangeAsync()
     {
-        await _socket.SendAsync(_output.WrittenMemory, cancellationToken);
+        await _socket.SendAsync(_output.WrittenMemory);
         _output.ResetWrittenCount();
         string? state = null;
         for (int at = 0, end = 0; ;)
@@ -61,8 +77,10 @@ internal sealed class WireConnection : IDisposable
             int length = end - at > sizeof(int) ? 1 + BinaryPrimitives.ReadInt32BigEndian(_input.AsSpan(at + 1)) : int.MaxValue;
             if (length > end - at)
             {
-                int count = await _socket.ReceiveAsync(_input.AsMemory(end), cancellationToken);
-                end += count > 0 ? count : throw new SocketException((int)SocketError.ConnectionReset);
+                int count = await _socket.ReceiveAsync(_input.AsMemory(end));
+                if (count == 0)
+                    return Closed;
+                end += count;
                 continue;
             }
 

@@ -124,6 +124,31 @@ public sealed class AdmissionTests
         Assert.That(await node.ExecuteAsync("delete from t"), Is.Zero);
     }
 
+    [Test]
+    public async Task Clients_that_leave_between_the_statements_of_their_transactions_make_a_full_node_refuse_early()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create table t (id int)");
+        await using NpgsqlConnection watcher = await node.Cluster.ConnectAsync(), late = await node.Cluster.ConnectAsync();
+        await watcher.AskAsync("begin; select count(*) from t");
+        GateOf(node.Cluster).Freeze();
+        List<RawClient> leaving = [];
+        for (int i = 0; i < AdmissionPolicy.GiveUpsMin; i++)
+        {
+            leaving.Add(await LogInAsync(node.Cluster));
+            await leaving[^1].SendAsync(Query("begin; insert into t values (1)"));
+            await leaving[^1].ReadAsync();
+        }
+
+        using AdmissionTicket all = GateOf(node.Cluster).Fill();
+        Task waiting = late.AskAsync("insert into t values (2)");
+        await UntilQueuedAsync(node.Cluster, 1);
+        leaving.ForEach(static client => client.Dispose());
+        await watcher.UntilAsync("select count(*) = 0 from pg_stat_activity where query like 'begin%'");
+        GateOf(node.Cluster).Freeze(step: TimeSpan.FromSeconds(1));
+        Assert.That(await waiting.StateAsync().WaitAsync(Connections.Patience), Is.EqualTo("40001"));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task Hundreds_of_patient_clients_that_lock_the_same_rows_on_three_nodes_are_all_served()

@@ -29,7 +29,7 @@ internal sealed class AdmissionGate : IDisposable
     private readonly ITimer _timer;
     private readonly Action<TimeSpan>? _onWaited;
     private TimeSpan _agedAt;
-    private TimeSpan? _tickDueAt, _refusedAt, _frozenAt;
+    private TimeSpan? _tickDueAt, _refusedAt, _crowdedAt, _frozenAt;
     private long _refusedCount;
 
     /// <param name="onWaited">Is told the time in the queue of each request that had to wait.</param>
@@ -83,6 +83,8 @@ internal sealed class AdmissionGate : IDisposable
             bool passes = kind == AdmissionKind.HoldsLocks || (lane.WaitingCount == 0 && lane.HasRoom(ticket.Weight, LimitOf(lane)));
             (ticket.Kind, ticket.Caller, ticket.AdmittedAt) = (kind, caller, now);
             ticket.IsCrowded = !ticket.IsOfBytes && (lane.WaitingCount > 0 || !passes || lane.Used >= AdmissionPolicy.CrowdedFrom);
+            if (ticket.IsCrowded)
+                _crowdedAt = now;
             if (kind == AdmissionKind.New || ticket.Since == default)
                 ticket.Since = now;
             if (passes)
@@ -149,6 +151,17 @@ internal sealed class AdmissionGate : IDisposable
         }
 
         Wake(due);
+    }
+
+    /// <summary>Notes that a client has left between two statements of a transaction, or before it got its last answer.</summary>
+    public void NoteAbandoned(AdmissionTicket ticket)
+    {
+        lock (_gate)
+        {
+            // A statement that was cancelled has been counted, unless it was waiting for a lock.
+            if (Now is var now && now - _crowdedAt < s_overloadedFor && ticket.Since != default && !ticket.Caller.IsCancellationRequested)
+                _policy.NoteGiveUp(now, now - ticket.Since);
+        }
     }
 
     /// <summary>Stops the gate's clock after a step forward. Only tests call this, so that requests stay queued.</summary>

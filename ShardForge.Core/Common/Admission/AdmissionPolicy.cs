@@ -30,6 +30,7 @@ internal sealed class AdmissionPolicy
     public const int GiveUpsMin = 16;
 
     private const int AnswersPerGiveUpMax = 20, SamplesMin = 4;
+    private const double PatienceGrowth = 1.25;
 
     private static readonly TimeSpan s_waitMax = TimeSpan.FromSeconds(10), s_patienceMin = TimeSpan.FromMilliseconds(400);
     private static readonly TimeSpan s_giveUpWindow = TimeSpan.FromSeconds(2), s_sampleWindow = TimeSpan.FromMilliseconds(100);
@@ -38,7 +39,7 @@ internal sealed class AdmissionPolicy
     // Early refusals keep the clients from giving up, and so hide the overload. They therefore end before the shedding does.
     private static readonly TimeSpan s_refusesFor = TimeSpan.FromSeconds(10), s_probesFor = TimeSpan.FromSeconds(3);
 
-    private TimeSpan _giveUpsSince, _giveUpSum, _evidenceAt, _patience, _target;
+    private TimeSpan _giveUpsSince, _giveUpSum, _evidenceAt, _patience, _patienceMax, _target;
     private TimeSpan _shedsSince, _samplesSince, _sampleSum, _lag;
     private int _giveUps, _answers, _samples;
     private bool _wasFull;
@@ -59,14 +60,20 @@ internal sealed class AdmissionPolicy
     /// <summary>Notes that a client has given up a request that had company, this long after its transaction began.</summary>
     public void NoteGiveUp(TimeSpan now, TimeSpan after)
     {
+        // A busy node notices late that a client has left. The patience therefore rises only slowly, or the refusals would come too late.
         if (now - _giveUpsSince > s_giveUpWindow)
-            (_giveUpsSince, _giveUpSum, _giveUps, _answers) = (now, default, 0, 0);
+            (_giveUpsSince, _giveUpSum, _giveUps, _answers, _patienceMax) = (now, default, 0, 0, _patience * PatienceGrowth);
         _giveUpSum += after < s_waitMax ? after : s_waitMax;
         if (++_giveUps < GiveUpsMin || _answers > _giveUps * AnswersPerGiveUpMax)
             return;
         (_evidenceAt, _patience) = (now, Max(_giveUpSum / _giveUps, s_patienceMin));
         if (IsShedding)
+        {
+            _patience = Min(_patience, _patienceMax);
             return;
+        }
+
+        _patienceMax = _patience * PatienceGrowth;
         (IsShedding, Limit, _target, _shedsSince) = (true, 2 * LimitMin, _patience / 10, now);
         BeginSamples(now);
     }

@@ -35,6 +35,9 @@ internal sealed class AdmissionTicket(AdmissionGate gate, long weight, bool isOf
             gate.Leave(this, hasEnded: false);
     }
 
+    /// <inheritdoc cref="AdmissionGate.NoteAbandoned"/>
+    public void NoteAbandoned() => gate.NoteAbandoned(this);
+
     /// <summary>Gives the place back because the request has its answer, has failed or was cancelled.</summary>
     public void Dispose()
     {

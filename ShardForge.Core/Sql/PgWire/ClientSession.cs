@@ -34,6 +34,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
+    private bool _isAnswerLate;
 
     /// <summary>Null unless the connection is one for replication.</summary>
     public ReplicationCommands? Replication { get; init; }
@@ -121,6 +122,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 if (!IsInTransaction)
                     await _extended.ClosePortalsAsync().ConfigureAwait(false);
                 await session.Locks.Released.ConfigureAwait(false);
+                _isAnswerLate = channel.WasSeenToEnd;
                 WriteReady();
                 _batch.End();
             }
@@ -134,6 +136,10 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         finally
         {
             _watch.Stop();
+
+            // Short statements end before anything could cancel them, so this is how their clients are seen to give up.
+            if (_reader.Type != 'X' && (IsInTransaction || _isAnswerLate))
+                session.Waits.Ticket.NoteAbandoned();
             await _batch.CloseAsync().ConfigureAwait(false);
             await _extended.ClosePortalsAsync().ConfigureAwait(false);
         }

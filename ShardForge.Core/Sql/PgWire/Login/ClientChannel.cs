@@ -53,6 +53,9 @@ internal sealed class ClientChannel : IDisposable
     /// <summary>Whether the <see cref="EventLoop"/> waits for the socket.</summary>
     public bool IsPolled => _polled is not null;
 
+    /// <inheritdoc cref="PolledStream.HasEnded"/>
+    public bool WasSeenToEnd => _polled?.HasEnded == true;
+
     /// <summary>Whether only <see cref="HasEnded"/> can tell that the client has left while nobody reads.</summary>
     public bool NeedsChecks => _socket is not null && !IsPolled;
 
