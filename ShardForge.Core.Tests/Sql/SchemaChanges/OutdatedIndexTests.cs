@@ -48,7 +48,8 @@ public sealed class OutdatedIndexTests
         await node.RunAsync("""
             create table t (id int primary key, s text, at timestamptz, r int4range, j jsonb);
             create function folded(text) returns text immutable return lower($1);
-            create index plain on t (s, (id + 1), lower(r), substring(s, 2), (j ->> 'a')) where s like 'a%';
+            create index plain on t (s, (id + 1), lower(r), substring(s, 2), (j ->> 'a'), (s::float8)) where s like 'a%';
+            create index printed on t (((s::float8 * 2)::text));
             create index cased on t (initcap(s)); create index matched on t (id) where s ilike any (array['a%']);
             create index words on t (regexp_replace(s, '\W', '')); create index called on t (folded(s));
             create index zoned on t ((at at time zone 'Europe/Amsterdam')); create index ascii on t (lower(s collate "C"));
@@ -57,7 +58,7 @@ public sealed class OutdatedIndexTests
         Assert.That(await node.RunAsync(Invalid), Is.Empty);
         Table table = await ReplaceIndexesAsync(node, static index => index);
         Assert.That(table.Indexes.Where(static index => index.DataVersion is not null).Select(static index => index.Name),
-            Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned", "ascii" }));
+            Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned", "ascii", "printed" }));
     }
 
     [Category("Slow")]

@@ -12,14 +12,15 @@ internal static class IndexDataVersion
 {
     private const string Domains = "domains";
 
-    /// <summary>Returns the version string, or null if the expressions depend on no such data and on no domain.</summary>
+    /// <summary>Returns the version string, or null if the expressions depend on no such data, no text of a float and no domain.</summary>
     public static string? Of(RowExpression?[] expressions, bool hasTrigrams)
     {
         SqlFunction[] calls = [.. expressions.OfType<RowExpression>().SelectMany(static each => each.Calls)];
         string? unicode = hasTrigrams || calls.Any(NeedsUnicode) ? $"unicode {Characters.UnicodeVersion}" : null;
         string? zones = calls.Any(NeedsZones) ? $"tzdb {RegionZone.DatabaseVersion}" : null;
+        string? floats = Array.Exists(expressions, static each => each is { PrintsFloats: true }) ? "floats" : null;
         string? domains = Array.Exists(expressions, static each => each is { DependsOnDomains: true }) ? Domains : null;
-        return string.Join(", ", new[] { unicode, zones, domains }.OfType<string>()) is [_, ..] version ? version : null;
+        return string.Join(", ", new[] { unicode, zones, floats, domains }.OfType<string>()) is [_, ..] version ? version : null;
     }
 
     /// <summary>Whether entries of this version are computed with domains; see <see cref="RowExpression.DependsOnDomains"/>.</summary>

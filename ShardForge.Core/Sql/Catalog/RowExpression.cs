@@ -37,6 +37,9 @@ internal abstract class RowExpression
     /// <summary>Whether a function may give another result for a value of a domain than for the same value of its base type.</summary>
     public abstract bool DependsOnDomains { get; }
 
+    /// <summary>Whether the expression turns a float into text, in which versions before 0.6.0 chose other digits for some.</summary>
+    public abstract bool PrintsFloats { get; }
+
     /// <summary>Whether the expression casts to a domain, or calls a function that may do so.</summary>
     public abstract bool MayCheckDomains { get; }
 

@@ -5,6 +5,7 @@ using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.TextSearch;
 
@@ -94,6 +95,12 @@ internal sealed class BoundRowExpression : RowExpression
     public override SettingDependence Dependence => SettingUse.Of(Value);
 
     public override bool DependsOnDomains => PassesDomain(Value);
+
+    public override bool PrintsFloats => PrintsFloat(Value);
+
+    private static bool PrintsFloat(BoundExpression value) => value.Operands.Any(PrintsFloat)
+        || (value.Operands.Any(static each => each.Type.Format is FloatFormat)
+            && (value.Type.IsString || value.Type.Format is JsonFormat or JsonbFormat));
 
     public override bool MayCheckDomains => Routines.Any(static routine => routine.Extension is null) || EntersDomain(Value);
 

@@ -48,22 +48,19 @@ internal sealed class FloatFormat(bool isSingle) : TypeFormat
     private static string ToRoundedText(double value, int digits)
     {
         string text = value.ToString(string.Create(CultureInfo.InvariantCulture, $"E{digits - 1}"), CultureInfo.InvariantCulture);
-        return ToText(text, text, digits);
+        return ToText(text, digits);
     }
 
-    public static string ToText(double value) =>
-        ToText(value.ToString("E16", CultureInfo.InvariantCulture), value.ToString("R", CultureInfo.InvariantCulture), 15);
+    public static string ToText(double value) => ToText(ShortestDigits.Of(value), 15);
 
-    public static string ToText(float value) =>
-        ToText(value.ToString("E8", CultureInfo.InvariantCulture), value.ToString("R", CultureInfo.InvariantCulture), 6);
+    public static string ToText(float value) => ToText(ShortestDigits.Of(value), 6);
 
-    /// <summary>Converts .NET's shortest round-trip text to PostgreSQL's notation. Both choose the same digits.</summary>
-    /// <param name="scientific">The number in scientific notation, which is used to recognize NaN and infinities.</param>
-    /// <param name="shortest">The round-trip text.</param>
+    /// <summary>Converts a number from .NET's notation to PostgreSQL's.</summary>
+    /// <param name="shortest">The number in .NET's notation.</param>
     /// <param name="plainExponentEnd">The power of ten from which an exponent is written. Numbers below 0.0001 also get one.</param>
-    private static string ToText(string scientific, string shortest, int plainExponentEnd)
+    private static string ToText(string shortest, int plainExponentEnd)
     {
-        if (!char.IsAsciiDigit(scientific[^1]))
+        if (!char.IsAsciiDigit(shortest[^1]))
             return shortest;                             // NaN, Infinity and -Infinity are written alike
         string sign = shortest[0] == '-' ? "-" : "";
         int exponentAt = shortest.IndexOf('E', StringComparison.Ordinal);
