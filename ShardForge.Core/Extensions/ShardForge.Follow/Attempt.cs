@@ -15,8 +15,11 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
 
     private static readonly TimeSpan s_beat = TimeSpan.FromSeconds(2);
 
+    private readonly Lock _asking = new();
+    private Task _asked = Task.CompletedTask;
     private DatabaseSchema _targetSchema = new();
     private TimeSpan _pause = s_beat;
+    private bool _hasCopied;
 
     public Link Source => source;
 
@@ -37,14 +40,15 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
 
     public List<FollowedTable> Tables { get; private set; } = [];
 
-    public Sequences Sequences => field ??= new(source, target, SourceSchema!, _targetSchema);
+    public Sequences Sequences => field ??= new(SourceSchema!, _targetSchema);
 
-    public static async Task<Link> OpenAsync(Endpoint endpoint, string label, string setup, CancellationToken cancellationToken)
+    public static async Task<Link> OpenAsync(
+        Endpoint endpoint, string label, SessionKind kind, string setup, CancellationToken cancellationToken)
     {
-        Link link = await endpoint.OpenAsync(label, cancellationToken);
+        Link link = await endpoint.OpenAsync(label, kind, cancellationToken);
         try
         {
-            await link.ExecuteAsync(link.Version >= 17 ? $"set transaction_timeout = 0; {setup}" : setup);
+            await link.ExecuteAsync(setup);
             return link;
         }
         catch
@@ -56,12 +60,36 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
 
     /// <summary>Opens a session that qualifies all names, so that both sides write them alike.</summary>
     public static Task<Link> OpenPlainAsync(Endpoint endpoint, string label, CancellationToken cancellationToken) =>
-        OpenAsync(endpoint, label, "set search_path = ''; set default_transaction_isolation = 'read committed'", cancellationToken);
+        OpenAsync(endpoint, label, SessionKind.Reader, "set search_path = ''; set default_transaction_isolation = 'read committed'",
+            cancellationToken);
 
     public Task<Link> OpenReaderAsync(Endpoint endpoint, CancellationToken token) => OpenPlainAsync(endpoint, ReaderLabel, token);
 
     /// <summary>Opens a session for rows. It keeps the usual search path, on which the functions in checks and indexes may rely.</summary>
-    public Task<Link> OpenWriterAsync(CancellationToken token) => OpenAsync(target.Endpoint, FollowState.LabelOf(owner), AsReplica, token);
+    public Task<Link> OpenWriterAsync(CancellationToken token) =>
+        OpenAsync(target.Endpoint, FollowState.LabelOf(owner), SessionKind.Writer, AsReplica, token);
+
+    /// <summary>Begins a reader's transaction at a snapshot of the source, and keeps DDL away from a table until it ends.</summary>
+    /// <returns>False if the table was rewritten or replaced since the snapshot, to which it would then look empty.</returns>
+    public async Task<bool> TryBeginReadingAsync(Link reader, string snapshot, Relation table)
+    {
+        await reader.BeginAtSnapshotAsync(snapshot);
+        await reader.ExecuteAsync($"lock table {table.Only} in access share mode");
+        string? before = await reader.ScalarAsync($"select relfilenode from pg_class where oid = {table.Id}");
+
+        // The workers take turns at the attempt's session, which sees the present.
+        Task<string?> present;
+        lock (_asking)
+            _asked = present = AskAsync(_asked);
+        return before == await present;
+
+        async Task<string?> AskAsync(Task earlier)
+        {
+            await earlier;
+            return await source.ScalarAsync("select coalesce(pg_relation_filenode(oid), relfilenode) from pg_class "
+                + $"where oid = {table.Id} and oid = {Link.Literal(table.Sql)}::regclass");
+        }
+    }
 
     /// <summary>Reads both schemas, and pairs their tables.</summary>
     public async Task ReadSchemasAsync(Findings findings)
@@ -92,6 +120,8 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         await target.ExecuteAsync(Begin);
         if (await target.TryAsync(() => target.ExecuteAsync(AsReplica)) is not null)
             findings.Problem("The target's role may not set session_replication_role, which turns off triggers. Use a superuser.");
+        if (!hasRows)
+            await DatabaseSettings.CarryAsync(source, target, options.NoOwner, findings, cancellationToken);
         Findings misfits = new(acceptsDifferences: false);
         await ReadSchemasAsync(misfits);
         await Prerequisites.CheckTablesAsync(source, SourceSchema!, findings);
@@ -104,7 +134,7 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
             findings.Problem(misfit);
         if (!needsDump)
         {
-            foreach (string lack in SchemaComparison.FindUnmatchedDdl(SourceSchema!, _targetSchema, []).Except(misfits.ToCheck().Problems))
+            foreach (string lack in FindUnmatchedDdl([]).Except(misfits.ToCheck().Problems))
                 findings.Note(lack);
         }
 
@@ -130,11 +160,11 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     public async Task<Func<Task>> CheckResumeAsync(Findings findings, Func<Relation, bool> mustCopy)
     {
         if (State.Position is not null && !await Publisher.ExistsAsync())
-            throw new FollowException($"The target follows another database: this source has no schema {State.Name}.");
+            throw new FollowException($"The target follows another database: this source has no publication {State.Name}.");
         await ReadSchemasAsync(findings);
         await Prerequisites.CheckTablesAsync(source, SourceSchema!, findings);
         Dictionary<string, AgreedObject> agreed = await FollowState.ReadObjectsAsync(target);
-        foreach (string difference in SchemaComparison.FindUnmatchedDdl(SourceSchema!, _targetSchema, agreed))
+        foreach (string difference in FindUnmatchedDdl(agreed))
             findings.Difference(difference);
 
         Dictionary<uint, StoredTable> stored = await FollowState.ReadTablesAsync(target);
@@ -179,11 +209,12 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         options.Log?.Invoke($"Copying {pending.Count:N0} of {Tables.Count:N0} tables, once the source's open transactions have ended.");
         await using (SlotSnapshot snapshot = await Publisher.CreateSlotAsync(State.Position is not null, ReaderLabel, cancellationToken))
         {
-            await CommitAsync(State with { Position = State.Position ?? snapshot.Position });
+            await CommitAsync(State with { Position = State.Position ?? snapshot.Position },
+                async () => await Sequences.NoteAsync(target, await Sequences.ReadAsync(source)));
             await new TableCopy(this, options, snapshot, pending).RunAsync(cancellationToken);
         }
 
-        await RefreshViewsAsync();
+        _hasCopied = true;
     }
 
     /// <summary>Compares both sides as of the same commit, up to which it applies the changes.</summary>
@@ -192,11 +223,13 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     {
         options.Log?.Invoke("Taking a snapshot, once the source's open transactions have ended.");
 
-        // The stream ends at the first transaction that the snapshot lacks, and the mark makes sure that there is one.
         await using SlotSnapshot snapshot = await Publisher.CreateSlotAsync(isTemporary: true, ReaderLabel, cancellationToken);
-        await Publisher.MarkAsync();
         await using (ChangeStream stream = new(this, snapshot.Position, cancellationToken))
+        {
+            stream.Pass(await Publisher.MarkAsync());
             await WatchAsync(stream, stream.Completion);
+        }
+
         await using Link exporter = await OpenReaderAsync(target.Endpoint, cancellationToken);
         string copy = await exporter.ExportSnapshotAsync();
         if ((await FollowState.ReadAsync(exporter))?.Owner != owner)
@@ -238,7 +271,7 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     {
         await target.ExecuteAsync(Begin);
         await State.HoldAsync(target);
-        await target.TryAsync(Sequences.SetAsync);
+        await target.TryAsync(() => Sequences.SetAsync(source, target));
         await target.ExecuteAsync("commit");
     }
 
@@ -251,9 +284,11 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         await (State with { Position = snapshot.Position }).CommitAsync(target);
     }
 
-    public async Task CommitAsync(FollowState state)
+    /// <summary>Commits a state, together with what a step writes at the target.</summary>
+    public async Task CommitAsync(FollowState state, Func<Task> step)
     {
         await target.ExecuteAsync(Begin);
+        await step();
         await state.CommitAsync(target);
         State = state;
     }
@@ -261,7 +296,14 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     /// <summary>Waits until all that the source has committed by now is applied.</summary>
     public async Task CatchUpAsync(ChangeStream stream) => await WatchAsync(stream, stream.WaitForAsync(await Publisher.MarkAsync()));
 
-    /// <summary>Until a task completes, writes marks, looks for DDL, and throws if the stream fails.</summary>
+    /// <summary>Catches up, and then fills the materialized views that are empty, or all of them after a copy.</summary>
+    public async Task CatchUpWithViewsAsync(ChangeStream stream)
+    {
+        await CatchUpAsync(stream);
+        await RefreshViewsAsync(isOnlyEmpty: !_hasCopied);
+    }
+
+    /// <summary>Until a task completes, takes marks, looks for DDL, and throws if the stream fails.</summary>
     public async Task WatchAsync(ChangeStream stream, Task until)
     {
         while (true)
@@ -277,37 +319,43 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
 
             // Reading the catalogs of a large schema takes at most a twentieth of the time.
             long begun = Stopwatch.GetTimestamp();
-            await Publisher.MarkAsync();
-            await RequireSameSchemaAsync();
-            await Sequences.NoteAsync();
+            stream.Pass(await Publisher.MarkAsync());
+            await NoteFilesAsync(await RequireSameSchemaAsync());
             _pause = TimeSpan.FromSeconds(Math.Clamp(20 * Stopwatch.GetElapsedTime(begun).TotalSeconds, s_beat.TotalSeconds, 30));
         }
     }
 
-    public async Task RequireSameSchemaAsync(Link? session = null)
+    /// <returns>The source's schema as it is now.</returns>
+    public async Task<DatabaseSchema> RequireSameSchemaAsync(Link? session = null) =>
+        await DatabaseSchema.ReadAsync(session ?? source) is var now && now.IsSameAs(SourceSchema!) ? now : throw new RestartException();
+
+    /// <summary>Fills the materialized views that are filled at the source, or only those of them that never were.</summary>
+    public async Task RefreshViewsAsync(bool isOnlyEmpty = false)
     {
-        if (!(await DatabaseSchema.ReadAsync(session ?? source)).IsSameAs(SourceSchema!))
-            throw new RestartException();
+        List<string> failures = await MaterializedViews.RefreshAsync(this,
+            [.. SourceSchema!.All.Where(static view => view is { Kind: 'm', IsPopulated: true }).Select(_targetSchema.Find)
+                .OfType<Relation>().Where(view => !isOnlyEmpty || !view.IsPopulated)]);
+        if (failures.Count > 0 && !options.AcceptDifferences)
+            throw new FollowCheckException("The tables have their rows, but views do not. Mend them, and run the command again.", failures);
+        failures.ForEach(failure => options.Log?.Invoke(failure));
     }
 
-    /// <summary>Fills the materialized views, which are not in the stream, in the order of their creation.</summary>
-    public async Task RefreshViewsAsync()
+    private IEnumerable<string> FindUnmatchedDdl(Dictionary<string, AgreedObject> agreed) =>
+        SchemaComparison.FindUnmatchedDdl(SourceSchema!, _targetSchema, agreed, ignoresPrivileges: options.NoOwner);
+
+    // Otherwise a TRUNCATE of today and a new default of next month would look like a conversion, and cause a new copy.
+    private async Task NoteFilesAsync(DatabaseSchema now)
     {
-        Relation[] views = [.. SourceSchema!.All.Where(static view => view is { Kind: 'm', IsPopulated: true })
-            .Select(_targetSchema.Find).OfType<Relation>().OrderBy(static view => view.Id)];
-        if (views.Length == 0)
-            return;
-        await using Link writer = await OpenWriterAsync(cancellationToken);
-        foreach (Relation view in views)
+        foreach ((Relation known, Relation present) in SourceSchema!.Tables.Zip(now.Tables))
         {
-            try
-            {
-                await writer.ExecuteAsync($"refresh materialized view {view.Sql}");
-            }
-            catch (ServerException refusal) when (!refusal.IsTransient)
-            {
-                options.Log?.Invoke($"The materialized view {view.Name} was not refreshed: {refusal.Reason}");
-            }
+            if (known.File == present.File)
+                continue;
+            await target.ExecuteAsync(Begin);
+            await target.ExecuteAsync(
+                $"update {FollowState.Schema}.tables set file = $2 where source = $1", $"{known.Id}", $"{present.File}");
+            await State.HoldAsync(target);
+            await target.ExecuteAsync("commit");
+            known.File = present.File;
         }
     }
 

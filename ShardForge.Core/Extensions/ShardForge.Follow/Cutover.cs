@@ -12,6 +12,9 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
 
     private Task? _writersStopped;
 
+    /// <summary>Whether the source may refuse writes although the target may not be finished.</summary>
+    public bool IsUndecided { get; private set; }
+
     private CancellationToken CancellationToken => operation.CancellationToken;
 
     /// <summary>Refuses a target that is not ready. That precedes the takeover, which would end a copy that is under way.</summary>
@@ -32,6 +35,7 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         if (state.Stage != Stage.Finished)
         {
             await SwitchAsync(attempt);
+            IsUndecided = false;
             operation.Say("Finished. The target has all changes, and the application may write to it.");
             await attempt.RefreshViewsAsync();
         }
@@ -41,6 +45,10 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         }
         else if (await new Publisher(attempt.Source, state.Name).ExistsAsync())
         {
+            // After a forced finish, the source still takes writes. It may, if the target has itself moved on since.
+            if ((await Fence.ListAsync(attempt.Target)).Count == 0)
+                await RaiseFenceAsync(attempt.Source, state);
+
             // The slot goes last, so the views may not be fresh yet.
             await attempt.ReadSchemasAsync(new Findings(acceptsDifferences: true));
             await attempt.RefreshViewsAsync();
@@ -62,11 +70,12 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
                 throw new FollowException("The target's tables are not yet those of one moment. To use them anyway, abandon with --force.");
             await Sequences.AdvanceAsync(target, await DatabaseSchema.ReadAsync(target));
             await target.ExecuteAsync(Attempt.Begin);
+            await OpenTargetAsync(target);
             await (state with { Stage = Stage.Finished }).CommitAsync(target);
         }
 
         operation.Say($"Finished with the source's commits until {state.AppliedUntil:u}. If the source returns, keep its writers away, "
-            + "and finish again without --force to drop its slot.");
+            + "and finish again without --force, which makes it refuse writes and drops its slot.");
         return true;
     }
 
@@ -76,16 +85,19 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
     {
         if (!await operation.PrepareAsync(attempt, yields: false))
             throw await FollowState.ReadAsync(attempt.Target) is { Stage: Stage.Finished } ? new RestartException() : Abandoned();
+        Findings findings = new(operation.Options.AcceptDifferences);
+        await Prerequisites.CheckReplicasAsync(attempt.Source, findings);
+        operation.Require(findings, "Nothing was finished, because the source would go on taking changes.");
         await using ChangeStream stream = new(attempt, end: null, attempt.CancellationToken);
         Attempt? reverse = options.Reverse ? await PrepareReverseAsync(attempt) : null;
-        await attempt.CatchUpAsync(stream);
+        await attempt.CatchUpWithViewsAsync(stream);
         await attempt.WatchAsync(stream, _writersStopped ??= options.StopWriters?.Invoke(CancellationToken) ?? Task.CompletedTask);
 
-        // A writer that is open when the locks are read is seen there. One that commits before the mark is counted.
-        long count;
+        // An application that is still at work is not cut off. A writer that is open when the locks are read is seen there, and one that
+        // commits before the mark is counted.
         for (int round = 0; ; round++)
         {
-            count = stream.Count;
+            long count = stream.Count;
             await Task.Delay(s_quiet, CancellationToken);
             bool hasWriters = await attempt.Publisher.HasWritersAsync(attempt.SourceSchema!.Tables);
             await attempt.CatchUpAsync(stream);
@@ -95,15 +107,31 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
                 operation.Say("The source is still being written. Waiting until its writers have stopped.");
         }
 
+        // No pause proves that a writer has stopped. After the fence, nothing commits beyond the last mark.
+        IsUndecided = true;
+        await RaiseFenceAsync(attempt.Source, attempt.State);
+        await attempt.CatchUpAsync(stream);
+
         // A change that is applied after the slot of the stream back was created would be sent home again.
         await stream.StopAsync();
-        if (stream.Count != count)
-            throw new RestartException("The source was written again.");
         await attempt.RequireSameSchemaAsync();
-        await attempt.Sequences.SetAsync();
+        await attempt.Sequences.SetAsync(attempt.Source, attempt.Target);
         if (reverse is not null)
             await reverse.AdoptAsync();
-        await attempt.CommitAsync(attempt.State with { Stage = Stage.Finished });
+        await attempt.CommitAsync(attempt.State with { Stage = Stage.Finished }, () => OpenTargetAsync(attempt.Target));
+    }
+
+    private async Task RaiseFenceAsync(Link source, FollowState state)
+    {
+        operation.Say($"The source refuses writes from now on. {Fence.Remedy(Fence.NameOf(state))}");
+        await Fence.RaiseAsync(source, Fence.NameOf(state));
+    }
+
+    // On the way back, the target is a database that an earlier finish has closed.
+    private async Task OpenTargetAsync(Link target)
+    {
+        foreach (string fence in await Fence.ListAsync(target))
+            await Fence.LiftAsync(target, fence, operation.Say);
     }
 
     private async Task<Attempt> PrepareReverseAsync(Attempt attempt)

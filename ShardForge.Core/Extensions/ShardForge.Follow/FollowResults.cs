@@ -38,7 +38,7 @@ public enum FollowPhase
 
 /// <summary>What a target has stored about its follower.</summary>
 /// <param name="Phase">How far it is.</param>
-/// <param name="Slot">The name of the slot, the publication and the schema at the source.</param>
+/// <param name="Slot">The name of the slot and the publication at the source.</param>
 /// <param name="IsRunning">Whether a follower is connected to the target.</param>
 /// <param name="TablesCopied">The tables whose copy is complete.</param>
 /// <param name="Tables">All tables that are followed.</param>

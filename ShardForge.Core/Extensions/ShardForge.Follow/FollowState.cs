@@ -26,7 +26,7 @@ internal sealed class FollowedTable(Relation source, Relation target)
     public NpgsqlLogSequenceNumber? CopiedAt { get; set; }
 }
 
-internal sealed record StoredTable(uint Target, string File, string Shape, NpgsqlLogSequenceNumber? CopiedAt);
+internal sealed record StoredTable(uint Target, TableFile File, string Shape, NpgsqlLogSequenceNumber? CopiedAt);
 
 /// <summary>All that a follower remembers. It is in the target's schema <c>shardforge_follow</c>, and commits with the rows.</summary>
 /// <remarks>
@@ -34,7 +34,7 @@ internal sealed record StoredTable(uint Target, string File, string Shape, Npgsq
 /// So a commit of an earlier attempt, even one whose outcome was unknown or whose process was paused, either precedes the takeover and
 /// is seen, or fails. That is why nothing is applied twice.
 /// </remarks>
-/// <param name="Name">The name of the slot, the publication and the schema at the source.</param>
+/// <param name="Name">The name of the slot and the publication at the source.</param>
 /// <param name="Stage">What may be done.</param>
 /// <param name="Owner">The only attempt that may write.</param>
 /// <param name="Position">All transactions that committed before it are applied. It is null until there is a slot.</param>
@@ -81,7 +81,8 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
 
     public static async Task<Dictionary<uint, StoredTable>> ReadTablesAsync(Link target) =>
         (await target.QueryAsync($"select source, target, file, shape, lsn from {Schema}.tables")).ToDictionary(
-            static row => uint.Parse(row[0]!), static row => new StoredTable(uint.Parse(row[1]!), row[2]!, row[3]!, ParseLsn(row[4])));
+            static row => uint.Parse(row[0]!),
+            static row => new StoredTable(uint.Parse(row[1]!), TableFile.Parse(row[2]!), row[3]!, ParseLsn(row[4])));
 
     public static async Task<Dictionary<string, AgreedObject>> ReadObjectsAsync(Link target) =>
         (await target.QueryAsync($"select name, source, target from {Schema}.objects"))
@@ -89,13 +90,13 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
 
     public static Task WriteTablesAsync(Link target, IEnumerable<FollowedTable> tables) =>
         ReplaceAsync(target, "tables", [.. tables.Select(static table =>
-            new[] { $"{table.Source.Id}", $"{table.Target.Id}", table.Source.File, table.Source.Shape, table.CopiedAt?.ToString() })]);
+            new[] { $"{table.Source.Id}", $"{table.Target.Id}", $"{table.Source.File}", table.Source.Shape, table.CopiedAt?.ToString() })]);
 
     public static Task WriteObjectsAsync(Link target, Dictionary<string, AgreedObject> objects) =>
         ReplaceAsync(target, "objects", [.. objects.Select(static entry => new[] { entry.Key, entry.Value.Source, entry.Value.Target })]);
 
     /// <summary>Replaces all rows of one of the schema's tables, in the open transaction.</summary>
-    public static async Task ReplaceAsync(Link target, string table, string?[][] rows)
+    private static async Task ReplaceAsync(Link target, string table, string?[][] rows)
     {
         await target.ExecuteAsync($"delete from {Schema}.{table}");
         if (rows.Length == 0)

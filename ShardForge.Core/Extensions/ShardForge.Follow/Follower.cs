@@ -33,7 +33,7 @@ public sealed class Follower
         _target = new Endpoint("target", options.Target);
     }
 
-    /// <summary>Removes the slot, the publication and the schema of a follower whose target no longer exists.</summary>
+    /// <summary>Removes the slot and the publication of a follower whose target no longer exists.</summary>
     /// <param name="source">The address of the source.</param>
     /// <param name="slot">The slot's name, which begins with <c>shardforge_follow_</c>.</param>
     /// <param name="cancellationToken">Cancels the call.</param>
@@ -79,7 +79,7 @@ public sealed class Follower
 
     /// <summary>
     /// Waits until the source's writers have stopped and their last change is applied, sets the sequences, and drops the slot.
-    /// The application may then write to the target.
+    /// The application may then write to the target. The source refuses writes from then on, and its error says how to undo that.
     /// </summary>
     /// <inheritdoc cref="RunAsync" path="/exception"/>
     public Task FinishAsync(FinishOptions? options = null, CancellationToken cancellationToken = default)
@@ -87,10 +87,18 @@ public sealed class Follower
         options ??= new FinishOptions();
         if (options is { Force: true, Reverse: true })
             throw new ArgumentException("The stream back needs the source, so a finish with it cannot be forced.");
-        return Run(operation =>
+        return Run(async operation =>
         {
             Cutover cutover = new(operation, options);
-            return options.Force ? operation.RunOnTargetAsync(cutover.ForceAsync) : operation.RunAsync(cutover.FinishAsync);
+            try
+            {
+                return await (options.Force ? operation.RunOnTargetAsync(cutover.ForceAsync) : operation.RunAsync(cutover.FinishAsync));
+            }
+            catch (Exception) when (cutover.IsUndecided)
+            {
+                await GiveUpFinishAsync();
+                throw;
+            }
         }, cancellationToken);
     }
 
@@ -113,10 +121,14 @@ public sealed class Follower
         Publisher? publisher = attempt is null ? null : new(attempt.Source, state.Name);
         bool isUnfinished = state.Stage is Stage.Active or Stage.Reserved;
         if (isUnfinished && state.Position is not null && publisher is not null && !await publisher.ExistsAsync())
-            throw new FollowException($"The target follows another database: this source has no schema {state.Name}. See --force.");
+            throw new FollowException($"The target follows another database: this source has no publication {state.Name}. See --force.");
         state = await state.TakeOverAsync(target, owner);
         if (state.Stage == Stage.Active && attempt is not null)
+        {
+            await operation.LiftUnusedFenceAsync(attempt, state);
             await operation.DropUnusedReverseAsync(attempt);
+        }
+
         await target.ExecuteAsync(Attempt.Begin);
         await (state with { Stage = Stage.Abandoned }).CommitAsync(target);
         if (publisher is not null)
@@ -153,8 +165,7 @@ public sealed class Follower
         }
 
         await using ChangeStream stream = new(attempt, end: null, attempt.CancellationToken);
-        await attempt.CatchUpAsync(stream);
-        await attempt.Sequences.NoteAsync();
+        await attempt.CatchUpWithViewsAsync(stream);
         operation.Say("The target has caught up.");
         await (isEndless ? attempt.WatchAsync(stream, stream.Completion) : stream.StopAsync());
         return true;
@@ -180,6 +191,22 @@ public sealed class Follower
         }
 
         return findings.ToCheck();
+    }
+
+    // The application must not be left without a database. If this fails too, the log has said how to let its writers in.
+    private async Task GiveUpFinishAsync()
+    {
+        using CancellationTokenSource limit = new(TimeSpan.FromSeconds(10));
+        await ((Task)Run(static operation => operation.RunAsync(async attempt =>
+        {
+            if (await FollowState.ReadAsync(attempt.Target) is { Stage: Stage.Active } state
+                && await state.TakeOverAsync(attempt.Target, attempt.Owner) is { Stage: Stage.Active } owned)
+            {
+                await operation.LiftUnusedFenceAsync(attempt, owned);
+            }
+
+            return true;
+        }), limit.Token)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private Task<T> Run<T>(Func<Operation, Task<T>> work, CancellationToken cancellationToken) =>

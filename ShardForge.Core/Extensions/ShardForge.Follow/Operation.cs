@@ -104,6 +104,22 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
         await FollowState.DropAsync(attempt.Source);
     }
 
+    /// <summary>Lets the source's writers in again, if a finish has kept them out and has then failed.</summary>
+    /// <param name="attempt">The attempt.</param>
+    /// <param name="state">The state, which the attempt has taken over, and which is not finished.</param>
+    public async Task LiftUnusedFenceAsync(Attempt attempt, FollowState state)
+    {
+        if (!(await Fence.ListAsync(attempt.Source)).Contains(Fence.NameOf(state)))
+            return;
+
+        // A finish that takes over after the owner is checked has to wait for this transaction before it raises the fence again.
+        await attempt.Source.ExecuteAsync("begin");
+        await Fence.LiftAsync(attempt.Source, Fence.NameOf(state), Say);
+        await state.HoldAsync(attempt.Target);
+        await attempt.Source.ExecuteAsync("commit");
+        Say("The source takes writes again, because its finish was not completed.");
+    }
+
     /// <summary>Logs the notes, and throws if there are problems.</summary>
     public void Require(Findings findings, string consequence)
     {
@@ -137,6 +153,7 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
         _name = state.Name;
         state = await state.TakeOverAsync(attempt.Target, attempt.Owner);
         attempt.State = state.Stage is Stage.Active or Stage.Reserved ? state with { Stage = Stage.Active } : throw new RestartException();
+        await LiftUnusedFenceAsync(attempt, state);
         Findings findings = new(options.AcceptDifferences);
         Func<Task> save =
             await attempt.CheckResumeAsync(findings, table => IsBeyondRepair(table) || _recopy.Any(name => Names(name, table)));

@@ -7,11 +7,13 @@ using ShardForge.Follow.Schemas;
 
 namespace ShardForge.Follow;
 
-/// <summary>What a follower keeps at the source: a slot, a publication, and a schema with the table <c>mark</c>, all of one name.</summary>
+/// <summary>A position in the source's log after all transactions that had committed at a time.</summary>
+internal readonly record struct Mark(NpgsqlLogSequenceNumber Position, DateTimeOffset Time);
+
+/// <summary>What a follower keeps at the source: a slot and a publication of one name.</summary>
 /// <remarks>
-/// A mark is a number that the follower increments and then meets in the stream. When it arrives, so has every earlier commit. Marks
-/// also move the slot of an idle database, which would otherwise keep the log of the server's other databases for ever.
-/// The publication lists its tables, so that a new table without a key does not fail the application's updates.
+/// The follower writes neither rows nor messages there, because the source's other subscribers would get them. Version 0.5 also kept a
+/// schema of that name. The publication lists its tables, so that a new table without a key does not fail the application's updates.
 /// </remarks>
 internal sealed class Publisher(Link source, string name)
 {
@@ -19,7 +21,10 @@ internal sealed class Publisher(Link source, string name)
 
     private readonly string _quoted = Link.Quote(name);
 
-    public Task<bool> ExistsAsync() => source.ExistsAsync("select from pg_namespace where nspname = $1", name);
+    public Task<bool> ExistsAsync() => source.ExistsAsync("""
+        select from pg_publication where pubname = $1 union all select from pg_namespace where nspname = $1
+        union all select from pg_replication_slots where slot_name = $1 and database = current_database()
+        """, name);
 
     /// <returns>The ids of the published tables.</returns>
     public async Task<HashSet<uint>> ListAsync() => [.. (await source.ListAsync(
@@ -28,13 +33,10 @@ internal sealed class Publisher(Link source, string name)
 
     public async Task PublishAsync(IEnumerable<Relation> tables)
     {
-        if (!await ExistsAsync())
-            await source.ExecuteAsync($"create schema {_quoted}; create table {_quoted}.mark (id int primary key, mark bigint not null)");
-
         // From version 18, a table's updates fail if its replica identity has a generated column that is not published.
         if (!await source.ExistsAsync("select from pg_publication where pubname = $1", name))
         {
-            await source.ExecuteAsync($"create publication {_quoted} for table {_quoted}.mark"
+            await source.ExecuteAsync($"create publication {_quoted}"
                 + (source.Version >= 18 ? " with (publish_generated_columns = stored)" : ""));
         }
 
@@ -43,8 +45,13 @@ internal sealed class Publisher(Link source, string name)
             await source.ExecuteAsync($"alter publication {_quoted} add table {string.Join(", ", some.Select(static one => one.Only))}");
     }
 
-    public async Task<long> MarkAsync() => long.Parse((await source.ScalarAsync(
-        $"insert into {_quoted}.mark as m values (1, 1) on conflict (id) do update set mark = m.mark + 1 returning mark"))!);
+    /// <summary>Takes a mark. Once the stream has passed it, every earlier commit has arrived.</summary>
+    /// <remarks>PostgreSQL streams only what it has flushed. The id gives this transaction a commit record, which causes that.</remarks>
+    public async Task<Mark> MarkAsync()
+    {
+        string?[] row = (await source.QueryAsync("select pg_current_wal_insert_lsn(), now(); select pg_current_xact_id()"))[0];
+        return new Mark(NpgsqlLogSequenceNumber.Parse(row[0]!), DateTimeOffset.Parse(row[1]!));
+    }
 
     /// <summary>Whether the slot still has every change from a position on.</summary>
     public Task<bool> CanResumeAtAsync(NpgsqlLogSequenceNumber position) => source.ExistsAsync("""
@@ -87,7 +94,7 @@ internal sealed class Publisher(Link source, string name)
             await Task.Delay(s_poll, cancellationToken);
     }
 
-    /// <summary>Removes all three objects. The slot goes first, because it is the one that fills a disk.</summary>
+    /// <summary>Removes all of it. The slot goes first, because it is the one that fills a disk.</summary>
     public async Task DropAsync(CancellationToken cancellationToken)
     {
         await DropSlotAsync(cancellationToken);

@@ -25,7 +25,8 @@ internal static class RowComparison
         await Workers.ForEachAsync(attempt.Tables, jobs, token => attempt.OpenReaderAsync(attempt.Source.Endpoint, token),
             token => attempt.OpenReaderAsync(attempt.Target.Endpoint, token), async (table, source, target) =>
             {
-                await source.BeginAtSnapshotAsync(sourceSnapshot);
+                if (!await attempt.TryBeginReadingAsync(source, sourceSnapshot, table.Source))
+                    throw new RestartException($"The source has rewritten {table.Source.Name} during the comparison, which starts again.");
                 await target.BeginAtSnapshotAsync(targetSnapshot);
                 results.Add(await CompareAsync(table, source, target));
                 await source.ExecuteAsync("commit");

@@ -3,19 +3,22 @@ using ShardForge.Follow.Schemas;
 
 namespace ShardForge.Follow;
 
+/// <summary>The source's value of a sequence, with the target's sequence that takes it.</summary>
+internal readonly record struct SequenceValue(Relation Twin, string Value, bool IsCalled);
+
 /// <summary>Carries the values of sequences, which the stream does not have.</summary>
 /// <remarks>
 /// They are set only for a migration and at the finish, because <c>setval</c> is not transactional. Meanwhile their values are noted in
-/// the state, for a finish without the source.
+/// the state with every commit of rows, for a finish without the source.
 /// </remarks>
-internal sealed class Sequences(Link source, Link target, DatabaseSchema ours, DatabaseSchema theirs)
+internal sealed class Sequences(DatabaseSchema ours, DatabaseSchema theirs)
 {
-    /// <summary>The steps that a finish without the source skips, for values that were drawn since they were last noted.</summary>
+    /// <summary>The steps that a finish without the source skips, for values whose rows have not arrived.</summary>
     private const int Margin = 1_000;
 
     private const int StatementSequencesMax = 100;
 
-    private string?[][] _noted = [];
+    private readonly Dictionary<Relation, string> _noted = [];
 
     /// <summary>Moves each sequence beyond its noted value, and beyond the values in the columns that it fills.</summary>
     public static async Task AdvanceAsync(Link target, DatabaseSchema schema)
@@ -46,19 +49,23 @@ internal sealed class Sequences(Link source, Link target, DatabaseSchema ours, D
         }
     }
 
-    public async Task NoteAsync()
+    /// <summary>Stores the values that have changed in the open transaction. If that fails, the attempt must end.</summary>
+    public async Task NoteAsync(Link target, SequenceValue[] values)
     {
-        string?[][] values = [.. (await ReadAsync()).Select(static found => new[] { found.Twin.Sql, found.Value })];
-        if (values.Select(static row => row[1]).SequenceEqual(_noted.Select(static row => row[1])))
+        SequenceValue[] changed = Array.FindAll(values, each => _noted.GetValueOrDefault(each.Twin) != each.Value);
+        if (changed.Length == 0)
             return;
-        await target.ExecuteAsync(Attempt.Begin);
-        await FollowState.ReplaceAsync(target, "sequences", _noted = values);
-        await target.ExecuteAsync("commit");
+        await target.ExecuteAsync(
+            $"insert into {FollowState.Schema}.sequences select * from unnest($1, $2) "
+            + "on conflict (name) do update set value = excluded.value",
+            Array.ConvertAll(changed, static each => each.Twin.Sql), Array.ConvertAll(changed, static each => each.Value));
+        foreach (SequenceValue each in changed)
+            _noted[each.Twin] = each.Value;
     }
 
-    public async Task SetAsync()
+    public async Task SetAsync(Link source, Link target)
     {
-        foreach ((Relation Twin, string Value, bool IsCalled)[] some in (await ReadAsync()).Chunk(StatementSequencesMax))
+        foreach (SequenceValue[] some in (await ReadAsync(source)).Chunk(StatementSequencesMax))
         {
             await target.ExecuteAsync("select "
                 + string.Join(", ", some.Select(static one => $"setval({one.Twin.Id}::regclass, '{one.Value}', {one.IsCalled})")));
@@ -66,19 +73,19 @@ internal sealed class Sequences(Link source, Link target, DatabaseSchema ours, D
     }
 
     // A column's own sequence keeps its name when the table is renamed, so the two sides may name it differently.
-    private async Task<List<(Relation Twin, string Value, bool IsCalled)>> ReadAsync()
+    public async Task<SequenceValue[]> ReadAsync(Link source)
     {
         ILookup<string?, Relation> owned = theirs.All.Where(static one => one.OwnedBy is not null).ToLookup(static one => one.OwnedBy);
-        List<(Relation, string, bool)> values = [];
+        List<SequenceValue> values = [];
         foreach ((Relation Own, Relation? Twin)[] some in ours.All.Where(static relation => relation.Kind == 'S')
             .Select(own => (Own: own, Twin: owned[own.OwnedBy].ToArray() is [Relation twin] ? twin : theirs.Find(own)))
             .Where(static pair => pair.Twin is not null).Chunk(StatementSequencesMax))
         {
             List<string?[]> rows = await source.QueryAsync(
                 string.Join(" union all ", some.Select(static (pair, at) => $"select {at}, last_value, is_called from {pair.Own.Sql}")));
-            values.AddRange(rows.Select(row => (some[int.Parse(row[0]!)].Twin!, row[1]!, row[2] == "t")));
+            values.AddRange(rows.Select(row => new SequenceValue(some[int.Parse(row[0]!)].Twin!, row[1]!, row[2] == "t")));
         }
 
-        return values;
+        return [.. values];
     }
 }

@@ -12,10 +12,17 @@ internal sealed class ChangeQueue
     private readonly Channel<bool> _room = Channel.CreateBounded<bool>(1);
     private long _weight;
 
-    public async ValueTask AddAsync(Change change, CancellationToken cancellationToken)
+    public bool HasChanges => _changes.Reader.TryPeek(out _);
+
+    public void Add(Change change)
     {
         Interlocked.Add(ref _weight, change.Weight);
         _changes.Writer.TryWrite(change);
+    }
+
+    public async ValueTask AddAsync(Change change, CancellationToken cancellationToken)
+    {
+        Add(change);
         while (Interlocked.Read(ref _weight) > WeightMax)
             await _room.Reader.ReadAsync(cancellationToken);
     }

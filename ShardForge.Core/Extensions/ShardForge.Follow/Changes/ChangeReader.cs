@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Npgsql.Replication;
 using Npgsql.Replication.PgOutput;
 using Npgsql.Replication.PgOutput.Messages;
@@ -21,7 +22,8 @@ internal sealed record RowChange(FollowedTable Table, string?[]? Old, string?[]?
 
 internal sealed record Truncation(FollowedTable[] Tables) : Change;
 
-internal sealed record Commit(NpgsqlLogSequenceNumber End, DateTimeOffset Time, long Mark) : Change;
+/// <summary>The end of a transaction, or a position between two transactions that the stream has passed.</summary>
+internal sealed record Commit(NpgsqlLogSequenceNumber End, DateTimeOffset Time) : Change;
 
 /// <summary>The stream has rows of a table with other columns than the catalog had.</summary>
 internal sealed class MisfitException(Relation table) : FollowException(
@@ -31,30 +33,83 @@ internal sealed class MisfitException(Relation table) : FollowException(
 }
 
 /// <summary>Turns the messages of <c>pgoutput</c> into changes, without those that the copies of the tables already have.</summary>
-internal sealed class ChangeReader(FollowState state, IEnumerable<FollowedTable> tables, ChangeQueue queue)
+internal sealed class ChangeReader(FollowState state, IEnumerable<FollowedTable> tables, ChangeQueue queue, ConcurrentQueue<Mark> marks)
 {
     private const int RowWeight = 300, ValueWeight = 24, UnchangedWeight = 16 << 10;
 
+    private static readonly TimeSpan s_poll = TimeSpan.FromMilliseconds(25);
+
     private readonly Dictionary<uint, FollowedTable> _tables = tables.ToDictionary(static table => table.Source.Id);
     private readonly Dictionary<uint, int[]> _positions = [];
-    private NpgsqlLogSequenceNumber _commit;
-    private long _mark;
+    private NpgsqlLogSequenceNumber _commit, _end = state.Position!.Value;
 
-    /// <summary>Reads until the first transaction that has committed at or after <paramref name="end"/>, or for ever.</summary>
+    /// <summary>Reads all transactions that have committed before <paramref name="end"/>, or for ever.</summary>
     public async Task RunAsync(LogicalReplicationConnection connection, NpgsqlLogSequenceNumber? end, CancellationToken cancellationToken)
     {
-        await foreach (PgOutputReplicationMessage message in connection.StartReplication(new PgOutputReplicationSlot(state.Name),
-            new PgOutputReplicationOptions(state.Name, PgOutputProtocolVersion.V1), cancellationToken, state.Position))
+        using CancellationTokenSource reading = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        await using IAsyncEnumerator<PgOutputReplicationMessage> messages = connection.StartReplication(new(state.Name),
+            new PgOutputReplicationOptions(state.Name, PgOutputProtocolVersion.V1), reading.Token, state.Position)
+            .GetAsyncEnumerator(CancellationToken.None);
+        for (bool isBetween = true; end is null || _end < end;)
         {
+            ValueTask<bool> next = messages.MoveNextAsync();
+            if (isBetween && !next.IsCompleted)
+            {
+                Task<bool> waiting = next.AsTask();
+                if (!await PassMarksAsync(connection, waiting, end))
+                {
+                    await reading.CancelAsync();
+                    await ((Task)waiting).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    return;
+                }
+
+                next = new ValueTask<bool>(waiting);
+            }
+
+            PgOutputReplicationMessage message =
+                await next ? messages.Current : throw new RestartException("The source has ended the stream.");
+            isBetween = message is CommitMessage;
             if (message is BeginMessage begin && (_commit = begin.TransactionFinalLsn) >= end)
+            {
+                // No transaction lies between the last one and the end, so the target is as of that position.
+                queue.Add(new Commit(end!.Value, new DateTimeOffset(begin.TransactionCommitTimestamp)));
                 return;
+            }
+
             if (message is RelationMessage relation)
                 _positions.Remove(relation.RelationId);
             else if (_commit >= state.Position && await ConvertAsync(message) is { } change)
                 await queue.AddAsync(change, cancellationToken);
         }
+    }
 
-        throw new RestartException("The source has ended the stream.");
+    /// <summary>Until a message arrives between two transactions, turns the marks that keepalives have passed into commits.</summary>
+    /// <remarks>
+    /// That also moves the slot of an idle database, which would otherwise keep the log of the server's other databases for ever. Npgsql
+    /// only notes a keepalive's position, so it is polled. The position can also be that of the Begin that is just arriving, which is
+    /// before its own commit and after all earlier ones.
+    /// </remarks>
+    /// <returns>False if the stream has passed its end.</returns>
+    private async Task<bool> PassMarksAsync(LogicalReplicationConnection connection, Task next, NpgsqlLogSequenceNumber? end)
+    {
+        while (await Task.WhenAny(next, Task.Delay(s_poll, CancellationToken.None)) != next)
+        {
+            NpgsqlLogSequenceNumber passed = connection.LastReceivedLsn;
+            if (TakeMarks(passed) is { } mark)
+                queue.Add(new Commit(_end = passed > _end ? passed : _end, mark.Time));
+            if (_end >= end)
+                return false;
+        }
+
+        return true;
+    }
+
+    private Mark? TakeMarks(NpgsqlLogSequenceNumber passed)
+    {
+        Mark? last = null;
+        while (marks.TryPeek(out Mark mark) && mark.Position <= passed && marks.TryDequeue(out _))
+            last = mark;
+        return last;
     }
 
     private static RowChange Weigh(FollowedTable table, string?[]? old, string?[]? row)
@@ -80,15 +135,13 @@ internal sealed class ChangeReader(FollowState state, IEnumerable<FollowedTable>
             _ => default((RelationMessage?, ReplicationTuple?, ReplicationTuple?)),
         };
         if (message is CommitMessage commit)
-            return new Commit(commit.TransactionEndLsn, new DateTimeOffset(commit.TransactionCommitTimestamp), _mark);
-        if (message is TruncateMessage truncate)
-            return new Truncation([.. truncate.Relations.Select(Find).OfType<FollowedTable>()]);
-        if (relation?.Namespace == state.Name && after is not null)
         {
-            _mark = long.Parse((await ReadAsync(after, [-1, 0], 1))[0]!);
-            return null;
+            TakeMarks(_end = commit.TransactionEndLsn);
+            return new Commit(_end, new DateTimeOffset(commit.TransactionCommitTimestamp));
         }
 
+        if (message is TruncateMessage truncate)
+            return new Truncation([.. truncate.Relations.Select(Find).OfType<FollowedTable>()]);
         if (relation is null || Find(relation) is not { } table)
             return null;
         if (!_positions.TryGetValue(relation.RelationId, out int[]? positions))

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using Npgsql.Replication;
 using NpgsqlTypes;
@@ -18,9 +19,11 @@ internal sealed class ChangeStream : IAsyncDisposable
     private readonly ChangeQueue _queue = new();
     private readonly CancellationTokenSource _aborting, _stopping = new();
     private readonly Lock _lock = new();
-    private (long Mark, TaskCompletionSource? Reached) _awaited;
-    private long _mark, _count;
-    private Task _rested = Task.CompletedTask;
+    private readonly ConcurrentQueue<Mark> _marks = [];
+    private (NpgsqlLogSequenceNumber Position, TaskCompletionSource? Reached) _awaited;
+    private NpgsqlLogSequenceNumber _position;
+    private long _count;
+    private Task _rested = Task.CompletedTask, _sequencesRested = Task.CompletedTask;
 
     /// <param name="attempt">The attempt, whose tables are all copied.</param>
     /// <param name="end">The position before which the stream ends, or null.</param>
@@ -33,16 +36,20 @@ internal sealed class ChangeStream : IAsyncDisposable
 
     public Task Completion { get; }
 
-    /// <summary>The number of changes that were applied, without marks.</summary>
+    /// <summary>The number of changes that were applied.</summary>
     public long Count => Interlocked.Read(ref _count);
 
-    /// <summary>Completes when a mark has been applied. Only one can be awaited at a time.</summary>
-    public Task WaitForAsync(long mark)
+    /// <summary>Makes the target's position pass a mark, even if no transaction follows it.</summary>
+    public void Pass(Mark mark) => _marks.Enqueue(mark);
+
+    /// <summary>Completes when the target's position has passed a mark. Only one can be awaited at a time.</summary>
+    public Task WaitForAsync(Mark mark)
     {
+        Pass(mark);
         lock (_lock)
         {
-            _awaited = (mark, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
-            return _mark >= mark ? Task.CompletedTask : _awaited.Reached!.Task;
+            _awaited = (mark.Position, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
+            return _position >= mark.Position ? Task.CompletedTask : _awaited.Reached!.Task;
         }
     }
 
@@ -76,7 +83,7 @@ internal sealed class ChangeStream : IAsyncDisposable
         using CancellationTokenSource reading = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, _stopping.Token);
         try
         {
-            await new ChangeReader(attempt.State, attempt.Tables, _queue).RunAsync(connection, end, reading.Token);
+            await new ChangeReader(attempt.State, attempt.Tables, _queue, _marks).RunAsync(connection, end, reading.Token);
         }
         catch (Exception error) when (error is not FollowException)
         {
@@ -91,21 +98,27 @@ internal sealed class ChangeStream : IAsyncDisposable
     private async Task ApplyAsync(Attempt attempt, LogicalReplicationConnection connection, CancellationToken cancellationToken)
     {
         await using Link target = await attempt.OpenWriterAsync(cancellationToken);
+        await using Link source = await attempt.OpenReaderAsync(attempt.Source.Endpoint, cancellationToken);
         Dictionary<FollowedTable, TableChanges> batch = [];
         long weight = 0, written = 0;
         Commit? last = null;        // It is null inside a transaction of the source.
         bool isOpen = false;
         while (true)
         {
+            if (last is not null && written + weight < ChangeQueue.WeightMax && !_queue.HasChanges)
+                await _sequencesRested;
             Change? change = last is not null && written + weight >= ChangeQueue.WeightMax ? null : _queue.TryTake();
             if (change is null && last is not null)
             {
-                await WriteAsync();
+                // The sequences are read after the rows have arrived, so no committed row has a number beyond those that are noted.
+                Task<SequenceValue[]> drawn = ReadSequencesAsync(attempt, source);
+                await Task.WhenAll(WriteAsync(), drawn);
+                await attempt.Sequences.NoteAsync(target, await drawn);
                 FollowState state = attempt.State with { Position = last.End, AppliedUntil = last.Time };
                 await state.CommitAsync(target);
                 attempt.State = state;
                 connection.SetReplicationStatus(last.End);
-                Reach(last.Mark);
+                Reach(last.End);
                 (last, written, isOpen) = (null, 0, false);
                 continue;
             }
@@ -157,15 +170,28 @@ internal sealed class ChangeStream : IAsyncDisposable
         long begun = Stopwatch.GetTimestamp();
         await using Link source = await attempt.OpenReaderAsync(attempt.Source.Endpoint, cancellationToken);
         await attempt.RequireSameSchemaAsync(source);
-        TimeSpan rest = 4 * Stopwatch.GetElapsedTime(begun);
-        _rested = Task.Delay(rest < s_restMax ? rest : s_restMax, cancellationToken);
+        _rested = RestAsync(begun, cancellationToken);
     }
 
-    private void Reach(long mark)
+    private async Task<SequenceValue[]> ReadSequencesAsync(Attempt attempt, Link source)
+    {
+        long begun = Stopwatch.GetTimestamp();
+        SequenceValue[] values = await attempt.Sequences.ReadAsync(source);
+        _sequencesRested = values.Length == 0 ? Task.CompletedTask : RestAsync(begun, _aborting.Token);
+        return values;
+    }
+
+    private static Task RestAsync(long begun, CancellationToken cancellationToken)
+    {
+        TimeSpan rest = 4 * Stopwatch.GetElapsedTime(begun);
+        return Task.Delay(rest < s_restMax ? rest : s_restMax, cancellationToken);
+    }
+
+    private void Reach(NpgsqlLogSequenceNumber position)
     {
         TaskCompletionSource? reached;
         lock (_lock)
-            (_mark, reached) = (mark, mark >= _awaited.Mark ? _awaited.Reached : null);
+            (_position, reached) = (position, position >= _awaited.Position ? _awaited.Reached : null);
         reached?.TrySetResult();
     }
 }

@@ -21,6 +21,7 @@ internal abstract class TableChanges(FollowedTable table)
     {
         try
         {
+            await target.UseSettingsAsync(table.Target.Settings);
             await WriteRowsAsync(target);
         }
         catch (ServerException refusal) when (!refusal.IsTransient)

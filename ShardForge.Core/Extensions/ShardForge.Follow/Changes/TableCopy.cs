@@ -27,29 +27,41 @@ internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnap
             await target.ExecuteAsync($"delete from {table.Only}");
     }
 
-    public Task RunAsync(CancellationToken cancellationToken) => Workers.ForEachAsync(
-        [.. tables.OrderByDescending(static table => table.Source.RowsExpected)], options.Jobs,
-        token => attempt.OpenReaderAsync(attempt.Source.Endpoint, token), attempt.OpenWriterAsync, CopyAsync, cancellationToken);
+    public async Task RunAsync(CancellationToken cancellationToken)
+    {
+        HashSet<uint> sharing = await UnvalidatedChecks.ListSharingAsync(attempt.Target);
+        foreach (IGrouping<bool, FollowedTable> some in tables.OrderByDescending(static table => table.Source.RowsExpected)
+            .GroupBy(table => sharing.Contains(table.Target.Id)))
+        {
+            await CopyAsync([.. some], isAlone: some.Key, cancellationToken);
+        }
 
-    private async Task CopyAsync(FollowedTable table, Link source, Link target)
+        if (tables.Find(static table => table.CopiedAt is null) is { } left)
+            throw new RestartException($"The source has rewritten {left.Source.Name} before its copy. Taking a newer snapshot.");
+    }
+
+    private Task CopyAsync(FollowedTable[] some, bool isAlone, CancellationToken cancellationToken) => Workers.ForEachAsync(some,
+        isAlone ? 1 : options.Jobs, token => attempt.OpenReaderAsync(attempt.Source.Endpoint, token), attempt.OpenWriterAsync,
+        (table, source, target) => CopyAsync(table, source, target, isAlone), cancellationToken);
+
+    // Only a copy that runs alone may drop the checks that its table shares with others.
+    private async Task CopyAsync(FollowedTable table, Link source, Link target, bool isAlone)
     {
         long rows = 0;
         try
         {
-            await source.BeginAtSnapshotAsync(snapshot.Name);
+            if (!await attempt.TryBeginReadingAsync(source, snapshot.Name, table.Source))
+            {
+                await source.ExecuteAsync("commit");
+                return;
+            }
+
+            await target.UseSettingsAsync(table.Target.Settings);
             await target.ExecuteAsync(Attempt.Begin);
 
             // Truncating an empty table pays too: ShardForge then writes its rows once, without staging them.
             await ClearAsync(target, table.Target);
-
-            // Old rows may violate a check that is NOT VALID, but COPY would enforce it.
-            List<string?[]> notValid = await target.QueryAsync($"""
-                select conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint') from pg_constraint
-                where conrelid = {table.Target.Id} and contype = 'c' and not convalidated and coninhcount = 0
-                  and not exists (select from pg_inherits where inhparent = conrelid)
-                """);
-            foreach (string?[] check in notValid)
-                await target.ExecuteAsync($"alter table {table.Target.Sql} drop constraint {Link.Quote(check[0]!)}");
+            Stack<string> checks = await UnvalidatedChecks.DropAsync(target, table.Target, includesShared: isAlone);
             string columns = string.Join(", ", table.Source.Carried.Select(static column => column.Sql));
             await target.CopyInAsync(columns.Length == 0 ? table.Target.Sql : $"{table.Target.Sql} ({columns})",
                 write => source.CopyOutAsync(Select(table.Source, table.Source.Carried), block =>
@@ -59,15 +71,15 @@ internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnap
                     options.Progress?.Report(new CopyProgress(_copied, tables.Count, Interlocked.Add(ref _rows, count), _rowsExpected));
                     return write(block);
                 }));
-            foreach (string?[] check in notValid)
-            {
-                string name = Link.Quote(check[0]!), comment = check[2] is { } text ? Link.Literal(text) : "null";
-                await target.ExecuteAsync($"alter table {table.Target.Sql} add constraint {name} {check[1]}; "
-                    + $"comment on constraint {name} on {table.Target.Sql} is {comment}");
-            }
-
+            foreach (string check in checks)
+                await target.ExecuteAsync(check);
             await source.ExecuteAsync("commit");
             await attempt.State.CommitCopyAsync(target, table.Source, snapshot.Position);
+        }
+        catch (ServerException refusal) when (_copied > 0 && refusal.Endpoint == source.Endpoint
+            && refusal.SqlState is PostgresErrorCodes.InvalidParameterValue or PostgresErrorCodes.UndefinedObject)
+        {
+            throw new RestartException($"The source has ended the snapshot ({refusal.Reason}). Taking a newer one.");
         }
         catch (ServerException refusal) when (!refusal.IsTransient)
         {

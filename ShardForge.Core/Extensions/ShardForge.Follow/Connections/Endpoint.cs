@@ -4,16 +4,32 @@ using Npgsql.Replication;
 
 namespace ShardForge.Follow.Connections;
 
+/// <summary>Which of a database's own settings a session keeps.</summary>
+internal enum SessionKind
+{
+    /// <summary>It prints values as every other session of the follower does.</summary>
+    Reader,
+
+    /// <summary>It reads what a reader has printed, and evaluates checks and indexes with the database's time zone and styles.</summary>
+    Writer,
+
+    /// <summary>It keeps all settings except the limits.</summary>
+    Application,
+}
+
 /// <summary>The address of the source or the target. No message repeats its text, which may have a password.</summary>
 internal sealed partial class Endpoint
 {
     private const int MatchMillisecondsMax = 10_000;
 
-    // Values travel as text, so all sessions must write and read them alike. The other settings undo limits that are meant for
-    // applications. With row_security off, a policy is an error instead of hiding rows.
-    private const string Settings = "-c datestyle=ISO,MDY -c intervalstyle=postgres -c extra_float_digits=3 -c timezone=UTC "
-        + "-c bytea_output=hex -c lc_monetary=C -c xmloption=content -c row_security=off -c synchronous_commit=on -c statement_timeout=0 "
-        + "-c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c idle_session_timeout=0 -c default_transaction_read_only=off";
+    // This undoes the limits that are meant for applications.
+    private const string NoLimits = "-c synchronous_commit=on -c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 "
+        + "-c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off -c standard_conforming_strings=on";
+
+    // Values travel as text, so all sessions must write and read them alike. With row_security off, a policy is an error instead of
+    // hiding rows. What a reader prints with the last settings means the same under any value of them.
+    private const string ForValues = "-c extra_float_digits=3 -c lc_monetary=C -c xmloption=content -c row_security=off";
+    private const string ForOutput = "-c datestyle=ISO,MDY -c intervalstyle=postgres -c timezone=UTC -c bytea_output=hex";
 
     private static readonly Dictionary<string, string?> s_libpqKeys = new(StringComparer.Ordinal)
     {
@@ -52,6 +68,7 @@ internal sealed partial class Endpoint
     private readonly NpgsqlConnectionStringBuilder _settings;
     private readonly (string Host, int Port)[] _hosts;
     private volatile int _preferred;
+    private volatile bool _hasTransactionTimeout;
 
     /// <param name="side">"source" or "target".</param>
     /// <param name="text">The address in any of the three forms.</param>
@@ -77,23 +94,37 @@ internal sealed partial class Endpoint
     public string Side { get; }
 
     /// <param name="label">The session's <c>application_name</c>.</param>
+    /// <param name="kind">What the session is for.</param>
     /// <param name="cancellationToken">Cancels the connecting, and all that the link does later.</param>
-    public Task<Link> OpenAsync(string label, CancellationToken cancellationToken) => ConnectAsync(label, async text =>
+    public Task<Link> OpenAsync(string label, SessionKind kind, CancellationToken cancellationToken) => ConnectAsync(label,
+        kind switch { SessionKind.Reader => $"{ForValues} {ForOutput}", SessionKind.Writer => ForValues, _ => "" }, async text =>
     {
         NpgsqlConnection connection = new(text);
         await connection.OpenAsync(cancellationToken);
-        if (_settings.TargetSessionAttributes is not ("primary" or "read-write")
-            || connection.PostgresParameters.GetValueOrDefault("in_hot_standby") != "on")
+        Link link = new(this, connection, cancellationToken);
+        try
         {
-            return new Link(this, connection, cancellationToken);
-        }
+            if (_settings.TargetSessionAttributes is "primary" or "read-write"
+                && connection.PostgresParameters.GetValueOrDefault("in_hot_standby") == "on")
+            {
+                throw new IOException("The server is a standby");
+            }
 
-        await connection.DisposeAsync();
-        throw new IOException("The server is a standby");
+            // A server that lacks this setting refuses a connection whose options name it.
+            _hasTransactionTimeout = await link.ScalarAsync("select pg_catalog.current_setting('transaction_timeout', true)") is not null;
+            if (_hasTransactionTimeout)
+                await link.ExecuteAsync("set transaction_timeout = 0");
+            return link;
+        }
+        catch
+        {
+            await link.DisposeAsync();
+            throw;
+        }
     });
 
-    public Task<LogicalReplicationConnection> OpenReplicationAsync(string label, CancellationToken cancellationToken) =>
-        ConnectAsync(label, async text =>
+    public Task<LogicalReplicationConnection> OpenReplicationAsync(string label, CancellationToken cancellationToken) => ConnectAsync(label,
+        $"{ForValues} {ForOutput} -c wal_sender_timeout=1min {(_hasTransactionTimeout ? "-c transaction_timeout=0" : "")}", async text =>
         {
             LogicalReplicationConnection connection = new(text) { WalReceiverStatusInterval = TimeSpan.FromSeconds(1) };
             await connection.Open(cancellationToken);
@@ -166,12 +197,12 @@ internal sealed partial class Endpoint
         ? (host.Groups["host"].Value, host.Groups["port"].Success ? ushort.Parse(host.Groups["port"].ValueSpan) : _settings.Port)
         : throw new FormatException();
 
-    private async Task<T> ConnectAsync<T>(string label, Func<string, Task<T>> open)
+    private async Task<T> ConnectAsync<T>(string label, string options, Func<string, Task<T>> open)
     {
         NpgsqlConnectionStringBuilder settings = new(_settings.ConnectionString)
         {
             ApplicationName = label,
-            Options = $"{_settings.Options} {Settings}",
+            Options = $"{_settings.Options} {NoLimits} {options}",
             TargetSessionAttributes = null,
             Pooling = false,
             Multiplexing = false,

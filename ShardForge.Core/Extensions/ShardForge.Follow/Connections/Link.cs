@@ -6,6 +6,8 @@ namespace ShardForge.Follow.Connections;
 /// <summary>One SQL session, whose results are text and whose errors name their side. Disposing it rolls back what is open.</summary>
 internal sealed class Link(Endpoint endpoint, NpgsqlConnection connection, CancellationToken cancellationToken) : IAsyncDisposable
 {
+    private KeyValuePair<string, string>[] _settings = [];
+
     public Endpoint Endpoint => endpoint;
 
     public int Version { get; } = connection.PostgreSqlVersion.Major;
@@ -21,15 +23,18 @@ internal sealed class Link(Endpoint endpoint, NpgsqlConnection connection, Cance
         return await command.ExecuteNonQueryAsync(cancellationToken);
     });
 
-    public Task<List<string?[]>> QueryAsync(string sql, params object[] values) => GuardAsync(async () =>
+    public async Task<List<string?[]>> QueryAsync(string sql, params object[] values) => (await QueryWithNamesAsync(sql, values)).Rows;
+
+    public Task<(string[] Columns, List<string?[]> Rows)> QueryWithNamesAsync(string sql, params object[] values) => GuardAsync(async () =>
     {
         await using NpgsqlCommand command = Create(sql, values);
         command.AllResultTypesAreUnknown = true;
         await using NpgsqlDataReader reader = await command.ExecuteReaderAsync(cancellationToken);
+        string[] columns = [.. Enumerable.Range(0, reader.FieldCount).Select(reader.GetName)];
         List<string?[]> rows = [];
         while (await reader.ReadAsync(cancellationToken))
             rows.Add([.. Enumerable.Range(0, reader.FieldCount).Select(at => reader.GetValue(at) as string)]);
-        return rows;
+        return (columns, rows);
     });
 
     /// <returns>The first column of all rows.</returns>
@@ -40,6 +45,17 @@ internal sealed class Link(Endpoint endpoint, NpgsqlConnection connection, Cance
 
     public async Task<bool> ExistsAsync(string query, params object[] values) =>
         await ScalarAsync($"select exists ({query})", values) == "t";
+
+    /// <summary>Gives the session some settings in place of those of the last call. No rollback may undo that.</summary>
+    public async Task UseSettingsAsync(KeyValuePair<string, string>[] settings)
+    {
+        if (settings.SequenceEqual(_settings))
+            return;
+        await ExecuteAsync(string.Join("; ", _settings
+            .Select(static old => $"select pg_catalog.set_config({Literal(old.Key)}, null, false)")
+            .Concat(settings.Select(static each => $"select pg_catalog.set_config({Literal(each.Key)}, {Literal(each.Value)}, false)"))));
+        _settings = settings;
+    }
 
     /// <summary>Runs a step of an open transaction, and undoes only that step if the server refuses it.</summary>
     /// <returns>The refusal, or null.</returns>

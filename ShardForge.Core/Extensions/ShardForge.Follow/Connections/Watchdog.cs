@@ -43,7 +43,7 @@ internal sealed class Watchdog(CancellationToken cancellationToken)
             state: null, s_silenceMax, Timeout.InfiniteTimeSpan);
         try
         {
-            await using Link link = await endpoint.OpenAsync("shardforge follow watchdog", cancellationToken);
+            await using Link link = await endpoint.OpenAsync("shardforge follow watchdog", SessionKind.Application, cancellationToken);
             while (alarm.Change(s_interval + s_silenceMax, Timeout.InfiniteTimeSpan))
             {
                 await Task.Delay(s_interval, cancellationToken);

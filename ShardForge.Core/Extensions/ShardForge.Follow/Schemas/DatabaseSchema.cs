@@ -24,6 +24,19 @@ internal sealed record Column(int Number, string Name, string Type, uint TypeId,
 /// <summary>A unique or exclusion constraint. <c>Columns</c> is null unless it identifies a row at every moment.</summary>
 internal sealed record UniqueIndex(bool IsPrimary, bool IsReplicaIdentity, bool IsDeferrable, int[]? Columns);
 
+/// <summary>Tells <c>alter column … type … using</c>, which changes rows without sending them, from TRUNCATE and VACUUM FULL.</summary>
+/// <param name="Number">Changes when the table is rewritten.</param>
+/// <param name="Columns">Changes when a column's definition is written, even with the same type. Only PostgreSQL tells that.</param>
+internal sealed record TableFile(string Number, string? Columns)
+{
+    public static TableFile Parse(string text) =>
+        text.Split('/') is [string number, string columns] ? new(number, columns) : new(text, null);
+
+    public bool MayBeConvertedSince(TableFile before) => Number != before.Number && before.Columns is not null && Columns != before.Columns;
+
+    public override string ToString() => Columns is null ? Number : $"{Number}/{Columns}";
+}
+
 /// <summary>A table, a sequence or a materialized view.</summary>
 internal sealed class Relation(string?[] row)
 {
@@ -39,8 +52,7 @@ internal sealed class Relation(string?[] row)
 
     public char ReplicaIdentity { get; } = row[5]![0];
 
-    /// <summary>Changes when the table is rewritten.</summary>
-    public string File { get; } = row[6] ?? "";
+    public TableFile File { get; set; } = new(row[6] ?? "", Columns: null);
 
     public long RowsExpected { get; } = Math.Max(0, long.Parse(row[7]!));
 
@@ -50,6 +62,11 @@ internal sealed class Relation(string?[] row)
 
     /// <summary>The name as it stands in a default that calls <c>nextval</c>.</summary>
     public string Regclass { get; } = row[10]!;
+
+    public string Owner { get; } = row[11]!;
+
+    /// <summary>The settings of the owner, with which checks and views are evaluated.</summary>
+    public KeyValuePair<string, string>[] Settings { get; set; } = [];
 
     /// <summary>The column that owns a sequence, as <c>schema.table.column</c>.</summary>
     public string? OwnedBy { get; set; }
@@ -84,40 +101,12 @@ internal sealed class Relation(string?[] row)
 /// <summary>The user's objects in one database, as its catalogs list them.</summary>
 internal sealed class DatabaseSchema
 {
-    public const string IsOfUser = "n.nspname !~ '^(pg_|shardforge_follow|information_schema$)'";
+    public const string IsOfUser = $"n.nspname !~ '^(pg_|shardforge_follow|{Fence.Prefix}|information_schema$)'";
 
-    private const string Relations = $"""
+    public const string Relations = $"""
         (select c.*, n.nspname, n.nspname || '.' || c.relname as label from pg_class c join pg_namespace n on n.oid = c.relnamespace
-         where {IsOfUser} and c.relkind in ('r', 'p', 'S', 'v', 'm')
+         where {IsOfUser} and c.relkind in ('r', 'p', 'S', 'v', 'm', 'f', 'c')
            and c.oid not in (select objid from pg_depend where deptype = 'e' and classid = 'pg_class'::regclass)) c
-        """;
-
-    // Each object has a name, and a hash of its definition. Hashes are compared over time, since versions print definitions differently.
-    private const string ObjectsQuery = $"""
-        with c as (select * from {Relations}),
-        t as (select t.*, n.nspname || '.' || t.typname as label from pg_type t join pg_namespace n on n.oid = t.typnamespace
-              where {IsOfUser} and t.typtype in ('e', 'd'))
-        select name, md5(coalesce(definition, '')) from (
-          select 'table ' || label, concat(pg_get_expr(relpartbound, oid), relrowsecurity, relforcerowsecurity)
-            from c where relkind in ('r', 'p')
-          union all select 'view ' || label, pg_get_viewdef(oid) from c where relkind in ('v', 'm')
-          union all select 'index ' || c.nspname || '.' || x.relname, pg_get_indexdef(x.oid)
-            from c join pg_index i on i.indrelid = c.oid join pg_class x on x.oid = i.indexrelid
-            where i.indisvalid and not i.indisprimary and not x.relispartition
-          union all select 'constraint ' || conname || ' of ' || label, pg_get_constraintdef(k.oid)
-            from c join pg_constraint k on k.conrelid = c.oid where contype in ('p', 'f', 'c') and conparentid = 0 and coninhcount = 0
-          union all select 'trigger ' || tgname || ' of ' || label, pg_get_triggerdef(g.oid)
-            from c join pg_trigger g on g.tgrelid = c.oid where not tgisinternal and tgparentid = 0
-          union all select 'policy ' || polname || ' of ' || label,
-            concat(pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid)) from c join pg_policy p on p.polrelid = c.oid
-          union all select 'function ' || n.nspname || '.' || proname || '(' || oidvectortypes(proargtypes) || ')',
-            case when prokind in ('f', 'p') then pg_get_functiondef(p.oid) end
-            from pg_proc p join pg_namespace n on n.oid = p.pronamespace where {IsOfUser}
-            and p.oid not in (select objid from pg_depend where deptype in ('e', 'i') and classid = 'pg_proc'::regclass)
-          union all select 'value ' || enumlabel || ' of the enum ' || label, '' from t join pg_enum e on e.enumtypid = t.oid
-          union all select 'constraint ' || conname || ' of ' || label, pg_get_constraintdef(k.oid)
-            from t join pg_constraint k on k.contypid = t.oid where contype = 'c'
-        ) o (name, definition)
         """;
 
     private Dictionary<string, Relation> _byName = [];
@@ -127,7 +116,7 @@ internal sealed class DatabaseSchema
 
     public IEnumerable<Relation> All => _byName.Values;
 
-    public Dictionary<string, string> Objects { get; } = [];
+    public Definitions Objects { get; private set; } = [];
 
     /// <summary>A hash that any migration changes.</summary>
     public string Fingerprint => Convert.ToHexString(XxHash128.Hash(Encoding.UTF8.GetBytes(string.Join('\n', Objects
@@ -136,10 +125,21 @@ internal sealed class DatabaseSchema
     /// <summary>Reads the catalogs. The session's search path must be empty, so that all names are qualified.</summary>
     public static async Task<DatabaseSchema> ReadAsync(Link link)
     {
-        Dictionary<string, Relation> byId = (await link.QueryAsync($"""
+        List<string?[]> relations = await link.QueryAsync($"""
             select oid, nspname, relname, relkind, relpersistence, relreplident, relfilenode, coalesce(reltuples, 0)::bigint, relhasrules,
-                   relispopulated, oid::regclass from {Relations} where relkind <> 'v' order by 1
-            """)).ToDictionary(static row => row[0]!, static row => new Relation(row));
+                   relispopulated, oid::regclass, pg_get_userbyid(relowner), pg_relation_filenode(oid)
+            from {Relations} where relkind in ('r', 'p', 'S', 'm') order by 1
+            """);
+        Dictionary<string, Relation> byId = relations.ToDictionary(static row => row[0]!, static row => new Relation(row));
+        foreach (string?[] row in relations.TrueForAll(static row => row[12] is null) ? [] : await link.QueryAsync($"""
+            select attrelid, sum(a.xmin::text::bigint) from {Relations} join pg_attribute a on attrelid = c.oid
+            where relkind = 'r' and attnum > 0 group by 1
+            """))
+        {
+            if (byId.TryGetValue(row[0]!, out Relation? table))
+                table.File = table.File with { Columns = row[1] };
+        }
+
         foreach (string?[] row in await link.QueryAsync($"""
             select attrelid, attnum, attname, format_type(atttypid, atttypmod), atttypid, atttypmod, attgenerated, attidentity, attnotnull,
                    pg_get_expr(adbin, adrelid), atthasmissing
@@ -181,17 +181,12 @@ internal sealed class DatabaseSchema
         {
             _byName = byId.Values.ToDictionary(static relation => relation.Sql),
             Tables = [.. byId.Values.Where(static relation => relation is { Kind: 'r', IsLogged: true })],
+            Objects = await Definitions.ReadAsync(link, byId),
         };
-        foreach (string?[] row in await link.QueryAsync(ObjectsQuery))
-            schema.Objects[row[0]!.Replace("\"", "", StringComparison.Ordinal)] = row[1]!;
+        DatabaseSettings settings = await DatabaseSettings.ReadAsync(link);
+        settings.AddTo(schema.Objects);
         foreach (Relation relation in schema.All)
-        {
-            if (relation.Kind == 'S')
-                schema.Objects[relation.OwnedBy is { } column ? $"sequence of {column}" : $"sequence {relation.Name}"] = "";
-            foreach (Column column in relation.Columns)
-                schema.Objects[$"column {relation.Name}.{column.Name}"] = $"{column.IsNotNull} {column.Default}";
-        }
-
+            relation.Settings = settings.Of(relation.Owner);
         return schema;
     }
 
@@ -203,5 +198,6 @@ internal sealed class DatabaseSchema
     public bool IsSameAs(DatabaseSchema other) =>
         Objects.Count == other.Objects.Count && Objects.All(entry => other.Objects.GetValueOrDefault(entry.Key) == entry.Value)
         && Tables.Select(static table => (table.Id, table.Shape, table.ReplicaIdentity))
-            .SequenceEqual(other.Tables.Select(static table => (table.Id, table.Shape, table.ReplicaIdentity)));
+            .SequenceEqual(other.Tables.Select(static table => (table.Id, table.Shape, table.ReplicaIdentity)))
+        && !Tables.Zip(other.Tables).Any(static pair => pair.First.File.MayBeConvertedSince(pair.Second.File));
 }

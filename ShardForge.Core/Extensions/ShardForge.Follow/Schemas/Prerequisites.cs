@@ -28,6 +28,12 @@ internal static class Prerequisites
                 findings.Problem($"The source has room for {free} more under {setting}, and two are needed. Raise it, and restart.");
         }
 
+        foreach (string publication in await target.ListAsync("select pubname from pg_publication where puballtables"))
+        {
+            findings.Difference($"The target's publication {publication} is for all tables, so its subscribers would get the follower's "
+                + $"own tables in the schema {FollowState.Schema}, and stop unless they have them. Publish tables by schema or by name.");
+        }
+
         const string Session = "select from pg_stat_activity where application_name = $1 and datname = current_database()";
         if (await target.ExistsAsync(Session, facts[6]!))
             findings.Problem("The source and the target are the same database.");
@@ -52,23 +58,36 @@ internal static class Prerequisites
     {
         foreach (string problem in SchemaComparison.FindUnpublishable(schema))
             findings.Problem(problem);
-        Dictionary<string, Relation> carried = schema.Tables.Concat(schema.All.Where(static relation => relation.Kind == 'S'))
+        Dictionary<string, Relation> carried = schema.Tables.Concat(schema.All.Where(static relation => relation.Kind is 'S' or 'p'))
             .ToDictionary(static relation => $"{relation.Id}");
         foreach (string?[] row in await source.QueryAsync("""
             select oid, current_user, has_table_privilege(oid, 'select') and has_schema_privilege(relnamespace, 'usage'),
                    relkind = 'S' or pg_has_role(relowner, 'usage'), relrowsecurity and row_security_active(oid)
-            from pg_class where relkind in ('r', 'S') and not (select rolsuper from pg_roles where rolname = current_user)
+            from pg_class where relkind in ('r', 'S', 'p') and not (select rolsuper from pg_roles where rolname = current_user)
             """))
         {
             if (!carried.TryGetValue(row[0]!, out Relation? relation))
                 continue;
-            if (row[2] != "t")
+            if (row[2] != "t" && relation.Kind != 'p')
                 findings.Problem($"The role {row[1]} may not read {relation.Name} at the source. Grant it SELECT, and schema USAGE.");
             if (row[3] != "t")
                 findings.Problem($"The role {row[1]} must own {relation.Name} to publish it. Make it a member of the owner.");
-            if (row[4] == "t")
+            if (row[4] == "t" && relation.Kind != 'p')
                 findings.Problem($"Row-level security hides rows of {relation.Name} from the role {row[1]}. Give it BYPASSRLS.");
         }
+    }
+
+    /// <summary>Lists the writers of the source that act as a replica, and so would pass the <see cref="Fence"/>.</summary>
+    public static async Task CheckReplicasAsync(Link source, Findings findings)
+    {
+        foreach (string subscription in await source.ListAsync(
+            "select subname from pg_subscription join pg_database d on d.oid = subdbid where subenabled and datname = current_database()"))
+        {
+            findings.Difference($"The subscription {subscription} writes to the source, and its changes would be lost. Disable it.");
+        }
+
+        if (await FollowState.ReadAsync(source) is { Stage: Stage.Active })
+            findings.Difference("The source follows another database, whose changes would be lost. Finish or abandon that first.");
     }
 
     /// <summary>Lists what the user should know before the first copy.</summary>

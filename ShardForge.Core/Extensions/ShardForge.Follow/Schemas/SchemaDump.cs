@@ -23,7 +23,8 @@ internal static class SchemaDump
         List<string> absent = [.. (await source.ListAsync("select rolname from pg_roles"))
             .Except(await target.ListAsync("select rolname from pg_roles"))];
         int failures = 0, dependents = 0;
-        foreach (ScriptItem statement in StatementSplitter.ItemsOf(dump).Where(static item => !item.IsCommand))
+        foreach (ScriptItem statement in StatementSplitter.ItemsOf(dump)
+            .Where(static item => !item.IsCommand && !item.Text.Contains($" {Fence.Prefix}", StringComparison.Ordinal)))
         {
             if (await target.TryAsync(() => target.ExecuteAsync(Protect(statement.Text))) is not { } refusal)
                 continue;
@@ -35,7 +36,7 @@ internal static class SchemaDump
                 if (superusers.Contains(role) && statement.Head[0] is "ALTER" or "GRANT" or "REVOKE")
                     findings.Note($"The target has no superuser {role}, so its objects belong to the role that follows.");
                 else
-                    findings.Difference($"The target lacks the role {role}. Create it (pg_dumpall --roles-only), or pass --no-owner.");
+                    findings.Difference(LacksRole(role));
             }
             else if (refusal.SqlState is PostgresErrorCodes.DuplicateObject or PostgresErrorCodes.DuplicateSchema
                 or PostgresErrorCodes.DuplicateFunction or PostgresErrorCodes.DuplicateTable)
@@ -62,6 +63,9 @@ internal static class SchemaDump
             findings.Difference($"{dependents} more statements need a table or view that could not be created.");
         return true;
     }
+
+    public static string LacksRole(string role) =>
+        $"The target lacks the role {role}. Create it (pg_dumpall --roles-only), or pass --no-owner.";
 
     // Npgsql splits a command at the semicolons of such a body, but not at those in a string.
     private static string Protect(string statement) => statement.Contains("BEGIN ATOMIC", StringComparison.Ordinal)

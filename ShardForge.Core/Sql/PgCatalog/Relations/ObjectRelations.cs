@@ -40,7 +40,11 @@ internal static class ObjectRelations
             ["reloptions"] = static relation => (relation.Index?.Options ?? relation.Table?.Options ?? relation.View?.Options)
                 ?.Where(static option => !option.StartsWith("toast.", StringComparison.Ordinal)).ToArray() is [_, ..] options
                 ? Cell.Array(SqlTypes.Text, options.Select(Text)) : SqlValue.Null,
-            ["relfilenode"] = static relation => Number(relation.Kind == 'v' || relation.Table?.IsPartitioned == true ? 0 : relation.Oid),
+
+            // As in PostgreSQL, a table's number changes when it is rewritten or truncated.
+            ["relfilenode"] = static relation => Number(relation.Kind == 'v' || relation.Table?.IsPartitioned == true ? 0
+                : relation is { Index: null, Table.StorageId: < 0 and long storage } ? (1L << 31) + (-storage % int.MaxValue)
+                : relation.Oid),
             ["relhasindex"] = static relation => Flag(relation.Indexes.Count > 0),
             ["reltype"] = static relation => Number(CatalogTypes.RowOidOf(relation)),
             ["relkind"] = static relation =>
