@@ -124,8 +124,8 @@ public sealed class RestoredDirectoryTests
         await CopyWhileThirdIsAwayAsync(copies, three, onCopy);
         await copies.StopAsync(1, 2);
 
-        // Nobody who runs can tell the copy from its original. Several starts give this side the higher terms.
-        for (int start = 0; start < (copyStillRuns ? 1 : 4); start++)
+        // Nobody who runs can tell the copy from its original. Later starts must not hide where it branched off.
+        for (int start = 0; start < (copyStillRuns ? 1 : 3); start++)
         {
             await copies.StopAsync(2, 3);
             await Task.WhenAll(copies.StartAsync(onCopy, 2), copies.StartAsync(three, 3));
@@ -136,10 +136,33 @@ public sealed class RestoredDirectoryTests
         if (!copyStillRuns)
             await copies.StopAsync(2);
         ShardForgeCluster returned = await copies.OpenAsync(three, 1);
-        HealthProblem problem = await returned.UntilProblemAsync(
-            HealthProblemKinds.LogsDiverged, each => copyStillRuns || each.Severity == ClusterHealth.Unhealthy);
+        HealthProblem problem = await returned.UntilProblemAsync(HealthProblemKinds.LogsDiverged);
         Assert.That(problem.ToString(), Does.Contain("older copy").And.Contain("shardforge recover"));
         await copies[3].UntilProblemAsync(HealthProblemKinds.LogsDiverged, static each => each.Node == "n1");
+    }
+
+    [Test]
+    public async Task R38_A_replica_stops_if_its_leader_lacks_a_committed_entry()
+    {
+        await using ServiceCopies copies = new();
+        Func<int, ShardForgeConfig> three = Impatient(copies.Listing(1, 2, 3)), onCopy = copies.OnVolume("copy", three);
+        await CopyWhileThirdIsAwayAsync(copies, three, onCopy);
+
+        // The metadata group stores what it has applied when it stops. The other side then goes on until its terms are higher.
+        for (long rate = 1; rate <= 40; rate++)
+            await copies[1].Settings.SetAsync(ClusterSetting.MoveBytesPerSecond, (long?)(rate << 20));
+        long term = copies[1].GetStatus().Metadata!.Term;
+        await copies.StopAsync(1, 2);
+        await Task.WhenAll(copies.StartAsync(onCopy, 2), copies.StartAsync(three, 3));
+        while (copies[3].GetStatus().Metadata!.Term <= term + 1)
+        {
+            await copies.StopAsync(2, 3);
+            await Task.WhenAll(copies.StartAsync(onCopy, 2), copies.StartAsync(three, 3));
+        }
+
+        await copies.StopAsync(2);
+        ShardForgeCluster returned = await copies.OpenAsync(three, 1);
+        await returned.UntilProblemAsync(HealthProblemKinds.LogsDiverged, static each => each.Severity == ClusterHealth.Unhealthy);
     }
 
     private static Func<int, ShardForgeConfig> Impatient(Func<int, ShardForgeConfig> settings) =>

@@ -105,6 +105,13 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
             return _seen.TryGetValue(instanceId, out ObservedRun? seen) ? new(instanceId, seen.OpenCounter, seen.Run, seen.LogEnd) : null;
     }
 
+    /// <summary>Returns the runs that came before that one, if the peer has listed them in a handshake since this node's start.</summary>
+    public IReadOnlyList<DirectoryRun> FindEarlierRuns(Guid instanceId)
+    {
+        lock (_gate)
+            return _seen.GetValueOrDefault(instanceId)?.EarlierRuns ?? [];
+    }
+
     /// <summary>Adds a registered run of a peer's directory, which this node has stored or, as a client node, has been told.</summary>
     public void Recall(DirectoryRun run)
     {

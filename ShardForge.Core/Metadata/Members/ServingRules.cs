@@ -88,6 +88,15 @@ internal static class ServingRules
         answer.View is { Standing: FormationStatus.Formed } view && view.InstanceId == copy.InstanceId
         && view.OpenCounter == copy.OpenCounter && view.Record?.FindNode(copy.NodeId)?.OpenCounter == copy.OpenCounter);
 
+    /// <summary>Finds a directory of which a peer has accepted a copy that lacks what this node has seen, or returns null.</summary>
+    /// <param name="own">The registered runs of other nodes that this node has stored.</param>
+    /// <param name="told">Those of the peer. A run that a later one follows has its final log end.</param>
+    public static DirectoryRun? FindFork(DirectoryRun[] own, DirectoryRun[] told) => own.GroupBy(static run => run.InstanceId)
+        .Select(static runs => runs.Last()).FirstOrDefault(seen =>
+            Array.Find(told, run => run.InstanceId == seen.InstanceId && run.OpenCounter == seen.OpenCounter) is { } same
+            && (same.Run != seen.Run
+                || (same.LogEnd < seen.LogEnd && Array.FindLast(told, run => run.InstanceId == seen.InstanceId) != same)));
+
     /// <summary>Whether the cluster has given up a directory and all its replicas (R139).</summary>
     /// <remarks>
     /// A refusal proves nothing, because an outdated peer may mean an earlier directory. The node's own state is at least as new as its

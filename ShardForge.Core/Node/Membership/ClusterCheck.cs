@@ -30,6 +30,12 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
     /// <summary>The other clusters that the last round has found, and an old copy that has served during this run.</summary>
     public IEnumerable<HealthProblem> FindProblems() => _fork is { } fork ? [fork, .. _problems] : _problems;
 
+    /// <summary>Reports for the rest of the run that a majority has accepted an old copy of a node's directory.</summary>
+    /// <remarks>Raft may not notice: both sides may have used the same terms, and a restarted replica forgets its commit index.</remarks>
+    public void NoteFork(string nodeId, string why) => _fork = HealthProblem.Degraded(HealthProblemKinds.LogsDiverged, core.NodeId,
+        $"The logs may have diverged: a majority has run with an older copy of the data directory of node {nodeId}, and may lack writes "
+        + $"that node {core.NodeId} has acknowledged ({why}).", NodeProblems.DivergenceRemedy);
+
     public static NamedNodes NamedBy(ShardForgeConfig config)
     {
         if (config.Role.List.Count > 0)
@@ -132,10 +138,7 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
             return;
         }
 
-        // Both sides may have elected leaders for the same terms, and Raft then takes their different entries for equal.
-        _fork = HealthProblem.Degraded(HealthProblemKinds.LogsDiverged, core.NodeId,
-            $"The logs may have diverged: a majority has run with an older copy of the data directory of node {hello.NodeId}, and may "
-            + $"lack writes that node {core.NodeId} has ({why}).", NodeProblems.DivergenceRemedy);
+        NoteFork(hello.NodeId, why);
     }
 
     private bool IsLinked(ClusterState state, EndPoint address) => state.Nodes.Any(node => !node.IsRemoved

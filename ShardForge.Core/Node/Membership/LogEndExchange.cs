@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Consensus.Entries;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Members;
 using ShardForge.Network;
 
@@ -10,19 +11,25 @@ namespace ShardForge.Node.Membership;
 /// Tells all members how long this node's log is, and stores what they tell, so that a node knows an old copy of a peer's directory also
 /// after its own restart (R38). Client nodes are told too, and notice by that when the whole cluster goes back to copies.
 /// </summary>
+/// <remarks><code>
+/// message | run 8 | log end 8 | the runs of peer-runs, only in the first one on a link |        version 0.5 ignores those
+/// </code></remarks>
 internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : IPeerRequestHandler
 {
     // A node that is started again and again without reaching its cluster must not forget the run that its peers know.
     private const int UnregisteredRunsMax = 4;
 
+    private const int EarlierPeerRunsMax = 8;
+
     private static readonly TimeSpan s_interval = TimeSpan.FromMilliseconds(500), s_intervalAlone = TimeSpan.FromSeconds(2);
 
     // A refusal comes on any thread, and no later write may replace it.
     private readonly Lock _writing = new();
-    private DirectoryRun[] _stored = [];
+    private volatile DirectoryRun[] _stored = [];
     private string? _refusal;
     private DurableLogEnd _told;
     private HashSet<PeerConnection> _toldClients = [];
+    private HashSet<string> _toldPeers = [];
 
     /// <summary>The directory's last runs before this one, if the cluster's feature level allows them in a handshake.</summary>
     public IReadOnlyList<DirectoryRun> EarlierRuns { get; private set; } = [];
@@ -93,6 +100,10 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
             policy.Recall(new(peer.InstanceId, peer.OpenCounter, peer.Run, (ulong)end.End));
         else
             policy.NoteLogEnd(end);
+        MetadataReader rest = new(request.Payload.Span[DurableLogEnd.Bytes..]);
+        if (!rest.IsAtEnd && ServingRules.FindFork(_stored, RunFile.Decode(ref rest)) is { } fork
+            && core.Metadata.Current?.Nodes.FirstOrDefault(node => node.InstanceId == fork.InstanceId) is { } copied)
+            core.Check.NoteFork(copied.NodeId, $"{peer.NodeId} knows another course of its run {fork.OpenCounter}");
         return default;
     }
 
@@ -101,11 +112,16 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
     {
         bool hasGrown = _told != (_told = core.Raft.Options.DurableLogEnd);
         ClusterState state = core.Metadata.State;
-        foreach (NodeInfo node in state.NodesExcept(core.NodeId))
+        HashSet<string> peers = [];
+        foreach (string peer in state.NodesExcept(core.NodeId).Select(static node => node.NodeId).Where(core.Network.IsConnected))
         {
-            if (hasGrown && core.Network.IsConnected(node.NodeId))
-                core.Network.TrySend(node.NodeId, PeerService.LogEnds, Encode(_told), PeerPriority.Request);
+            bool isNew = !_toldPeers.Contains(peer);
+            if ((!hasGrown && !isNew)
+                || core.Network.TrySend(peer, PeerService.LogEnds, Encode(_told, isNew ? _stored : null), PeerPriority.Request))
+                peers.Add(peer);
         }
+
+        _toldPeers = peers;
 
         // A client node believes what it is told, so it hears only of a run that the cluster has accepted.
         if (core.Metadata.Rejection is not null || state.FindNode(core.NodeId)?.OpenCounter != (ulong)core.Directory.Identity.OpenCount)
@@ -116,26 +132,32 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
         _toldClients = clients;
     }
 
-    private static PeerBuffer Encode(DurableLogEnd end)
+    private static PeerBuffer Encode(DurableLogEnd end, DirectoryRun[]? runs = null)
     {
         Span<byte> message = stackalloc byte[DurableLogEnd.Bytes];
         end.Write(message);
-        return PeerBuffer.Copy(message);
+        return runs is null ? PeerBuffer.Copy(message) : PeerBuffer.Copy([.. message, .. RunFile.Encode(runs).Written]);
     }
 
     private void Store()
     {
-        // A run that is not registered may be that of a copy which others refuse. Storing it would shut the real directory out.
-        DirectoryRun[] runs =
-        [
-            .. core.Metadata.State.NodesExcept(core.NodeId).Select(node =>
-                policy.FindRun(node.InstanceId) is { } run && run.OpenCounter == node.OpenCounter ? run
-                    : Array.Find(_stored, each => each.InstanceId == node.InstanceId)).OfType<DirectoryRun>(),
-        ];
+        DirectoryRun[] runs = [.. core.Metadata.State.NodesExcept(core.NodeId).SelectMany(RunsOf)];
         lock (_writing)
         {
             if (_refusal is null && !runs.SequenceEqual(_stored) && PeerRuns.TryWrite(runs))
                 _stored = runs;
         }
+    }
+
+    private DirectoryRun[] RunsOf(NodeInfo node)
+    {
+        // A run that is not registered may be that of a copy which others refuse. Storing it would shut the real directory out.
+        DirectoryRun[] stored = Array.FindAll(_stored, each => each.InstanceId == node.InstanceId);
+        if (policy.FindRun(node.InstanceId) is not { } run || run.OpenCounter != node.OpenCounter)
+            return stored;
+        IEnumerable<DirectoryRun> earlier = stored is [.., var last] && last.Run == run.Run ? stored[..^1]
+            : policy.FindEarlierRuns(node.InstanceId).Where(each => each.OpenCounter < run.OpenCounter).TakeLast(EarlierPeerRunsMax)
+                .Select(each => each with { InstanceId = node.InstanceId });
+        return [.. earlier, run];
     }
 }

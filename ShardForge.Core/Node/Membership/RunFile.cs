@@ -9,20 +9,35 @@ namespace ShardForge.Node.Membership;
 /// content | count | instance id 16 | open counter | run | log end | ... | refusal        a <see cref="MetadataFile"/>
 /// </code>
 /// It is overwritten without an fsync. A file that is torn, outdated or missing can let an old copy pass, but refuses no sound node.
+/// <para>A directory's runs stand from the oldest on, and the last one counts for a handshake.</para>
 /// <para>Only the <c>peer-runs</c> of an old copy ends with a refusal, which is fsynced. Version 0.5 does not read that far.</para>
 /// </remarks>
 internal sealed class RunFile(IFileSystem files, string path)
 {
     private const ulong Magic = 0x534E555252504653;     // "SFPRRUNS"
 
+    public static MetadataWriter Encode(DirectoryRun[] runs)
+    {
+        MetadataWriter content = new MetadataWriter().Number(runs.Length);
+        foreach (DirectoryRun run in runs)
+            content.Guid(run.InstanceId).Number(run.OpenCounter).Number(run.Run).Number(run.LogEnd);
+        return content;
+    }
+
+    public static DirectoryRun[] Decode(ref MetadataReader reader)
+    {
+        DirectoryRun[] runs = new DirectoryRun[reader.Count()];
+        for (int i = 0; i < runs.Length; i++)
+            runs[i] = new(reader.Guid(), reader.Number(), reader.Number(), reader.Number());
+        return runs;
+    }
+
     public (DirectoryRun[] Runs, string? Refusal) Read()
     {
         try
         {
             MetadataReader reader = new(MetadataFile.TryLoad(files, path, Magic) ?? [0]);
-            DirectoryRun[] runs = new DirectoryRun[reader.Count()];
-            for (int i = 0; i < runs.Length; i++)
-                runs[i] = new(reader.Guid(), reader.Number(), reader.Number(), reader.Number());
+            DirectoryRun[] runs = Decode(ref reader);
             return (runs, reader.IsAtEnd ? null : reader.Text());
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException or InvalidDataException or ShardForgeException)
@@ -34,9 +49,7 @@ internal sealed class RunFile(IFileSystem files, string path)
     /// <returns>False if the disk is full or fails, which is a health problem of its own.</returns>
     public bool TryWrite(DirectoryRun[] runs, string? refusal = null)
     {
-        MetadataWriter content = new MetadataWriter().Number(runs.Length);
-        foreach (DirectoryRun run in runs)
-            content.Guid(run.InstanceId).Number(run.OpenCounter).Number(run.Run).Number(run.LogEnd);
+        MetadataWriter content = Encode(runs);
         if (refusal is not null)
             content.Text(refusal);
         try
