@@ -99,7 +99,8 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     /// <summary>Updates the peers' addresses from a new state, and drops the links to removed nodes.</summary>
     public void UpdateLinks(ClusterState state)
     {
-        if (options.Link is not { } link)
+        // A peer that cannot recognise a refused copy would remember the run in its handshake, and then refuse the original.
+        if (options.Link is not { } link || options.EarlierRefusal is not null)
             return;
         foreach (NodeInfo node in state.Nodes)
         {
@@ -125,7 +126,7 @@ internal sealed class NodeAddresses(MetadataOptions options, KnownClusterState k
     /// </summary>
     public async Task LookForMovedAsync()
     {
-        if (options.Seeds.Count == 0 || options.Link is not { } link)
+        if (options.Seeds.Count == 0 || options.Link is not { } link || options.EarlierRefusal is not null)
             return;
         bool wasConnected = false;
         int looks = 0;
