@@ -236,7 +236,7 @@ internal static class BackupCommands
                 place.Open(), session.Get(chain)!, session.Get(check), FindEncryption(), token);
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(found, CliJson.Default.BackupVerification);
-            else
+            else if (!found.IsSound)
                 await session.Output.WriteRowsAsync(["problem"], found.Problems.Select(static problem => new string?[] { problem }));
             foreach (string warning in found.Warnings)
                 await session.TellAsync($"{warning}");
