@@ -35,8 +35,8 @@ public sealed partial class ShardForgeCluster
     /// </summary>
     /// <remarks>
     /// The first use opens a Unix socket in a directory that only the user of this process can enter, and disposal
-    /// removes it. It needs no <see cref="ShardForgeConfig.Postgres"/> listener. A connection waits up to 50 seconds for the cluster to
-    /// become ready.
+    /// removes it. It needs no <see cref="ShardForgeConfig.Postgres"/> listener. A connection waits up to 50 seconds until the node
+    /// serves.
     /// </remarks>
     /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
     /// <exception cref="PlatformNotSupportedException">The operating system has no Unix sockets.</exception>

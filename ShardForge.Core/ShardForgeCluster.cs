@@ -14,7 +14,7 @@ namespace ShardForge;
 /// thread-safe.
 /// </summary>
 /// <remarks>
-/// <para>Any node accepts any call and forwards it to the leader of the key's shard. Calls made before the cluster is ready wait for it.
+/// <para>Any node accepts any call and forwards it to the leader of the key's shard. Calls made before the node serves wait for it.
 /// Each call has <see cref="ShardForgeConfig.OperationTimeout"/> to complete; then it fails with an error that says whether something was
 /// written.</para>
 /// <para>Dispose it to stop the node gracefully. The node first transfers the leadership of its shards, so the other nodes continue without
@@ -140,7 +140,11 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         }
     }
 
-    /// <summary>Waits until every shard has a leader that this node can reach: from then on every key can be read and written.</summary>
+    /// <summary>Waits until this node serves: it reaches a leader of every shard, so every key can be read and written.</summary>
+    /// <remarks>
+    /// The node's own replicas may still be catching up then. Before you stop another node, wait until
+    /// <see cref="ClusterStatus.IsReady"/> of <see cref="GetStatus"/> is true, or the readiness check passes.
+    /// </remarks>
     /// <param name="cancellationToken">Cancels the wait, which has no timeout of its own, since other nodes may start at any time.</param>
     /// <exception cref="ConfigurationException">The members, or the nodes at <see cref="ShardForgeConfig.Join"/>, belong to another
     /// cluster, or do not accept this node.</exception>

@@ -26,9 +26,9 @@ public static class ShardForgeServiceCollectionExtensions
     /// <returns><paramref name="services"/>.</returns>
     /// <exception cref="InvalidOperationException">A node is registered already: the container holds one shared node.</exception>
     /// <remarks>
-    /// The node is open and ready before any hosted service starts, and is stopped after all of them have stopped, whatever the order of
+    /// The node is open and serves before any hosted service starts, and is stopped after all of them have stopped, whatever the order of
     /// registration. Code that resolves it earlier, such as a hosted service's constructor, gets an open node whose operations wait until
-    /// it is ready. A setting that cannot be used fails the start of the host with <see cref="ConfigurationException"/>.
+    /// it serves. A setting that cannot be used fails the start of the host with <see cref="ConfigurationException"/>.
     /// </remarks>
     public static IServiceCollection AddShardForge(
         this IServiceCollection services, ShardForgeConfig config, ShardForgeHostingOptions? options = null)

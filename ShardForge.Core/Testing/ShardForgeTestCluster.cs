@@ -13,7 +13,7 @@ namespace ShardForge.Testing;
 /// An in-process cluster for tests, with fault injection. It owns its ports and directories, and disposing it removes them. Thread-safe.
 /// </summary>
 /// <remarks>
-/// <para>A node is ready when it is up and reaches a leader of every shard that has a majority of its replicas up. Kill, PowerCut and Stop
+/// <para>A node serves when it is up and reaches a leader of every shard that has a majority of its replicas up. Kill, PowerCut and Stop
 /// of a dead node do nothing.</para>
 /// <para>A kill simulates a process crash: data passed to the operating system survives, and data in the process is lost. A power cut also
 /// loses data that was not fsynced, as the seed decides. By default an fsync does not reach the disk, which makes a test cluster faster
@@ -90,16 +90,16 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <summary>The files of a node, up or down.</summary>
     internal FaultyFileSystem FilesOf(int node) => At(node).Files;
 
-    /// <summary>Adds an empty node that joins the cluster, and waits until it is ready. It receives replicas a little later.</summary>
+    /// <summary>Adds an empty node that joins the cluster, and waits until it serves. It receives replicas a little later.</summary>
     /// <param name="cancellationToken">Cancels the wait; the node stays.</param>
     /// <returns>The new node's index, which is the former <see cref="Count"/>.</returns>
     /// <exception cref="InvalidOperationException">The cluster already has the maximum of 16 nodes.</exception>
-    /// <exception cref="TimeoutException">The node was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
+    /// <exception cref="TimeoutException">The node did not serve within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
     /// up.</exception>
     public Task<int> AddNodeAsync(CancellationToken cancellationToken = default) => AddAsync(isClient: false, cancellationToken);
 
     /// <summary>
-    /// Adds a client node, which has the whole API and holds no data, and waits until it is ready. It can be killed, paused, cut off and
+    /// Adds a client node, which has the whole API and holds no data, and waits until it serves. It can be killed, paused, cut off and
     /// restarted like any node, and has a new id after each start.
     /// </summary>
     /// <inheritdoc cref="AddNodeAsync"/>
@@ -129,12 +129,12 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <exception cref="InvalidOperationException">The node is running.</exception>
     public Task WipeAsync(int node) => At(node).WipeAsync();
 
-    /// <summary>Starts a cluster and waits until it is ready.</summary>
+    /// <summary>Starts a cluster and waits until it serves.</summary>
     /// <param name="options">The options, or null for three nodes, four shards, an in-memory network and real files.</param>
     /// <param name="cancellationToken">Cancels the start; nothing stays behind.</param>
     /// <exception cref="ArgumentOutOfRangeException">A number is out of its range.</exception>
     /// <exception cref="ConfigurationException">A setting cannot be used.</exception>
-    /// <exception cref="TimeoutException">The cluster was not ready within
+    /// <exception cref="TimeoutException">The cluster did not serve within
     /// <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>.</exception>
     public static async Task<ShardForgeTestCluster> StartAsync(
         ShardForgeTestClusterOptions? options = null, CancellationToken cancellationToken = default)
@@ -199,11 +199,11 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         return Task.CompletedTask;
     }
 
-    /// <summary>Restarts a node on its existing data and waits until it is ready.</summary>
+    /// <summary>Restarts a node on its existing data and waits until it serves.</summary>
     /// <param name="node">A node that is down.</param>
     /// <param name="cancellationToken">Cancels the wait; the node is down again then.</param>
     /// <exception cref="InvalidOperationException">The node is running.</exception>
-    /// <exception cref="TimeoutException">The node was not ready within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
+    /// <exception cref="TimeoutException">The node did not serve within <see cref="ShardForgeTestClusterOptions.ReadyTimeout"/>; it is
     /// up.</exception>
     public async Task RestartAsync(int node, CancellationToken cancellationToken = default)
     {
