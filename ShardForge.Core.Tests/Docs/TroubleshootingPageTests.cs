@@ -14,7 +14,7 @@ public sealed class TroubleshootingPageTests
     private static readonly string[] s_literals = [.. Library.Assemblies.SelectMany(ReadStringLiterals)];
 
     [TestCase("A node does not open", 0)]
-    [TestCase("A node does not become ready", 0)]
+    [TestCase("A node does not serve or become ready", 0)]
     [TestCase("A client cannot connect", 1)]
     [TestCase("SQL errors", 1)]
     public void Every_quoted_message_is_in_the_library(string heading, int column)

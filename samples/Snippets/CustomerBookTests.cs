@@ -1,8 +1,11 @@
+// snippet: customer-tests
 using NUnit.Framework;
 using ShardForge.Testing;
+// end
 
 namespace ShardForge.Samples;
 
+// snippet: customer-tests
 public class CustomerBookTests
 {
     [Test]
@@ -20,3 +23,4 @@ public class CustomerBookTests
         Assert.That(await new CustomerBook(cluster[0]).InCityAsync("Turin"), Is.EqualTo(new[] { 42 }));
     }
 }
+// end

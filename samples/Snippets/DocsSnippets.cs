@@ -1,9 +1,12 @@
 // Each snippet below starts with the usings that name it here.
+// snippet: peer-tls
+using System.Security.Cryptography.X509Certificates;
+// end
 // snippet: hosting
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 // end
-// snippet: three-nodes hosting choose-engine retry watch exactly-once interface
+// snippet: three-nodes peer-tls hosting choose-engine retry watch exactly-once interface
 using ShardForge;
 // end
 // snippet: hosting
@@ -31,6 +34,23 @@ public static class DocsSnippets
         };
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(config);
         // end
+    }
+
+    public static ShardForgeConfig Secure(ShardForgeConfig config, Func<X509Certificate2> currentCertificate)
+    {
+        // snippet: peer-tls
+        X509Certificate2Collection authority = [];
+        authority.ImportFromPemFile("/etc/orders/authority.pem");
+        ShardForgeConfig secured = config with
+        {
+            PeerTls = new PeerTlsOptions
+            {
+                Certificate = () => currentCertificate(),       // your own cache, reloaded when the certificate is renewed
+                TrustedRoots = () => authority,
+            },
+        };
+        // end
+        return secured;
     }
 
     public static ShardForgeConfig ChooseEngine()
