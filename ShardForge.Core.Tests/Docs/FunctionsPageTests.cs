@@ -32,8 +32,7 @@ public sealed class FunctionsPageTests
 
     private static void AssertListed(string marker, IEnumerable<SqlFunction> functions) => s_page.AssertGenerated(
         marker, ["function", "signatures"],
-        ByName(functions).GroupBy(Signatures, StringComparer.Ordinal)
-            .Select(static alike => new[] { Names(alike), alike.Key }));
+        ByName(functions).Select(static same => new[] { $"`{same.Key}`", Signatures(same) }));
 
     private static string Names(IEnumerable<IGrouping<string, SqlFunction>> functions) =>
         string.Join(", ", functions.Select(static same => $"`{same.Key}`"));
