@@ -40,7 +40,8 @@ internal static class IndexSettings
 
     /// <summary>Returns the values that some settings have in a context.</summary>
     public static string[] Of(SettingDependence dependence, EvaluationContext context) =>
-        [.. s_all.Where(each => (dependence & each.Kind) != 0).Select(each => $"{each.Name}={each.Read(context)}")];
+        [.. s_all.Where(each => (dependence & each.Kind) != SettingDependence.None)
+            .Select(each => $"{each.Name}={each.Read(context)}")];
 
     /// <summary>Returns a context without a session that has the stored settings.</summary>
     public static EvaluationContext ToContext(IReadOnlyList<string>? settings) => (settings ?? [])
@@ -48,7 +49,7 @@ internal static class IndexSettings
             static (context, parts) => s_all.First(each => each.Name == parts[0]).Apply(context, parts[1]));
 
     public static bool AreSame(SettingDependence dependence, EvaluationContext left, EvaluationContext right) =>
-        Array.TrueForAll(s_all, each => (dependence & each.Kind) == 0 || each.Read(left) == each.Read(right));
+        Array.TrueForAll(s_all, each => (dependence & each.Kind) == SettingDependence.None || each.Read(left) == each.Read(right));
 
     private static string NameOf(DateOrder order) => order switch
     {
