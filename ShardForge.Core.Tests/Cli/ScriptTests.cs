@@ -76,6 +76,7 @@ public sealed class ScriptTests
     [TestCase("copy t from stdin;\na\nb\tc\n\\.\n", false, "", "COPY t, line 2")]
     [TestCase("\\connect test\ninsert into t values ('a');", false, "", "database \"test\" does not exist")]
     [TestCase("do $$ begin raise notice 'about to'; perform 1/0; end $$;", false, "", "NOTICE: about to\nshardforge: 22012")]
+    [TestCase("do $$ begin insert into t values ('a'); commit; perform 1/0; end $$;", false, "a\n", "what it committed stays")]
     [TestCase("create table c (n text references t deferrable initially deferred);\ninsert into c values ('x');", true, "", "23503")]
     public async Task The_report_after_a_failure_is_accurate(string script, bool isSingle, string rows, string message)
     {

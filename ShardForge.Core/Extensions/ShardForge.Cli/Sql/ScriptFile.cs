@@ -117,6 +117,8 @@ internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
             return $"It is not known whether {what} was committed. {before}";
         if (_begin is not null)
             return $"All of {what} was rolled back. {before}";
+        if (_running is { Head: ["CALL" or "DO", ..] })
+            return $"If {what} has run a COMMIT, what it committed stays. The rest of it was rolled back. {before}";
         return _hasCommitted ? "What the script committed up to there stays, and the rest was not run." : "Nothing was changed.";
     }
 }
