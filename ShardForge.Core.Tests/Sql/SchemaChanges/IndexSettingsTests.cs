@@ -9,6 +9,10 @@ public sealed class IndexSettingsTests
 {
     private const string Berlin = "set timezone = 'Europe/Berlin'";
 
+    private const string IsEarlier = """
+        "2021-07-01".datetime() < "2021-06-30 23:00:00+00".datetime()
+        """;
+
     private const string Reports = """
         create function day_of(timestamptz) returns date language sql immutable as 'select $1::date';
         create table t (id int primary key, made timestamptz)
@@ -28,6 +32,7 @@ public sealed class IndexSettingsTests
     [TestCase(Berlin, "at", "begin return $1 - '2021-02-01'::timestamptz; end")]
     [TestCase(Berlin, "id", "begin return to_timestamp($1); end")]
     [TestCase(Berlin, "at", "select to_jsonb(x) from (select $1) s (x)")]
+    [TestCase(Berlin, "written", $"select jsonb_path_match_tz('{{}}', '{IsEarlier}') || $1")]
     [TestCase("set datestyle = german", "at", "select ($1 at time zone 'UTC')::text")]
     [TestCase("set datestyle = 'iso, dmy'", "written", "select $1::date - date '2000-01-01'")]
     [TestCase("set intervalstyle = iso_8601", "span", "select concat($1)")]
@@ -112,6 +117,29 @@ public sealed class IndexSettingsTests
     }
 
     [Test]
+    public async Task A_bulk_load_refuses_rows_that_mean_something_else_to_their_writer()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection session = await node.OpenAsync($"{Reports}; create unique index on t (day_of(made)); {Berlin}");
+        Assert.That(await session.RunAsync("""
+            create table twin (like t including indexes); insert into twin values (1, '2021-07-01 00:30'), (2, '2021-07-01 23:30')
+            """).StateAsync(), Is.EqualTo("55000"));
+    }
+
+    [Test]
+    public async Task An_index_records_the_zone_that_it_reads_after_a_change_of_type()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeConnection session = await node.OpenAsync($"""
+            {Berlin}; {Reports}; create function day_of(timestamp) returns date language sql immutable as 'select $1::date';
+            create table local (made timestamp); create unique index on local (day_of(made));
+            insert into local values ('2021-06-30 12:00'), ('2021-07-01 00:30')
+            """);
+        await session.RunAsync("alter table local alter made type timestamptz");
+        Assert.That(await session.RunAsync("insert into local values ('2021-07-01 23:30')").StateAsync(), Is.EqualTo("23505"));
+    }
+
+    [Test]
     [Category("Slow")]
     public async Task An_index_of_an_earlier_release_is_reported_and_not_read_in_another_zone_until_it_is_rebuilt()
     {
@@ -124,6 +152,7 @@ public sealed class IndexSettingsTests
         List<string> notices = [];
         session.Notice += (_, notice) => notices.Add(notice.Message);
 
+        await node.RunAsync("reindex table t");
         await session.RunAsync("insert into t values (1, '2021-07-01 00:30')");
         Assert.That(notices, Has.One.Contain("REINDEX INDEX daily"));
         Assert.That(await session.RunAsync("select id from t where day_of(made) = '2021-07-01'"), Is.EqualTo("1"));

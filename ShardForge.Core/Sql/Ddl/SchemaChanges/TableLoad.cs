@@ -57,6 +57,8 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         {
             using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
             run.InsertedRow = shown[i];
+            foreach (KeySettingsCheck check in storage.SettingsChecks)
+                check.Run(rows[i], old: null, run.Context);
             run.Observer?.NoteInsert(table, rows[i], run.Transaction);
             (StoredEntry stored, IEnumerable<StoredEntry> chunks) =
                 storage.LargeValues.EntriesOf(rows[i], run.TransactionId, largeKeyBytesMax);

@@ -9,6 +9,7 @@ using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Printing;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -80,7 +81,11 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         if (keepsRows)
             return change.Replace(table, after);
 
-        after = after with { Columns = [.. after.Columns.Select(static each => each with { Missing = null })] };
+        after = after with
+        {
+            Columns = [.. after.Columns.Select(static each => each with { Missing = null })],
+            Indexes = [.. table.Indexes.Zip(after.Indexes, (old, index) => WithNewSettings(table, old, after, index))],
+        };
         PlanNode? calls = scope.Subqueries.Count > 0 ? SubqueryBinder.Apply(new SingleRowNode(), scope) : null;
         StatementRun run = context.CreateRun(plan);
 
@@ -113,6 +118,11 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
             return row;
         }
     }
+
+    // After a change from timestamp to timestamptz, an index may call another overload, which reads the time zone.
+    private TableIndex WithNewSettings(Table before, TableIndex old, Table after, TableIndex index) =>
+        index.IsComputed && (after.Storage.LayoutOf(index).Dependence & ~before.Storage.LayoutOf(old).Dependence) != 0
+            ? new IndexBuilder(context).WithSettings(after, index) : index;
 
     private void RequireNoUsers(Table table, Column column)
     {

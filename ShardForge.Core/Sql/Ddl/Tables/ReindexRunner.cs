@@ -5,6 +5,7 @@ using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Ddl.Tables;
 
@@ -67,7 +68,9 @@ internal sealed class ReindexRunner(DdlContext context)
         bool IsWanted(TableIndex index) => reindex.Kind != ObjectKind.Index || wanted.Contains(index.Oid);
 
         // An administrator who reindexes a whole table does not mean to give the application's indexes another time zone.
-        TableIndex WithSettings(Table table, TableIndex index) => reindex.Kind == ObjectKind.Index || index.Settings is null
+        // Nor do the defaults say anything about the application. Recording them would make its writes fail if it has other values.
+        TableIndex WithSettings(Table table, TableIndex index) => reindex.Kind == ObjectKind.Index || (index.Settings is null
+            && !IndexSettings.AreSame(table.Storage.LayoutOf(index).Dependence, context.Evaluation, EvaluationContext.Default))
             ? new IndexBuilder(context).WithSettings(table, index) : index;
     }
 

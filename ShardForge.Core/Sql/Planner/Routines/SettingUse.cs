@@ -106,6 +106,7 @@ internal static class SettingUse
             or { Name: "current_setting" or "current_schemas" or "%" or "<%" or "%>" or "<<%" or "%>>" } => SettingDependence.Session,
         _ when function.Result == SqlTypes.TsVector || function.Result == SqlTypes.TsQuery || function.Name is "ts_headline" or "@@" =>
             SettingDependence.TextSearch,
+        _ when function.Name.EndsWith("_tz", StringComparison.Ordinal) => SettingDependence.TimeZone,
         _ => SettingDependence.None,
     };
 
