@@ -1,3 +1,5 @@
+using ShardForge.Backup;
+using ShardForge.Metadata;
 using ShardForge.Storage;
 
 namespace ShardForge.Tests.Simulation;
@@ -5,6 +7,18 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>What a seed has chosen for its run. Each seed takes only some faults and workloads, so that these meet often.</summary>
 internal sealed record Plan
 {
+    // What a seed with a setup also gets. A fault does nothing without its setup.
+    private static readonly (Setup Setup, string[] Workloads, string Fault)[] s_setups =
+    [
+        (Setup.Cold, ["shelves"], "store"), (Setup.Disks, [], "lost-disk"), (Setup.Shared, [], "second-process"),
+        (Setup.Upgrade, [], "finish"),
+    ];
+
+    // A copy of a data directory is complete for only a day, and needs an operator who deletes a marker. So cold storage goes only with
+    // the operator's faults that make no copy.
+    private static readonly string[] s_withoutCopies =
+        ["restart", "stop-all", "scale", "replace", "corrupt-file", "corrupt-log", "lost-disk", "second-process"];
+
     public required int StorageNodes { get; init; }
 
     public required int ClientNodes { get; init; }
@@ -35,6 +49,11 @@ internal sealed record Plan
     /// <summary>How many faults of the machines and the network can be in force at once.</summary>
     public required int Overlap { get; init; }
 
+    /// <summary>How rare a fault is that waits for an event; see <see cref="Events"/>.</summary>
+    public required int FollowsOneIn { get; init; }
+
+    public required Setup Setups { get; init; }
+
     public required string[] Workloads { get; init; }
 
     public required string[] Faults { get; init; }
@@ -44,16 +63,26 @@ internal sealed record Plan
     /// <summary>Whether an election alone can outlast a call's timeout.</summary>
     public bool HasShortTimeout => OperationTimeout < TimeSpan.FromSeconds(5);
 
+    public bool Has(Setup setup) => Setups.HasFlag(setup)
+        && (setup != Setup.Cold || Array.TrueForAll(FaultsOf(Lane.Operator), static each => s_withoutCopies.Contains(each.Name)));
+
     public Fault[] FaultsOf(Lane lane) =>
         [.. Faults.Select(static name => Fault.All.Single(each => each.Name == name)).Where(each => each.Lane == lane)];
 
-    public static Plan Choose(Dice dice)
+    /// <param name="dice">The source of all choices.</param>
+    /// <param name="given">The setups of the run, or null if the seed is to choose.</param>
+    public static Plan Choose(Dice dice, Setup? given)
     {
+        // The weights of the lists are only what most seeds begin with. The others take everything as equally likely.
+        bool isEven = dice.OneIn(3);
+        Setup drawn = s_setups.Where(_ => dice.OneIn(7)).Aggregate(Setup.None, static (all, each) => all | each.Setup);
+        (Setup Setup, string[] Workloads, string Fault)[] setups = Array.FindAll(s_setups, each => (given ?? drawn).HasFlag(each.Setup));
+
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
         bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(3);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
         (string Name, string[] Faults)[] workloads = dice.Some(
-            Workload.All.SelectMany(static each => Enumerable.Repeat((each.Name, each.Faults), each.Weight)),
+            Workload.All.SelectMany(each => Enumerable.Repeat((each.Name, each.Faults), isEven ? 1 : each.Weight)),
             isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3));
         bool isAimed = !isGentle && !isOperated && !dice.OneIn(3);
         return new()
@@ -71,7 +100,15 @@ internal sealed record Plan
             StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),
             DriftMax = dice.Pick(500, 500, 20_000),
             Overlap = dice.Pick(1, 2, 3, 3),
-            Workloads = [.. workloads.Select(static each => each.Name).Distinct()],
+            FollowsOneIn = dice.Pick(0, 4, 2),
+            Setups = given ?? drawn,
+
+            // The workloads that make backups share their keys and their chain.
+            Workloads =
+            [
+                .. workloads.Select(static each => each.Name).Concat(setups.SelectMany(static each => each.Workloads))
+                    .DistinctBy(static name => name is "archive" or "schedule" ? "backup" : name, StringComparer.Ordinal),
+            ],
             Faults =
             [
                 .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3)),
@@ -79,20 +116,33 @@ internal sealed record Plan
                 .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
                 .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
                 .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0),
+                .. setups.Where(each => !isGentle || each.Setup == Setup.Upgrade).Select(static each => each.Fault),
             ],
         };
 
         string[] Some(Lane lane, int count) =>
-            dice.Some(Fault.All.Where(each => each.Lane == lane).SelectMany(static each => Enumerable.Repeat(each.Name, each.Weight)),
-                count);
+            dice.Some(Fault.All.Where(each => each.Lane == lane && each.Weight > 0)
+                .SelectMany(each => Enumerable.Repeat(each.Name, isEven ? 1 : each.Weight)), count);
     }
 
     /// <summary>
     /// Adds the settings that may differ at each start. Their small sizes make flushes, compactions and snapshots common.
     /// </summary>
-    public ShardForgeConfig Tune(ShardForgeConfig config, SimulatedDisk disk, Dice dice) => config with
+    public ShardForgeConfig Tune(ShardForgeConfig config, World world, SimulatedDisk disk, Dice dice) => config with
     {
         DataDirectory = SimulatedDisk.DataDirectory,
+        LogDirectory = Has(Setup.Disks) ? dice.Pick(null, "/log1", "/log2") : null,
+        ShardDirectories = Has(Setup.Disks) ? dice.Some(disk.ShardDirectories, dice.Between(1, 3)) : [],
+        ShareDirectory = Has(Setup.Shared),
+        InitialFeatureLevel = FeatureLevels.Supported - (Has(Setup.Upgrade) ? 1 : 0),
+        BackupStores = new Dictionary<string, BackupStoreOptions> { [Valuables.Chain] = new() { Store = world.BackupStore } },
+        ColdStorage = !Has(Setup.Cold) || (MixesEngines && disk.TakesOtherEngine) ? null : new()
+        {
+            Store = world.ColdStore,
+            After = TimeSpan.FromSeconds(dice.Pick(0, 0, 1)),
+            CacheBytes = dice.Pick(0, 256 << 10, 4 << 20),
+            BringBack = Scheduler.RunningTime > TimeSpan.FromSeconds(1) && dice.OneIn(4),
+        },
         Enlist = Workloads.Contains("hosting"),
         ShardCount = Shards,
         HistoryWindow = HistoryWindow,
@@ -104,8 +154,14 @@ internal sealed record Plan
             MemtableBytes = dice.Pick(16 << 10, 64 << 10, 1 << 20),
             BlockBytes = dice.Pick(256, 4_096),
             Compression = dice.Pick(LsmCompression.None, LsmCompression.Lz4),
+            RestartInterval = dice.Pick(1, 8, 8, 64),
+            BloomBitsPerKey = dice.Pick(0, 2, 10, 10),
+            ImmutableMemtablesMax = dice.Pick(1, 2, 4),
+            CompactionStyle = dice.OneIn(4) ? dice.Pick(LsmCompactionStyle.Tiered, LsmCompactionStyle.Universal) : default,
             LevelZeroTables = dice.Between(2, 4),
-            LevelBaseBytes = 64 << 10,
+            LevelZeroSlowdownTables = dice.Pick(5, 20),
+            LevelBaseBytes = dice.Pick(8 << 10, 64 << 10),
+            LevelMultiplier = dice.Pick(2, 10),
             TableBytes = dice.Pick(16 << 10, 1 << 20),
         }),
 
@@ -117,5 +173,6 @@ internal sealed record Plan
     public override string ToString() =>
         $"{StorageNodes} storage nodes ({(UsesList ? "StorageNodes" : "Members")}), {ClientNodes} client nodes, {Shards} shards, "
         + $"{(Colocates ? "colocated" : "spread")}, {(MixesEngines ? "two engines, " : "")}{HistoryWindow.TotalSeconds} s of history; "
+        + (!s_setups.Any(each => Has(each.Setup)) ? "" : $"setups {string.Join(',', s_setups.Select(static each => each.Setup).Where(Has))}; ")
         + $"workloads {string.Join(',', Workloads)}; faults {string.Join(',', Faults.Distinct())}";
 }

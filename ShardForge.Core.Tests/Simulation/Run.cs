@@ -11,6 +11,9 @@ internal sealed class Run(World world, Dice dice)
 
     private readonly List<Client> _clients = [];
 
+    // How rarely each role takes its step in this run. One seed is then mostly about writers, and another about readers or DDL.
+    private readonly Dictionary<System.Reflection.MethodInfo, int> _rarities = [];
+
     /// <summary>Runs the seeds that a <see cref="Worker"/> sends to this process.</summary>
     public static int ServeAll()
     {
@@ -38,12 +41,14 @@ internal sealed class Run(World world, Dice dice)
         Branches.Reset();
         ErrorJudge.Reset();
         Pace.Reset();
+        Events.Reset();
+        Chronicle.Reset(options.Explains);
         Interruptions.Reset();
         Overload.Reset();
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
-        Plan plan = Plan.Choose(dice.Split());
+        Plan plan = Plan.Choose(dice.Split(), options.Setups.Length == 0 ? null : Enum.Parse<Setup>(options.Setups, ignoreCase: true));
         plan = plan with
         {
             Workloads = options.Workloads.Length == 0 ? plan.Workloads : options.Workloads.Split(','),
@@ -98,6 +103,8 @@ internal sealed class Run(World world, Dice dice)
         }
 
         await RequireServiceAsync(world.Serving);
+        if (world.Plan.Has(Setup.Upgrade) && dice.OneIn(2))
+            await OnNodeAsync(dice.Pick(world.Members), "finishes the upgrade", static (db, _) => db.Admin.FinishUpgradeAsync());
         Invariants.End();
         foreach (Workload workload in _workloads)
             await OnNodeAsync(dice.Pick(world.Serving), $"checks {workload.GetType().Name}", workload.CheckAsync);
@@ -169,7 +176,9 @@ internal sealed class Run(World world, Dice dice)
         foreach (Func<Client, Task> role in _workloads.SelectMany(static workload => workload.Roles))
         {
             _clients.Add(new(world, node, role.Method.Name.Replace("Async", "", StringComparison.Ordinal), dice.Split()));
-            Report.Watch(_clients[^1].RepeatAsync(role));
+            int oneIn = _rarities.GetValueOrDefault(role.Method, dice.Pick(1, 1, 1, 2, 5));
+            _rarities[role.Method] = oneIn;
+            Report.Watch(_clients[^1].RepeatAsync(client => client.Dice.OneIn(oneIn) ? role(client) : Task.CompletedTask));
         }
     }
 

@@ -11,13 +11,14 @@ internal sealed class World
     public static readonly TimeSpan RecoveryLimit = TimeSpan.FromSeconds(150);
 
     // These go on for longer than a run, and harm nobody.
-    private static readonly string[] s_lastingProblems = ["clock", "history-held", "slot-lagging", "task-failing"];
+    private static readonly string[] s_lastingProblems = ["clock", "history-held", "slot-lagging", "restore-unfinished", "task-failing"];
 
     private readonly Dice _dice;
 
     public World(Plan plan, Dice dice)
     {
         (Plan, _dice, Network, Colocates) = (plan, dice, new(dice.Split()), plan.Colocates);
+        (BackupStore, ColdStore) = (new(dice.Split(), isFolder: dice.OneIn(2)), new(dice.Split(), isFolder: false));
         for (int i = 0; i < plan.StorageNodes; i++)
             Members.Add(AddMachine("n"));
         for (int i = 0; i < plan.ClientNodes; i++)
@@ -34,6 +35,10 @@ internal sealed class World
     public Plan Plan { get; }
 
     public SimulatedNetwork Network { get; }
+
+    public SimulatedStore BackupStore { get; }
+
+    public SimulatedStore ColdStore { get; }
 
     /// <summary>All machines, also those that have left the cluster or never belonged to it.</summary>
     public List<Machine> Machines { get; } = [];

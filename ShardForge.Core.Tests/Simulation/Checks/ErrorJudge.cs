@@ -36,6 +36,9 @@ internal enum Effects
 
     /// <summary>A replica can have a corrupt file.</summary>
     Corruption = 256,
+
+    /// <summary>Requests to an object store can fail.</summary>
+    StoreOutage = 1_024,
 }
 
 /// <summary>Fails the run if a call or a node fails in a way that the manual does not allow for the faults that were in force.</summary>
@@ -44,7 +47,7 @@ internal static class ErrorJudge
     public const string LostConnection = "08006", UnknownOutcome = "40003", Cancelled = "cancelled";
 
     private const string Stopped = "stopped";
-    private const int CorruptionEvent = 1064;
+    private const int CorruptionEvent = 1064, ArchiveGapEvent = 9002, FailedBackupEvent = 9011;
 
     /// <summary>How long a fault can be felt after its repair. The longest lease is 15 s, and a call may have waited for its end.</summary>
     public static readonly TimeSpan Aftermath = TimeSpan.FromSeconds(30);
@@ -88,7 +91,7 @@ internal static class ErrorJudge
         "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.Rewrite),
         "40P01" => kind.HasFlag(CallKind.MayDeadlock) || effects.HasFlag(Effects.Rewrite),
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
-        "23503" or "23505" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
+        "23503" or "23505" or "23514" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
         "57P03" or LostConnection when (kind.HasFlag(CallKind.Endless) || client is { UsesWire: true, Listens: true })
             && effects.HasFlag(Effects.LostHistory) => true,    // a listener has lost its feed
         "57P03" or "57P01" or "53000" or "25P04" or "25006" or LostConnection => effects.HasFlag(Effects.Outage),
@@ -96,6 +99,7 @@ internal static class ErrorJudge
         "53100" => effects.HasFlag(Effects.FullDisk),
         "72000" => effects.HasFlag(Effects.LostHistory),
         "55000" => client.Node.MayBeRefused || (client.UsesWire && effects.HasFlag(Effects.Refusal)),
+        nameof(IOException) => kind.HasFlag(CallKind.UsesStore) && effects.HasFlag(Effects.StoreOutage),
         Cancelled => wasCancelled,
         Stopped => client.Node.IsStopping,
         _ => false,
@@ -103,7 +107,9 @@ internal static class ErrorJudge
 
     public static void JudgeOpen(NodeProcess node, Exception error)
     {
-        if (!node.IsStopping && !HasDiskFault && !(node.MayBeRefused && error is ShardForgeException))
+        bool needsStore = error is ConfigurationException { InnerException: IOException } && !node.Machine.Disk.HasUsedColdStorage
+            && Since(Scheduler.RunningTime).HasFlag(Effects.StoreOutage);
+        if (!node.IsStopping && !HasDiskFault && !needsStore && !(node.MayBeRefused && error is ShardForgeException))
             Report.Fail($"{node.Process.Name} cannot open its node, although its disk and settings are sound: {error}");
     }
 
@@ -119,7 +125,10 @@ internal static class ErrorJudge
             && Since(Scheduler.RunningTime).HasFlag(Effects.Corruption))
             return;
         bool isBug = s_bugEvents.Contains(id) || error is NullReferenceException or IndexOutOfRangeException or InvalidCastException;
-        if (isBug || (level >= LogLevel.Error && !node.IsStopping && !HasDiskFault && !node.MayBeRefused))
+        Effects effects = Since(Scheduler.RunningTime);
+        bool isExplained = (id == FailedBackupEvent && (effects & (Effects.Outage | Effects.LostHistory)) != Effects.None)
+            || (id == ArchiveGapEvent && (Since(TimeSpan.Zero) & (Effects.LostHistory | Effects.FullDisk)) != Effects.None);
+        if (isBug || (level >= LogLevel.Error && !isExplained && !node.IsStopping && !HasDiskFault && !node.MayBeRefused))
             Report.Fail($"{node.Process.Name} logs event {id}, which no fault explains: {text} {error}");
     }
 

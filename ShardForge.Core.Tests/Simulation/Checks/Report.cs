@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>Lines of the output that begin with <c>#</c> are figures for <see cref="RunResult"/>.</remarks>
 internal static class Report
 {
-    private const int StepsShown = 25, DetailsShown = 12, LineLengthMax = 400;
+    private const int StepsShown = 25, DetailsShown = 12, HistoryShown = 30, LineLengthMax = 400;
 
     /// <summary>An ordinary run has a few hundred thousand events.</summary>
     private const long EventsMax = 20_000_000;
@@ -59,16 +59,18 @@ internal static class Report
     public static void Print()
     {
         string? problem = s_problem;
+        string[] history = problem is null ? [] : Chronicle.Explain(problem);
         Scheduler.EventLog?.Dispose();
         if (problem is not null || s_options.KeepsTrace)
             File.WriteAllLines(s_options.TraceFile,
-                [$"{s_plan}", LimitKnobs.Drawn, .. s_trace.Select(static line => line.ToString()), problem ?? "Passed."]);
+                [$"{s_plan}", LimitKnobs.Drawn, .. s_trace.Select(static line => line.ToString()), problem ?? "Passed.", .. history]);
         if (problem is not null)
         {
             Console.WriteLine($"{problem}\n\nThat was at {Scheduler.Now.TotalSeconds:F6} s, with {s_plan}.\nThe last faults and calls:");
             IEnumerable<Line> shown =
                 s_trace.Where(static line => line.Who.Length == 0).TakeLast(StepsShown).Union(s_trace.TakeLast(DetailsShown));
-            foreach (string line in shown.OrderBy(static line => line.Time).Select(static line => line.ToString()))
+            foreach (string line in shown.OrderBy(static line => line.Time).Select(static line => line.ToString())
+                .Concat(history.Take(1)).Concat(history.Skip(1).TakeLast(HistoryShown)))
                 Console.WriteLine(line[..Math.Min(line.Length, LineLengthMax)]);
         }
 

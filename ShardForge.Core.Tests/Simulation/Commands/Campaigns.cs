@@ -21,7 +21,7 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
         {
             RunResult result = Run(worker, options);
             results.Enqueue(result);
-            Console.WriteLine(result);
+            Console.WriteLine(result.Problem is null ? result : Explain(worker, result));
         });
         return Conclude([.. results], repeats) ? 0 : 1;
     }
@@ -67,6 +67,10 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
 
         bool IsOpen(Prey bug) => !bug.IsFound && bug.CpuSeconds < cpuSecondsMax && !Mutants.Harmless.ContainsKey(bug.Name);
     }
+
+    // A seed repeats exactly, so only one that has failed pays for the history of every key. One that has ended its process is left alone.
+    private static RunResult Explain(Worker worker, RunResult failed) =>
+        worker.IsRunning && worker.Run(failed.Options with { Explains = true }) is { Problem: not null } explained ? explained : failed;
 
     private static void Summarize(RunResult[] results)
     {

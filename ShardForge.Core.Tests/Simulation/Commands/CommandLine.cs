@@ -29,6 +29,7 @@ internal static class CommandLine
     private static readonly Option<bool> s_trace = new("--trace") { Description = "Writes the trace of a seed that passes, too." };
     private static readonly Option<string> s_workloads = Names("--workloads", Workload.All.Select(static each => each.Name));
     private static readonly Option<string> s_faults = Names("--faults", Fault.All.Select(static each => each.Name));
+    private static readonly Option<string> s_setups = Names("--setups", Enum.GetNames<Setup>());
     private static readonly Option<string> s_bug = Names("--bug", KnownBugs.Names, Mutants.IsName);
 
     private static readonly Option<string> s_knobs = new("--knobs")
@@ -64,7 +65,7 @@ internal static class CommandLine
     {
         Command command = new(name, description)
         {
-            s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_knobs, s_trace, s_repeat, s_resume,
+            s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_setups, s_knobs, s_trace, s_repeat, s_resume,
         };
         Array.ForEach(own, command.Add);
         command.SetAction(given =>
@@ -101,6 +102,7 @@ internal static class CommandLine
         Seconds = given.GetValue(s_seconds),
         Workloads = given.GetValue(s_workloads) ?? "",
         Faults = given.GetValue(s_faults) ?? "",
+        Setups = given.GetValue(s_setups) ?? "",
         Knobs = given.GetValue(s_knobs) ?? "",
         Bug = bug,
         KeepsTrace = given.GetValue(s_trace),

@@ -16,6 +16,8 @@ internal sealed record RunOptions
 
     public string Faults { get; init; } = "";
 
+    public string Setups { get; init; } = "";
+
     /// <summary>The limits that are small; see <see cref="LimitKnobs.Choose"/>.</summary>
     public string Knobs { get; init; } = "";
 
@@ -28,6 +30,9 @@ internal sealed record RunOptions
     /// <summary>A file for every scheduling decision and every write.</summary>
     public string EventFile { get; init; } = "";
 
+    /// <summary>Whether the run keeps the <see cref="Chronicle"/>, which costs too much for runs that pass.</summary>
+    public bool Explains { get; init; }
+
     /// <summary>Whether a run that passes writes its trace too.</summary>
     public bool KeepsTrace { get; init; }
 
@@ -39,7 +44,7 @@ internal sealed record RunOptions
     /// <summary>The command that repeats this run, from the root of the repository.</summary>
     public string Command => $"dotnet run --project ShardForge.Core.Tests/Simulation -- run {Seed}"
         + Option("seconds", Seconds == DefaultSeconds ? "" : $"{Seconds}") + Option("workloads", Workloads) + Option("faults", Faults)
-        + Option("knobs", Knobs) + Option("bug", Bug);
+        + Option("setups", Setups) + Option("knobs", Knobs) + Option("bug", Bug);
 
     public static RunOptions FromLine(string line) => JsonSerializer.Deserialize<RunOptions>(line)!;
 

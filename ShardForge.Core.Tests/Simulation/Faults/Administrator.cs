@@ -21,6 +21,9 @@ internal static class Administrator
     public static Task CompactAsync(Nemesis nemesis) =>
         CommandAsync(nemesis, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
 
+    public static Task FinishUpgradeAsync(Nemesis nemesis) =>
+        CommandAsync(nemesis, "finishes the upgrade", static (db, _) => db.Admin.FinishUpgradeAsync());
+
     public static Task ChangeSettingAsync(Nemesis nemesis)
     {
         (string name, string value) = nemesis.Dice.Pick(

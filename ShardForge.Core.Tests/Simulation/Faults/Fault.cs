@@ -19,7 +19,7 @@ internal enum Lane
 /// <summary>A kind of fault.</summary>
 /// <param name="Name">Its name for <c>--faults</c>.</param>
 /// <param name="Lane">Who causes it.</param>
-/// <param name="Weight">How likely a seed is to choose it.</param>
+/// <param name="Weight">How likely a seed is to choose it, or zero if only a workload or a setup brings it along.</param>
 /// <param name="StrikeAsync">Causes the fault, and ends when it is repaired. It runs in the director's process.</param>
 internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, Task> StrikeAsync)
 {
@@ -36,6 +36,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("full-disk", Lane.Environment, 1, MachineFaults.FillDiskAsync),
         new("failing-disk", Lane.Environment, 1, MachineFaults.FailDiskAsync),
         new("slow-snapshot", Lane.Environment, 2, SnapshotFaults.SlowAsync),
+        new("store", Lane.Environment, 0, StorageFaults.FailStoresAsync),
         new("suspect", Lane.Environment, 3, Misjudgements.SuspectOwnersAsync),
         new("doubt", Lane.Environment, 4, Misjudgements.LoseAnswersAsync),
         new("refuse", Lane.Environment, 3, Misjudgements.RefuseEntriesAsync),
@@ -52,11 +53,15 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
         new("check", Lane.Administrator, 1, Administrator.CheckAsync),
         new("tune", Lane.Administrator, 1, Administrator.ChangeSettingAsync),
+        new("finish", Lane.Administrator, 0, Administrator.FinishUpgradeAsync),
         new("move", Lane.Administrator, 2, Administrator.MoveDatabaseAsync),
         new("restart", Lane.Operator, 2, Operator.RestartAsync),
         new("stop-all", Lane.Operator, 6, Operator.StopAllAsync),
         new("scale", Lane.Operator, 3, Operator.ScaleAsync),
         new("replace", Lane.Operator, 3, Operator.ReplaceDiskAsync),
+        new("lost-disk", Lane.Operator, 0, StorageFaults.LoseShardDirectoryAsync),
+        new("second-process", Lane.Operator, 0, StorageFaults.ReplaceProcessAsync),
+        new("corrupt-log", Lane.Operator, 2, StorageFaults.CorruptLogAsync),
         new("corrupt-file", Lane.Operator, 2, MachineFaults.CorruptFileAsync),
         new("no-volume", Lane.Operator, 1, Mistakes.StartWithoutVolumeAsync),
         new("old-copy", Lane.Operator, 1, Mistakes.StartOldCopyAsync),

@@ -109,6 +109,8 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
     /// </summary>
     public async Task<Machine> AimAsync(string? target = null)
     {
+        if (target is null && dice.OneIn(world.Plan.FollowsOneIn))
+            return await FollowEventAsync();
         int[] sites = dice.Some(target is null ? ChooseSites() : s_sites[target], SitesAimedAt);
         TaskCompletionSource<Machine> victim = new();
         int passes = dice.Between(1, sites is [Probes.Clock] ? 200 : 4);
@@ -130,9 +132,25 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
         return await victim.Task;
     }
 
+    // The victim is mostly the machine of the event, and otherwise one that may be about to hear of it.
+    private async Task<Machine> FollowEventAsync()
+    {
+        TaskCompletionSource<Machine> victim = new();
+        using IDisposable watch = Events.Watch((process, what) => Scheduler.Post(Scheduler.Director, dice.AnyScale(0.02, 30), () =>
+        {
+            if (victim.Task.IsCompleted)
+                return;
+            Report.Step($"{process.Name} has had the event '{what}'.");
+            victim.SetResult(dice.OneIn(4) ? dice.Pick(world.Serving) : world.Machines[process.Host.Index]);
+        }));
+        Scheduler.Post(Scheduler.Director, dice.Milliseconds(200, 1_500), () => victim.TrySetResult(dice.Pick(world.Serving)));
+        return await victim.Task;
+    }
+
     private async Task RunLaneAsync(Lane lane, TimeSpan end)
     {
-        Fault[] faults = world.Plan.FaultsOf(lane);
+        // Each seed has its own weights, so one fault can strike ten times as often as another.
+        Fault[] faults = [.. world.Plan.FaultsOf(lane).SelectMany(each => Enumerable.Repeat(each, dice.Pick(1, 2, 3, 10)))];
         while (Scheduler.RunningTime < end)
         {
             await Task.Delay(lane == Lane.Environment ? dice.AnyScale(50, 800) : dice.AnyScale(200, 2_000));

@@ -16,6 +16,16 @@ internal sealed class KeyModel(byte[] bytes)
     /// <summary>The transaction whose prewrite lock the key has, or null.</summary>
     public TransactionModel? Holder { get; set; }
 
+    /// <summary>The newest version's key in the storage engine.</summary>
+    public byte[] EngineKey { get; set; } = [];
+
+    /// <summary>The timestamp up to which versions were erased with their range, as those of a dropped table are.</summary>
+    public Timestamp ErasedUpTo { get; set; }
+
+    public static ulong HashOf(ReadOnlySpan<byte> value) => System.IO.Hashing.XxHash3.HashToUInt64(value);
+
+    public Version VersionAt(Timestamp at) => Versions.FindLast(version => version.Commit <= at);
+
     public void NoteRead(Timestamp at) => HighestRead = Timestamp.Later(HighestRead, at);
 
     public bool HasVersionOf(OperationId id) => Versions.FindLastIndex(version => version.Writer == id) >= 0;
@@ -36,6 +46,10 @@ internal sealed class KeyModel(byte[] bytes)
 
     public override string ToString() => ByteOrder.Show(bytes);
 
-    /// <summary>A version. A tombstone or a value with an expiry time may be collected although it is the newest.</summary>
-    internal readonly record struct Version(Timestamp Commit, OperationId Writer, bool MayBeCollected);
+    /// <summary>A version, with the hash of its value, or null for a tombstone.</summary>
+    internal readonly record struct Version(Timestamp Commit, OperationId Writer, ulong? Value, Timestamp Expiry)
+    {
+        /// <summary>Whether the version may be collected although it is the newest.</summary>
+        public bool MayBeCollected => Value is null || (!Expiry.IsZero && Expiry <= TimestampInvariants.Issued.Next);
+    }
 }

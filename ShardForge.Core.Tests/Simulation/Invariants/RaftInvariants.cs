@@ -3,6 +3,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.Entries;
+using ShardForge.Consensus.Members;
 using ShardForge.Consensus.Messages;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Group;
@@ -73,22 +74,24 @@ internal static class RaftInvariants
         elections.Add((term, group.LocalReplica));
     }
 
-    // While the members change, the majority may still be that of the configuration before.
+    // The leader may count by the configuration before, but only in the middle of the switch.
     [Hook(typeof(LeaderRole), nameof(LeaderRole.Commit), Kind = HookKind.Wraps)]
     public static void CommitEntries(LeaderRole role, RaftLeadership leadership)
     {
         RaftGroup group = GroupOf(role);
-        (LogIndex before, int members) = (group.Log.Committed, group.Members.View.Remote.Length + 1);
+        (LogIndex before, RaftMembers view) = (group.Log.Committed, group.Members.View);
+        bool isSwitching = VotersOf(leadership).Length != view.Remote.Length;
         HookAttribute.Original(role).Commit(leadership);
         LogIndex committed = group.Log.Committed;
-        if (committed == before || !Invariants.Apply || leadership.IsOver || group.Members.View.Remote.Length + 1 != members)
+        if (committed == before || !Invariants.Apply || leadership.IsOver)
             return;
         if (committed < leadership.Barrier)
             Invariants.Fail($"commits index {committed} of shard {group.Shard} without an entry of its own term");
-        int copies = s_opened.Where(each => each.Shard == group.Shard && each.Log.Stored.DurableIndex >= committed)
-            .Select(static each => each.LocalReplica).Append(group.LocalReplica).Distinct().Count();
-        if (copies < (members + 1) / 2)
-            Invariants.Fail($"commits index {committed} of shard {group.Shard}, which is durable on {copies} of {members} replicas");
+        ReplicaId[] members = [group.LocalReplica, .. view.Remote.Select(static peer => peer.Member.Replica)];
+        int copies = members.Count(member =>
+            s_opened.Exists(each => each.LocalReplica == member && each.Log.Stored.DurableIndex >= committed));
+        if (copies <= members.Length / 2 && !isSwitching && group.Members.View == view)
+            Invariants.Fail($"commits index {committed} of shard {group.Shard}, which is durable on {copies} of {members.Length} replicas");
     }
 
     [Hook(typeof(Candidacy), nameof(Candidacy.Promise), Kind = HookKind.Observes)]
@@ -98,7 +101,7 @@ internal static class RaftInvariants
             s_promises[GroupOf(candidacy).LocalReplica] = (GroupOf(candidacy), Scheduler.Now);
     }
 
-    // A log shows a term and a vote only once they are durable. The margin is for clocks that drift.
+    // A log shows a term and a vote only once they are durable. A lease is measured by the voter's clock.
     [Hook(typeof(Votes), nameof(Votes.OnVoteAsync), Kind = HookKind.Wraps)]
     public static ValueTask<PeerBuffer> VoteAsync(Votes votes, RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken token) =>
         Invariants.ThenAsync(HookAttribute.Original(votes).OnVoteAsync(header, body, token), reply =>
@@ -109,7 +112,7 @@ internal static class RaftInvariants
             if (group.Log.Stored.Term <= header.Term && (group.Log.Stored.Term, group.Log.Stored.VotedFor) != (header.Term, header.Sender))
                 Invariants.Fail($"grants a vote in term {header.Term} of shard {group.Shard} that is not on its disk");
             if (s_promises.TryGetValue(group.LocalReplica, out (RaftGroup Group, TimeSpan At) promise) && promise.Group != group
-                && Scheduler.Now - promise.At < 0.9 * group.Options.LeaseDuration)
+                && Scheduler.Now - promise.At < Scheduler.Current.Process.Host.ToWorldTime(group.Options.LeaseDuration))
             {
                 Invariants.Fail($"votes in shard {group.Shard} within a lease that it has granted before its restart");
             }
@@ -154,7 +157,7 @@ internal static class RaftInvariants
             if (s_applied[(shard, entry.Index)] != content)
                 Invariants.Fail($"applies another entry at index {entry.Index} of {shard?.ToString() ?? "the metadata"} than was applied");
             if (isFirst && shard is { } id && entry.Kind == RaftEntryKind.Command)
-                Invariants.Store.Apply(id, entry.Payload.Span);
+                Invariants.Store.Apply(id, entry.Index, entry.Payload.Span);
         }
     }
 
@@ -166,6 +169,9 @@ internal static class RaftInvariants
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
     private static extern ref RaftGroup GroupOf(Candidacy candidacy);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Method, Name = "get_Voters")]
+    private static extern Follower[] VotersOf(RaftLeadership leadership);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_snapshotTicket")]
     private static extern ref long SnapshotTicket(ReplicaLog log);

@@ -91,6 +91,7 @@ internal static class ShardInvariants
 
     private static void Check(Arrival arrival, ShardRequest request, ShardResponse? response)
     {
+        Chronicle.NoteCall(arrival.Replica, request, response);
         if (response is { Status: ShardStatus.Missing } && request is WriteRequest { Step: WriteStep.Mark } mark)
             Store[mark.Id].Bar(Store[mark.Writes[0].Key.Span]);
         if (response is not { Status: ShardStatus.Ok } || request is ReadRequest { Staged: not null })
@@ -98,13 +99,16 @@ internal static class ShardInvariants
         switch (request)
         {
             case GetRequest get:
-                Store.CheckGet(Store[get.Key.Span], arrival.TimestampOf(get.ReadAt ?? Timestamp.Max), response.Timestamp);
+                Store.CheckGet(Store[get.Key.Span], arrival.TimestampOf(get.ReadAt ?? Timestamp.Max), response.Timestamp, response.Value);
                 break;
             case GetManyRequest many:
                 Store[many.Keys[0].Span].NoteRead(arrival.TimestampOf(many.ReadAt));
                 break;
             case ScanRequest scan:
                 Store.NoteRead(arrival.Replica.Shard, scan.Range, arrival.TimestampOf(scan.ReadAt));
+                break;
+            case ChangesRequest changes:
+                Store.Feeds.CheckPage(changes, arrival.Replica.Options.PartitionRule, response, Store);
                 break;
             case TransactionRequest { Question: TransactionRequestKind.Close }:
                 Store.Close(arrival.Replica.Shard, response.Timestamp);

@@ -10,47 +10,53 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>It gets each entry when the first replica applies it. It forgets no version, and knows nothing of the storage engine.</remarks>
 internal sealed class StoreModel
 {
-    private const int RangesKept = 16;
-
     private readonly Dictionary<string, KeyModel> _keys = new(StringComparer.Ordinal);
     private readonly Dictionary<OperationId, TransactionModel> _transactions = [];
     private readonly Dictionary<ShardId, Timestamp> _closed = [];
-    private readonly Dictionary<ShardId, Queue<(KeyRange Range, Timestamp At)>> _scans = [];
-    private bool _hasErased;
+    private readonly Dictionary<ShardId, List<(KeyRange Range, Timestamp At)>> _scans = [];
+    private readonly FeedModel _feeds = new();
 
     /// <summary>Is told the key, the timestamp and the value of each version that is not a tombstone.</summary>
     public Action<byte[], Timestamp, ReadOnlySpan<byte>>? Committed { get; set; }
+
+    public IEnumerable<KeyModel> Keys => _keys.Values;
+
+    public FeedModel Feeds => _feeds;
 
     public KeyModel this[ReadOnlySpan<byte> key] =>
         CollectionsMarshal.GetValueRefOrAddDefault(_keys, Encoding.Latin1.GetString(key), out _) ??= new(key.ToArray());
 
     public TransactionModel this[OperationId id] => CollectionsMarshal.GetValueRefOrAddDefault(_transactions, id, out _) ??= new(id);
 
+    /// <summary>Returns a range with bytes of its own, because a reader may use its buffers again.</summary>
+    public static KeyRange Copy(KeyRange range) =>
+        range.HasEnd ? KeyRange.Between(range.Start.ToArray(), range.End.ToArray()) : KeyRange.From(range.Start.ToArray());
+
     /// <summary>Records a promise that a shard takes no more writes at or below a timestamp (R13).</summary>
     public void Close(ShardId shard, Timestamp closed) => _closed[shard] = Timestamp.Later(_closed.GetValueOrDefault(shard), closed);
 
+    // A scan is forgotten only when a later one of the same range, or the closed timestamp, promises as much.
     public void NoteRead(ShardId shard, KeyRange range, Timestamp at)
     {
-        Queue<(KeyRange, Timestamp)> scans = CollectionsMarshal.GetValueRefOrAddDefault(_scans, shard, out _) ??= new();
-
-        // The reader may use its buffers again.
-        byte[] start = range.Start.ToArray();
-        scans.Enqueue((range.HasEnd ? KeyRange.Between(start, range.End.ToArray()) : KeyRange.From(start), at));
-        if (scans.Count > RangesKept)
-            scans.Dequeue();
+        List<(KeyRange Range, Timestamp At)> scans = CollectionsMarshal.GetValueRefOrAddDefault(_scans, shard, out _) ??= [];
+        Timestamp closed = _closed.GetValueOrDefault(shard);
+        scans.RemoveAll(each => each.At <= closed || (each.At <= at && each.Range == range));
+        scans.Add((Copy(range), at));
     }
 
     /// <summary>Checks the version that a get has found. That may be newer than the model's, if it came from a lock.</summary>
-    public void CheckGet(KeyModel key, Timestamp at, Timestamp found)
+    public void CheckGet(KeyModel key, Timestamp at, Timestamp found, byte[]? value)
     {
-        KeyModel.Version due = key.Versions.FindLast(version => version.Commit <= at);
-        bool mayBeGone = due.MayBeCollected || (_hasErased && NamespaceKey.IsReserved(key.Bytes));
+        KeyModel.Version due = key.VersionAt(at);
+        bool mayBeGone = due.MayBeCollected || due.Commit <= key.ErasedUpTo;
         if (found < due.Commit && !(found.IsZero && mayBeGone))
             Invariants.Fail($"reads {key} at {at}, and finds the version {found} in place of {due.Commit}");
+        if (!found.IsZero && found == due.Commit && (value is null ? !mayBeGone : KeyModel.HashOf(value) != due.Value))
+            Invariants.Fail($"reads the version {found} of {key} with another value than was written");
         key.NoteRead(at);
     }
 
-    public void Apply(ShardId shard, ReadOnlySpan<byte> entry)
+    public void Apply(ShardId shard, LogIndex index, ReadOnlySpan<byte> entry)
     {
         ShardEntryReader commands = new(entry);
         List<(TransactionModel Transaction, Timestamp Commit)> resolved = [];
@@ -59,7 +65,7 @@ internal sealed class StoreModel
             bool isPlain = commands.Kind == ShardCommandKind.Writes;
             StorageBatchReader writes = new(isPlain || commands.Kind == ShardCommandKind.WritesWithLocks ? commands.Payload : []);
             while (writes.MoveNext())
-                Apply(shard, writes, isPlain, resolved);
+                Apply(shard, index, writes, isPlain, resolved);
         }
 
         foreach ((TransactionModel transaction, Timestamp commit) in resolved)
@@ -67,11 +73,12 @@ internal sealed class StoreModel
         Close(shard, commands.Closed);
     }
 
-    private void Apply(ShardId shard, StorageBatchReader write, bool isPlain, List<(TransactionModel, Timestamp)> resolved)
+    private void Apply(ShardId shard, LogIndex index, StorageBatchReader write, bool isPlain, List<(TransactionModel, Timestamp)> resolved)
     {
         Span<byte> buffer = new byte[write.Key.Length];
         KeySpace space = MvccKey.SpaceOf(write.Key);
-        _hasErased |= write.Kind == StorageOperationKind.DeleteRange;
+        if (write.Kind == StorageOperationKind.DeleteRange)
+            Erase(shard, index, write.Key, write.Value);
         if (write.Kind == StorageOperationKind.DeleteRange || space is not (KeySpace.Version or KeySpace.Lock)
             || !MvccKey.TryReadUserKey(write.Key, space, buffer, out int length, out int prefixBytes))
         {
@@ -82,24 +89,42 @@ internal sealed class StoreModel
         if (space == KeySpace.Lock && write.Kind == StorageOperationKind.Put)
         {
             LockView taken = LockView.Read(write.Value);
+            Chronicle.NoteEntry(shard, index, key, taken.Transaction, "locks it for a commit from", taken.MinimumCommit);
             CheckNew(shard, key, taken.MinimumCommit, taken.Transaction);
             this[taken.Transaction].Lock(key, taken, this);
         }
         else if (space == KeySpace.Lock)
         {
+            Chronicle.NoteEntry(shard, index, key, key.Holder?.Id ?? default, "unlocks it", default);
             key.Holder?.Unlock(key);
         }
         else if (write.Kind == StorageOperationKind.Put)
         {
             Timestamp commit = MvccKey.ReadSuffix(write.Key[prefixBytes..]);
             VersionHeader header = VersionHeader.Read(write.Value, out int headerBytes);
+            Chronicle.NoteEntry(shard, index, key, header.Operation, header.IsDeleted ? "deletes it at" : "writes it at", commit);
             if (isPlain)
                 CheckNew(shard, key, commit, header.Operation);
             else if (key.Holder is { } holder && holder.Id == header.Operation)
                 resolved.Add((holder, commit));
-            key.Add(new(commit, header.Operation, header.IsDeleted || !header.Expiry.IsZero));
+            KeyModel.Version version =
+                new(commit, header.Operation, header.IsDeleted ? null : KeyModel.HashOf(write.Value[headerBytes..]), header.Expiry);
+            key.EngineKey = write.Key.ToArray();
+            key.Add(version);
+            _feeds.Add(key, version);
             if (!header.IsDeleted)
                 Committed?.Invoke(key.Bytes, commit, write.Value[headerBytes..]);
+        }
+    }
+
+    private void Erase(ShardId shard, LogIndex index, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)
+    {
+        foreach (KeyModel key in _keys.Values)
+        {
+            if (key.Versions.Count == 0 || start.SequenceCompareTo(key.EngineKey) > 0 || end.SequenceCompareTo(key.EngineKey) <= 0)
+                continue;
+            key.ErasedUpTo = key.Versions[^1].Commit;
+            Chronicle.NoteEntry(shard, index, key, default, "erases its range", default);
         }
     }
 

@@ -11,6 +11,7 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
 
     private int _starts, _holds;
     private bool _isWanted;
+    private NodeProcess? _guest;
 
     public string Name => name;
 
@@ -43,11 +44,20 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
 
     public void StartIfDue()
     {
-        if (!_isWanted || _holds > 0 || Node is not null)
-            return;
-        SimulatedProcess process = new($"{name}.{++_starts}", host) { IsOfCluster = !IsStranger && !Disk.IsForeign, Disk = Disk };
-        NodeProcess node = Node = new(world, this, process, dice.Split());
-        Scheduler.Post(node.Process, TimeSpan.Zero, () => Report.Watch(node.RunAsync()));
+        if (_isWanted && _holds == 0 && Node is null)
+            Node = Launch();
+    }
+
+    /// <summary>Starts a second process on the same directory. It becomes the machine's <see cref="Node"/> when that ends.</summary>
+    public void StartGuest() => _guest = Launch();
+
+    /// <summary>Ends a process that has given up.</summary>
+    public void End(NodeProcess node)
+    {
+        if (node == _guest)
+            EndGuest(closes: true);
+        else if (node == Node)
+            Kill();
     }
 
     /// <summary>Keeps a process from starting until the result is disposed.</summary>
@@ -71,6 +81,7 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
     public IDisposable CutPower()
     {
         IDisposable down = KeepDown();
+        EndGuest(closes: false);
         EndProcess();
         Disk.CutPower();
         world.Network.PoweredOff.Add(host);
@@ -112,13 +123,35 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
         }
     }
 
+    private NodeProcess Launch()
+    {
+        SimulatedProcess process = new($"{name}.{++_starts}", host) { IsOfCluster = !IsStranger && !Disk.IsForeign, Disk = Disk };
+        NodeProcess node = new(world, this, process, dice.Split());
+        Scheduler.Post(process, TimeSpan.Zero, () => Report.Watch(node.RunAsync()));
+        return node;
+    }
+
+    private void EndGuest(bool closes)
+    {
+        (NodeProcess? guest, _guest) = (_guest, null);
+        guest?.Process.Kill();
+        guest?.Ended.SetResult();
+        if (closes)
+            world.Network.CloseAbandoned(host);
+    }
+
     private void EndProcess()
     {
         if (Node is not { } node)
             return;
-        Node = null;
+
+        // The disk can only close the files of all processes, and a guest may have some as soon as the owner has begun to stop.
+        if (Disk.NeedsReboot || node is { IsStopping: true, HasStopped: false })
+            EndGuest(closes: false);
+        (Node, _guest) = (_guest, null);
         node.Process.Kill();
-        Disk.Files.EndProcess();
+        if (Node is null || !node.HasStopped)
+            Disk.Files.EndProcess();
 
         // After a failed fsync, the manual asks for a working disk.
         if (Disk.NeedsReboot)

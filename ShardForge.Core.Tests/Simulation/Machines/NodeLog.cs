@@ -19,6 +19,7 @@ internal sealed class NodeLog(NodeProcess node) : ILoggerFactory, ILogger
     {
         string text = formatter(state, exception);
         Report.Detail($"logs {logLevel} {eventId.Id}: {text} {exception?.Message}");
+        Events.Raise($"log event {eventId.Id}");
         ErrorJudge.JudgeLog(node, logLevel, eventId.Id, text, exception);
     }
 

@@ -20,7 +20,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
 
     public Machine Machine => machine;
 
-    public ITransport Transport { get; } = world.Network.TransportOf(process);
+    public ITransport Transport { get; } = process.Transport = world.Network.TransportOf(process);
 
     /// <summary>The node, from the moment at which it has recovered its files.</summary>
     public ShardForgeCluster? Db { get; private set; }
@@ -29,6 +29,8 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
     public bool IsOpen { get; private set; }
 
     public bool IsStopping { get; private set; }
+
+    public bool HasStopped { get; private set; }
 
     public bool MayBeRefused => _beganInDoubt || machine.MayBeRefused;
 
@@ -44,19 +46,17 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             Transport = Transport,
             HostName = machine.Name,
             LogSegmentBytes = dice.Pick(128 << 10, 1 << 20),
+            ColdRound = TimeSpan.FromMilliseconds(dice.Pick(100, 1_000)),
             DiskReserveBytes = 128 << 10,
             ProcessMemoryBytes = 1L << 30,
         };
         try
         {
-            ShardForgeConfig config = world.Plan.Tune(_settings, machine.Disk, dice) with { LoggerFactory = log };
+            ShardForgeConfig config = world.Plan.Tune(_settings, world, machine.Disk, dice) with { LoggerFactory = log };
             Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
             Report.Watch(WatchLivenessAsync());
             if (!_isStranger)
-            {
-                PostgresListenerOptions options = new() { TrustLocal = true };
-                Report.Watch(ListenAsync(new(options, Db.Node.Sql, Db.WaitUntilReadyAsync, log) { RelaysToLeader = dice.OneIn(3) }));
-            }
+                Report.Watch(ListenAsync(log));
 
             await Db.WaitUntilReadyAsync();
         }
@@ -90,15 +90,22 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         IsStopping = true;
         await (_postgres?.StopAsync(isKill: false) ?? Task.CompletedTask);
         await Db.DisposeAsync();
-        return true;
+        return HasStopped = true;
     }
 
     private static async Task<string?> FindFailureAsync(IHealthCheck check) =>
         await check.CheckHealthAsync(new() { Registration = new("", check, null, null) }) is { Status: HealthStatus.Unhealthy } result
             ? result.Description : null;
 
-    private async Task ListenAsync(ListenerContext context)
+    private async Task ListenAsync(NodeLog log)
     {
+        // The port belongs to the owner of a shared directory.
+        while (Db!.IsClientNode && world.Plan.Has(Setup.Shared) && world.Members.Contains(machine))
+            await Task.Delay(50);
+        if (IsStopping)
+            return;
+        ListenerContext context =
+            new(new() { TrustLocal = true }, Db.Node.Sql, Db.WaitUntilReadyAsync, log) { RelaysToLeader = dice.OneIn(3) };
         (_port, _postgres) = (Transport.Listen(new IPEndPoint(IPAddress.Any, World.PostgresPort)), new(context));
         while (await _port.AcceptAsync(CancellationToken.None) is SimulatedConnection connection)
             _postgres.Serve(new(context, socket: null) { Stream = connection.AsStream() });
@@ -123,10 +130,6 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             return;
         Report.Step($"{process.Name} {why}");
         ErrorJudge.Begin(Effects.Outage).Dispose();
-        Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () =>
-        {
-            if (machine.Node == this)
-                machine.Kill();
-        });
+        Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => machine.End(this));
     }
 }

@@ -1,12 +1,15 @@
 using ShardForge.Common;
+using ShardForge.Node.Cold;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Simulation;
 
-/// <summary>A volume with a node's data directory. It outlives processes, and can be moved to another machine.</summary>
+/// <summary>The volumes with a node's directories. They outlive processes, and can be moved to another machine.</summary>
 internal sealed class SimulatedDisk
 {
     public const string DataDirectory = "/data";
+
+    private const string Root = "/", LostFiles = "/.lost";
 
     private readonly InMemoryFileSystem _memory = new();
     private readonly Dice _dice;
@@ -15,10 +18,13 @@ internal sealed class SimulatedDisk
     public SimulatedDisk(Dice dice)
     {
         (_dice, TakesOtherEngine) = (dice, dice.OneIn(2));
-        Files = new(_memory, "/.lost", flushInner: false) { BeforeOperation = Delay };
+        Files = new(_memory, LostFiles, flushInner: false) { BeforeOperation = Delay };
     }
 
     public FaultyFileSystem Files { get; }
+
+    /// <summary>The directories that can be given to the replicas.</summary>
+    public string[] ShardDirectories { get; private init; } = [DataDirectory, "/disk1", "/disk2"];
 
     /// <summary>Whether the directory belongs to another cluster.</summary>
     public bool IsForeign { get; init; }
@@ -28,6 +34,9 @@ internal sealed class SimulatedDisk
 
     /// <summary>Whether an fsync has failed since the last boot, so that the page cache has bytes which the disk will never get.</summary>
     public bool NeedsReboot { get; private set; }
+
+    /// <summary>Whether a node may start on this disk while its cold store is down.</summary>
+    public bool HasUsedColdStorage => new ColdLedger(_memory, DataDirectory).Exists;
 
     /// <summary>Leaves only so many bytes free, until the result is disposed.</summary>
     public IDisposable Fill(long freeBytes)
@@ -51,7 +60,7 @@ internal sealed class SimulatedDisk
     /// <summary>Flips a bit in some SSTable, and returns its path, or null if there is none.</summary>
     public string? Corrupt()
     {
-        if (_dice.Some(ListTables(DataDirectory), 1) is not [string path] || Read(path) is not [_, ..] bytes)
+        if (_dice.Some(ListFiles(Root, ".sst"), 1) is not [string path] || Read(path) is not [_, ..] bytes)
             return null;
         int offset = _dice.Below(bytes.Length);
         bytes[offset] ^= (byte)(1 << _dice.Below(8));
@@ -62,7 +71,23 @@ internal sealed class SimulatedDisk
     }
 
     /// <summary>Returns a path of the corrupt SSTable, which a split may have linked under another, or null if it is gone.</summary>
-    public string? FindCorruptFile() => ListTables(DataDirectory).FirstOrDefault(path => Read(path).AsSpan().StartsWith(_corrupt));
+    public string? FindCorruptFile() => ListFiles(Root, ".sst").FirstOrDefault(path => Read(path).AsSpan().StartsWith(_corrupt));
+
+    /// <summary>Picks a byte that the log has written. The result flips a bit of it, and returns the path, or null if it is gone.</summary>
+    public Func<string?> PlanCorruptionOfLog()
+    {
+        if (_dice.Some(ListFiles(Root, ".seg"), 1) is not [string path] || Read(path) is not [_, ..] bytes)
+            return static () => null;
+        int offset = _dice.Below(Math.Max(1, bytes.AsSpan().LastIndexOfAnyExcept((byte)0)));
+        return () =>
+        {
+            if (!_memory.FileExists(path))
+                return null;
+            using IFile file = _memory.Open(path, FileOpenMode.ReadWrite);
+            file.Write([(byte)(bytes[offset] ^ (1 << _dice.Below(8)))], offset);
+            return path;
+        };
+    }
 
     /// <summary>Loses or tears what was not fsynced.</summary>
     public void CutPower()
@@ -74,16 +99,27 @@ internal sealed class SimulatedDisk
     }
 
     /// <summary>Returns a copy of this moment, like a volume snapshot.</summary>
-    public SimulatedDisk Copy()
+    public SimulatedDisk Copy() => Copy(ShardDirectories, lost: null);
+
+    /// <summary>Returns a copy in which one of the replicas' disks has made way for an empty one with another path.</summary>
+    public SimulatedDisk WithoutShardDirectory()
     {
-        SimulatedDisk copy = new(_dice.Split()) { TakesOtherEngine = TakesOtherEngine };
-        if (_memory.DirectoryExists(DataDirectory))
-            CopyDirectory(DataDirectory, copy._memory);
+        string lost = _dice.Pick(ShardDirectories[1..]);
+        return Copy([.. ShardDirectories.Select(each => each == lost ? $"{lost}x" : each)], lost);
+    }
+
+    private SimulatedDisk Copy(string[] shardDirectories, string? lost)
+    {
+        SimulatedDisk copy = new(_dice.Split()) { TakesOtherEngine = TakesOtherEngine, ShardDirectories = shardDirectories };
+        foreach (string directory in ListDirectories(Root).Where(each => each != lost))
+            CopyDirectory(directory, copy._memory);
         return copy;
     }
 
-    private IEnumerable<string> ListTables(string path) => !_memory.DirectoryExists(path) ? [] : _memory.ListFiles(path)
-        .Where(static file => file.EndsWith(".sst", StringComparison.Ordinal)).Concat(_memory.ListDirectories(path).SelectMany(ListTables));
+    private IEnumerable<string> ListDirectories(string path) => _memory.ListDirectories(path).Where(static each => each != LostFiles);
+
+    private IEnumerable<string> ListFiles(string path, string end) => _memory.ListFiles(path)
+        .Where(file => file.EndsWith(end, StringComparison.Ordinal)).Concat(ListDirectories(path).SelectMany(each => ListFiles(each, end)));
 
     private byte[] Read(string path)
     {
@@ -109,6 +145,7 @@ internal sealed class SimulatedDisk
     {
         if (operation.Kind is FileOperationKind.Look or FileOperationKind.Read or FileOperationKind.Write or FileOperationKind.Open)
             return;
+        Events.Raise($"{operation.Kind} *{Path.GetExtension(operation.Path)}");
         Probes.Pass(Probes.Disk);
         if (operation.Kind is FileOperationKind.Flush or FileOperationKind.FlushDirectory)
             Scheduler.Sleep(_dice.Milliseconds(0.1, Scheduler.Current.Process.Host.DiskLatency.TotalMilliseconds));

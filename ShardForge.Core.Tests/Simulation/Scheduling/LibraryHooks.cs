@@ -5,6 +5,7 @@ using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Node.Monitoring;
 using ShardForge.Storage.Lsm;
+using ShardForge.Storage.Lsm.Cold;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -21,6 +22,7 @@ internal static class LibraryHooks
         s_meter?.Dispose();
         s_instruments = null;
         SnapshotFaults.Reset();
+        Field(typeof(ColdWaits), "s_poolThreads").SetValue(null, 0);
         Field(typeof(PeerCalls), "s_lastCorrelation").SetValue(null, 0UL);
         Field(typeof(ReadEpoch), "s_isCollectQueued").SetValue(null, 0);
         Field(typeof(ReadEpoch), "s_waitingStamp").SetValue(null, 0L);
@@ -47,6 +49,15 @@ internal static class LibraryHooks
 
     [Hook(typeof(ThreadPoolMonitor), nameof(ThreadPoolMonitor.Start))]
     public static object WatchPool(object onStarved) => RuntimeHelpers.GetUninitializedObject(typeof(ThreadPoolMonitor));
+
+    // The simulated pool has a thread for all work.
+    [Hook(typeof(PoolMinimum), nameof(PoolMinimum.TryAddThread))]
+    public static bool AddPoolThread() => true;
+
+    [Hook(typeof(PoolMinimum), nameof(PoolMinimum.RemoveThread))]
+    public static void RemovePoolThread()
+    {
+    }
 
     [Hook(typeof(Instruments), "get_" + nameof(Instruments.OfProcess))]
     public static Instruments InstrumentsOfProcess() => s_instruments ??= new(s_meter = new(Instruments.MeterName));

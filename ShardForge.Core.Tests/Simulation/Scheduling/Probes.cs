@@ -37,7 +37,7 @@ internal static class Probes
 
     public static IReadOnlyList<string> Namespaces { get; } =
     [
-        "Consensus", "Metadata", "Node", "Replication", "Routing", "Transactions", "Sql.Rows.Leases", "Sql.Rows.Locks",
+        "Backup", "Consensus", "Metadata", "Node", "Replication", "Routing", "Transactions", "Sql.Rows.Leases", "Sql.Rows.Locks",
         "Sql.Rows.Sequences", "Sql.Rows.Transactions", "Sql.Ddl.SchemaChanges",
     ];
 

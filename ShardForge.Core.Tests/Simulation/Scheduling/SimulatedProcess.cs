@@ -26,6 +26,8 @@ internal sealed class SimulatedProcess(string name, Host host)
     /// <summary>Whether the process runs a node of the cluster under test, and not one of a second cluster.</summary>
     public bool IsOfCluster { get; init; }
 
+    public Network.ITransport? Transport { get; set; }
+
     /// <summary>The volume with which the process was started.</summary>
     public SimulatedDisk? Disk { get; init; }
 

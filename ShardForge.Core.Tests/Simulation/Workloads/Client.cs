@@ -25,6 +25,9 @@ internal enum CallKind
 
     /// <summary>It runs SQL statements, which <see cref="Interruptions"/> may give up.</summary>
     Sql = 256,
+
+    /// <summary>It sends requests to the store of the backups.</summary>
+    UsesStore = 1_024,
 }
 
 /// <summary>One caller inside a process of the application. It traces its calls, and has their errors and times judged.</summary>

@@ -1,0 +1,64 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Backup;
+using ShardForge.Testing;
+using ShardForge.Tests.Backup;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>An object store that all machines reach, for backups or cold storage. Its requests take time, and fail in an outage.</summary>
+internal sealed class SimulatedStore : IObjectStore
+{
+    private readonly Dice _dice;
+    private readonly FaultyFileSystem? _share;
+    private readonly IObjectStore _inner;
+
+    /// <param name="dice">The source of all choices.</param>
+    /// <param name="isFolder">Whether the store is a folder on a network share, and not a service such as S3.</param>
+    public SimulatedStore(Dice dice, bool isFolder)
+    {
+        (_dice, _share) = (dice, isFolder ? new() : null);
+        _inner = _share is null ? new MemoryStore() : new FolderObjectStore("/share", _share);
+    }
+
+    /// <summary>For each outage in force, how rare a request is that fails.</summary>
+    public List<int> Outages { get; } = [];
+
+    /// <summary>Loses what the share has not fsynced. Requests in progress fail.</summary>
+    public void CutPower() => _share?.PowerCut(_dice.Below(int.MaxValue));
+
+    public async Task PutAsync(string name, Stream content, bool onlyIfAbsent = false, CancellationToken cancellationToken = default)
+    {
+        await TravelAsync(cancellationToken);
+        await _inner.PutAsync(name, content, onlyIfAbsent, cancellationToken);
+        await TravelAsync(cancellationToken);
+    }
+
+    public async Task<Stream> OpenReadAsync(
+        string name, long offset = 0, long? length = null, CancellationToken cancellationToken = default)
+    {
+        await TravelAsync(cancellationToken);
+        return await _inner.OpenReadAsync(name, offset, length, cancellationToken);
+    }
+
+    public async IAsyncEnumerable<StoredObject> ListAsync(
+        string prefix = "", [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        await TravelAsync(cancellationToken);
+        await foreach (StoredObject each in _inner.ListAsync(prefix, cancellationToken))
+            yield return each;
+    }
+
+    public async Task DeleteAsync(string name, CancellationToken cancellationToken = default)
+    {
+        await TravelAsync(cancellationToken);
+        await _inner.DeleteAsync(name, cancellationToken);
+        await TravelAsync(cancellationToken);
+    }
+
+    private async Task TravelAsync(CancellationToken cancellationToken)
+    {
+        await Task.Delay(_dice.AnyScale(1, 8), cancellationToken);
+        if (Outages.Exists(_dice.OneIn))
+            throw new IOException("The store does not answer.");
+    }
+}

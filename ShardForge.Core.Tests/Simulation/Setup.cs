@@ -1,0 +1,20 @@
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Features of a whole cluster, which some seeds turn on.</summary>
+[Flags]
+internal enum Setup
+{
+    None = 0,
+
+    /// <summary>SSTables move to an object store as soon as they may.</summary>
+    Cold = 1,
+
+    /// <summary>The log and the replicas have directories of their own, which change at each start.</summary>
+    Disks = 2,
+
+    /// <summary>A second process can share a data directory, and take it over.</summary>
+    Shared = 4,
+
+    /// <summary>The cluster begins at the previous feature level, and an administrator finishes the upgrade.</summary>
+    Upgrade = 8,
+}
