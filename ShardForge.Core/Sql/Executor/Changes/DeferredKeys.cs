@@ -90,10 +90,19 @@ internal static class DeferredKeys
         await foreach ((byte[] key, byte[] value) in snapshot.ScanAsync(RowSnapshot.RangeOf(table, layout.Prefix), cancellationToken)
             .ConfigureAwait(false))
         {
-            layout.Read(key, value, places, row);
-            byte[] columns = layout.ColumnsOf(row);
-            if (columns.AsSpan().SequenceEqual(last) && !IsExempt(layout, row))
-                throw DuplicateKey.OfNewIndex(table, index, row, evaluation);
+            byte[] columns = layout.ColumnsOfEntry(key).ToArray();
+            if (columns.AsSpan().SequenceEqual(last))
+            {
+                // An entry shows which columns are null. Only the row has the value of one such as citext or an array.
+                layout.Read(key, value, places, row);
+                if (!IsExempt(layout, row))
+                {
+                    (byte[] rowKey, byte[] stored) =
+                        (await snapshot.FindAsync([layout.RowKeyOf(key, value)], cancellationToken).ConfigureAwait(false))[0];
+                    throw DuplicateKey.OfNewIndex(table, index, table.Storage.Read(rowKey, stored), evaluation);
+                }
+            }
+
             last = columns;
         }
     }

@@ -350,6 +350,9 @@ internal sealed class IndexLayout
         return _placing.Length > 0 ? SlotOf(columns[..^rest.Length]) : _primary.SlotOf(rest);
     }
 
+    /// <summary>Returns the encoded key columns of an entry. They cannot be encoded again from what <see cref="Read"/> returns.</summary>
+    public ReadOnlySpan<byte> ColumnsOfEntry(ReadOnlySpan<byte> key) => ColumnsIn(key)[..^Skip(ColumnsIn(key), Columns.Length).Length];
+
     /// <summary>Returns the key of the row that an entry points to. For a unique index only the entry's value is needed.</summary>
     public byte[] RowKeyOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
         Inverted?.RowKeyOf(key) ?? _primary.KeyOf(PrimaryKeyIn(key, value));
