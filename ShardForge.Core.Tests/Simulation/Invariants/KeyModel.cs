@@ -50,6 +50,6 @@ internal sealed class KeyModel(byte[] bytes)
     internal readonly record struct Version(Timestamp Commit, OperationId Writer, ulong? Value, Timestamp Expiry)
     {
         /// <summary>Whether the version may be collected although it is the newest.</summary>
-        public bool MayBeCollected => Value is null || (!Expiry.IsZero && Expiry <= TimestampInvariants.Issued.Next);
+        public bool MayBeCollected => Value is null || (!Expiry.IsZero && Expiry <= TimestampInvariants.Issued.Next.Spaced);
     }
 }

@@ -29,7 +29,8 @@ internal sealed record Statement(
             (Mono.Cecil.TypeDefinition type, string name) = (Method.DeclaringType, Method.Name);
             for (; type.Name[0] == '<' && type.IsNested; type = type.DeclaringType)
                 name = name[0] == '<' || type.Name[1] == '>' ? name : type.Name;
-            return $"{type.Name.Split('`')[0]}.{name.TrimStart('<').Split('>')[0].Split('.')[^1]}";
+            string own = name.Split([">b__", ">d__", ">g__"], StringSplitOptions.None)[0].Split('<', '.', '-')[^1];
+            return $"{type.Name.Split('`')[0]}.{own}";
         }
     }
 }
