@@ -52,18 +52,13 @@ internal sealed class ChangeReader(FollowState state, IEnumerable<FollowedTable>
             .GetAsyncEnumerator(CancellationToken.None);
         for (bool isBetween = true; end is null || _end < end;)
         {
-            ValueTask<bool> next = messages.MoveNextAsync();
-            if (isBetween && !next.IsCompleted)
+            // A call that completes at once gives a cached task.
+            Task<bool> next = messages.MoveNextAsync().AsTask();
+            if (isBetween && !next.IsCompleted && !await PassMarksAsync(connection, next, end))
             {
-                Task<bool> waiting = next.AsTask();
-                if (!await PassMarksAsync(connection, waiting, end))
-                {
-                    await reading.CancelAsync();
-                    await ((Task)waiting).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                    return;
-                }
-
-                next = new ValueTask<bool>(waiting);
+                await reading.CancelAsync();
+                await ((Task)next).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                return;
             }
 
             PgOutputReplicationMessage message =

@@ -7,7 +7,8 @@ namespace ShardForge.Follow.Schemas;
 /// <summary>The settings and privileges of a database, and the settings of roles in it, which a dump of its schema lacks.</summary>
 internal sealed partial class DatabaseSettings
 {
-    private const string Everybody = "", Public = "public";
+    // No role can have this name. It stands for all of them, in privileges and in the settings of the database itself.
+    private const string Public = "public";
 
     // Teams turn this on at the source to stop their writers. The target has to take writes.
     private const string ReadOnly = "default_transaction_read_only";
@@ -23,8 +24,8 @@ internal sealed partial class DatabaseSettings
     {
         // A role's setting for this database comes after its general one, and replaces it. The order is PostgreSQL's.
         DatabaseSettings settings = new();
-        foreach (string?[] row in await link.QueryAsync("""
-            select coalesce(rolname, ''), unnest(setconfig) from pg_db_role_setting left join pg_roles r on r.oid = setrole
+        foreach (string?[] row in await link.QueryAsync($"""
+            select coalesce(rolname, '{Public}'), unnest(setconfig) from pg_db_role_setting left join pg_roles r on r.oid = setrole
             where setdatabase in (0, (select oid from pg_database where datname = current_database())) order by setdatabase
             """))
         {
@@ -48,13 +49,13 @@ internal sealed partial class DatabaseSettings
         string database = Link.Quote((await target.ScalarAsync("select current_database()"))!);
         foreach (((string role, string name), string value) in ours._values)
         {
-            string what = Describe(role, name), holder = role == Everybody ? "" : $"role {Link.Quote(role)} in ";
+            string what = Describe(role, name), holder = role == Public ? "" : $"role {Link.Quote(role)} in ";
             if (theirs._values.TryGetValue((role, name), out string? own))
             {
                 if (own != value)
                     findings.Note($"The target keeps its own value of the {what}, which is not the source's.");
             }
-            else if (role != Everybody && !roles.Contains(role))
+            else if (role != Public && !roles.Contains(role))
             {
                 findings.Note($"The {what} is not carried, because the target lacks that role.");
             }
@@ -100,7 +101,7 @@ internal sealed partial class DatabaseSettings
         .Select(static entry => KeyValuePair.Create(entry.Key.Name, entry.Value))];
 
     private static string Describe(string role, string name) =>
-        $"setting {name} of the {(role == Everybody ? "database" : $"role {role}")}";
+        $"setting {name} of the {(role == Public ? "database" : $"role {role}")}";
 
     // SET quotes each of its arguments as a name for these lists, so the stored text has to be taken apart.
     private static string ToSql(string name, string value) =>
@@ -129,7 +130,7 @@ internal sealed partial class DatabaseSettings
         foreach ((int at, string name) in s_meaningful.Index())
         {
             if (Normalize(ours[at]) != Normalize(theirs[at]) && !_values.ContainsKey((ours[^1]!, name)))
-                _values.TryAdd((Everybody, name), ours[at]!);
+                _values.TryAdd((Public, name), ours[at]!);
         }
 
         static string? Normalize(string? value) => value is "Etc/UTC" or "GMT" or "Etc/GMT" ? "UTC" : value;

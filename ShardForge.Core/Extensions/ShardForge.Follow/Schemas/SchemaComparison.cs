@@ -112,7 +112,7 @@ internal static class SchemaComparison
         foreach (string property in ours.Keys.Union(theirs.Keys).Union(oursBefore.Keys))
         {
             string our = ours.GetValueOrDefault(property, ""), their = theirs.GetValueOrDefault(property, "");
-            bool hasPast = before is { Target: not null } known && (property == Definitions.Printed || Definitions.IsWhole(known.Source));
+            bool hasPast = before is { Target: not null } known && (property is Definitions.Printed || Definitions.IsWhole(known.Source));
             if (our == their || (hasPast && our == oursBefore.GetValueOrDefault(property, "")))
                 continue;
             bool isPortable = property.EndsWith("options", StringComparison.Ordinal) || (IsFlag(our) && IsFlag(their))
