@@ -279,6 +279,32 @@ public sealed class TableRestoreTests
         await RunAsync(db, $"alter table {Orders} validate constraint \"Orders_customer_fkey\"");
     }
 
+    // A hundred events of 64 KB are a commit that the change feed omits, and that the archive reads with a scan.
+    [Category("Slow")]
+    [Test]
+    public async Task Neither_the_archive_nor_an_incremental_backup_has_the_journal_of_an_outbox([Values(32, 2_000)] int hashes)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await OpenAsync(), source = await OpenShopAsync(store,
+            "create table outbox (id int primary key, event text); create publication events for table outbox");
+        long before = store.Objects.Values.Sum(static bytes => (long)bytes.Length);
+        await using (await source.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }))
+        {
+            await RunAsync(source, $"""
+                begin;
+                insert into outbox select i % 100, string_agg(md5(i::text), '') from generate_series(1, 100 * {hashes}) i group by 1;
+                delete from outbox;
+                insert into outbox values (1, 'kept');
+                commit
+                """);
+        }
+
+        await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
+        Assert.That(store.Objects.Values.Sum(static bytes => (long)bytes.Length) - before, Is.LessThan(100 * 32 * hashes / 2));
+        await db.RestoreAsync(store, s_all);
+        Assert.That(await RunAsync(db, "select * from outbox"), Is.EqualTo("1 kept"));
+    }
+
     [TestCase("create schema shop; create type shop.state as enum ('paid', 'new')")]
     [TestCase("create domain amount as text")]
     [TestCase("create domain amount as int check (value > 10)")]

@@ -11,6 +11,10 @@ internal static class BackupRanges
             yield return NamespaceKey.Prefix(KeyNamespace.Tables, []);
     }
 
+    /// <summary>Whether a key is part of a transaction's journal (R175). Only slots read those, and no backup has slots.</summary>
+    public static bool IsJournal(ReadOnlySpan<byte> key) =>
+        NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables && key[NamespaceKey.HeadBytes..] is [0x81, 50, 0x81, 3, ..];
+
     /// <summary>Whether a backup of the wide range contains everything that a backup of the narrow one does.</summary>
     public static bool Covers(KeyRange wide, KeyRange narrow) => wide == KeyRange.All
         || (narrow != KeyRange.All && wide.Start.Span.SequenceCompareTo(narrow.Start.Span) <= 0

@@ -196,7 +196,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         {
             Invariant.Check(version.Commit <= upTo);
             Invariant.Check(after is null ? !version.IsDeleted : version.Commit > after);
-            await take(new VersionRow(key, version, value)).ConfigureAwait(false);
+            if (!BackupRanges.IsJournal(key))
+                await take(new VersionRow(key, version, value)).ConfigureAwait(false);
             taken += key.Length + value.Length;
             if (taken < PaceBytes)
                 continue;
