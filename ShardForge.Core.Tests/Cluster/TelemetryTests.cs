@@ -4,6 +4,7 @@ using System.Diagnostics.Metrics;
 using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Storage;
+using ShardForge.Testing;
 
 namespace ShardForge.Tests.Cluster;
 
@@ -33,6 +34,28 @@ public sealed class TelemetryTests
         Activity[] steps = [.. ended.Where(span => span.OperationName == step)];
         Assert.That(steps.Select(span => span.GetTagItem(CallTracing.ShardTag)), Is.EquivalentTo(new[] { 1, 2, 3, 4 }));
         Assert.That(steps.Select(span => span.ParentSpanId), Is.All.EqualTo(call.SpanId));
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task A_listener_of_metrics_that_throws_stops_neither_the_log_nor_the_links()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        int thrown = 0;
+        using MeterListener listener = new();
+        listener.InstrumentPublished = static (instrument, self) =>
+        {
+            if (instrument is Histogram<double> && instrument.Name.StartsWith("shardforge.", StringComparison.Ordinal))
+                self.EnableMeasurementEvents(instrument);
+        };
+        listener.SetMeasurementEventCallback<double>(
+            (_, _, _, _) => throw new InvalidOperationException($"Failure {Interlocked.Increment(ref thrown)} of the application."));
+        listener.Start();
+
+        for (int node = 0; node < cluster.Count; node++)
+            await cluster[node].PutAsync(s_key, s_key);
+
+        Assert.That(thrown, Is.Positive, $"seed {cluster.Seed}");
     }
 
     [Test]

@@ -112,9 +112,9 @@ internal sealed class NodeInstruments : IDisposable
     /// <summary>Records that a backup or an archive segment is complete.</summary>
     public void BackedUp(Timestamp upTo) => Volatile.Write(ref _backedUpTo, Math.Max(upTo.Value, Volatile.Read(ref _backedUpTo)));
 
-    public void Retried() => _instruments?.Retries.Add(1, Tag);
+    public void Retried() => Count(_instruments?.Retries, Tag);
 
-    public void LeaderChanged() => _instruments?.NewLeaders.Add(1, Tag);
+    public void LeaderChanged() => Count(_instruments?.NewLeaders, Tag);
 
     /// <summary>The names of the fast paths that a commit takes.</summary>
     public const string EarlyRelease = "early_release";
@@ -122,22 +122,18 @@ internal sealed class NodeInstruments : IDisposable
     public void TookFastPath(string name)
     {
         if (_instruments is { FastPaths.Enabled: true } all)
-            all.FastPaths.Add(1, Tag, new(Instruments.FastPathTag, name));
+            Count(all.FastPaths, Tag, new(Instruments.FastPathTag, name));
     }
 
     public int SqlConnections => Volatile.Read(ref _sqlConnections);
 
     public void CountSqlConnections(int change) => Interlocked.Add(ref _sqlConnections, change);
 
-    public void SqlFailed(string sqlState) => _instruments?.Errors.Add(1, Tag, new(CallMeter.StatusTag, sqlState));
+    public void SqlFailed(string sqlState) => Count(_instruments?.Errors, Tag, new(CallMeter.StatusTag, sqlState));
 
-    public void WaitedForLocks(TimeSpan wait)
-    {
-        if (_instruments is { LockWaits.Enabled: true } all)
-            all.LockWaits.Record(wait.TotalSeconds, Tag);
-    }
+    public void WaitedForLocks(TimeSpan wait) => Record(_instruments?.LockWaits, wait);
 
-    public void WaitedForAdmission(TimeSpan wait) => _instruments?.AdmissionWaits.Record(wait.TotalSeconds, Tag);
+    public void WaitedForAdmission(TimeSpan wait) => Record(_instruments?.AdmissionWaits, wait);
 
     public void LogFlushed(long begun) => Record(_instruments?.LogFlushes, begun);
 
@@ -153,11 +149,7 @@ internal sealed class NodeInstruments : IDisposable
 
     public void Stalled(long begun) => Record(_instruments?.Stalls, begun);
 
-    public void LinkAnswered(TimeSpan roundTrip)
-    {
-        if (_instruments is { RoundTrips.Enabled: true } all)
-            all.RoundTrips.Record(roundTrip.TotalSeconds, Tag);
-    }
+    public void LinkAnswered(TimeSpan roundTrip) => Record(_instruments?.RoundTrips, roundTrip);
 
     /// <summary>Removes the node from the gauges. A collection that is in progress gets no readings.</summary>
     public void Dispose()
@@ -179,6 +171,30 @@ internal sealed class NodeInstruments : IDisposable
     private void Record(Histogram<double>? histogram, long begun)
     {
         if (histogram is { Enabled: true })
-            histogram.Record(Stopwatch.GetElapsedTime(begun).TotalSeconds, Tag);
+            Record(histogram, Stopwatch.GetElapsedTime(begun));
+    }
+
+    private void Record(Histogram<double>? histogram, TimeSpan time)
+    {
+        try
+        {
+            histogram?.Record(time.TotalSeconds, Tag);
+        }
+        catch (Exception)
+        {
+            // The listeners are the application's. They run between the steps of the log and the links, which have to go on.
+        }
+    }
+
+    private static void Count(Counter<long>? counter, params ReadOnlySpan<KeyValuePair<string, object?>> tags)
+    {
+        try
+        {
+            counter?.Add(1, tags);
+        }
+        catch (Exception)
+        {
+            // As with a duration, only the measurement is lost.
+        }
     }
 }
