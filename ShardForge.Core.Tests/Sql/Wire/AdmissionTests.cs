@@ -46,6 +46,28 @@ public sealed class AdmissionTests
     }
 
     [Test]
+    public async Task A_refusal_after_a_commit_in_the_batch_invites_no_retry([Values] bool isInProcess)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await node.ExecuteAsync("create table t (n int); insert into t values (0)");
+        await using NpgsqlConnection holder = await node.Cluster.ConnectAsync();
+        await using DbConnection client = isInProcess ? await node.Cluster.Sql.OpenConnectionAsync() : await node.Cluster.ConnectAsync();
+        await holder.AskAsync("begin; update t set n = 1");
+        Task batch = client.AskAsync("begin; update t set n = n + 10; commit; select n from t");
+        await holder.UntilAsync("select count(*) > 0 from pg_locks where not granted");
+        using AdmissionTicket all = GateOf(node.Cluster).Fill();
+        await holder.AskAsync("commit");
+        await UntilQueuedAsync(node.Cluster, 1);
+
+        GateOf(node.Cluster).Freeze(step: TimeSpan.FromSeconds(11));
+
+        DbException error = Assert.CatchAsync<DbException>(() => batch)!;
+        Assert.That((error.SqlState, error.IsTransient), Is.EqualTo(("40003", false)));
+        all.Dispose();
+        Assert.That(await holder.AskAsync("select n from t"), Is.EqualTo(11));
+    }
+
+    [Test]
     public async Task BEGIN_is_never_refused_so_the_statements_behind_it_cannot_commit_by_themselves()
     {
         await using WireNode node = await WireNode.OpenAsync();

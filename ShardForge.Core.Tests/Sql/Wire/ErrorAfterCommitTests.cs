@@ -76,6 +76,27 @@ public sealed class ErrorAfterCommitTests
         Assert.That(await client.ReadAsync(), Does.Contain("22012").And.EndWith("ZI"));
     }
 
+    [TestCase($"{Commit}; {Sleep}")]
+    [TestCase("do $$ begin insert into t values (1); commit; perform pg_sleep(600); end $$")]
+    public async Task A_cancellation_after_a_commit_is_not_transient(string batch)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using ShardForgeConnection admin = await node.Cluster.Sql.OpenConnectionAsync();
+        await using ShardForgeConnection client = await node.Cluster.Sql.OpenConnectionAsync();
+        await admin.AskAsync("create table t (id int)");
+        await using DbCommand command = client.CreateCommand();
+        command.CommandText = batch;
+        Task running = command.ExecuteNonQueryAsync();
+        await admin.UntilAsync(HasCommitted);
+
+        command.Cancel();
+
+        DbException error = Assert.CatchAsync<DbException>(() => running)!;
+        Assert.That((error.SqlState, error.IsTransient), Is.EqualTo(("57014", false)));
+        await client.AskAsync("set statement_timeout = 1");
+        Assert.That(Assert.CatchAsync<DbException>(() => client.AskAsync(Sleep))!.IsTransient, "the next command has committed nothing");
+    }
+
     [TestCase("insert into t values (1) returning chr(8364)")]
     [TestCase("insert into t select generate_series(1, 3000) returning case id when 3000 then chr(8364) else lpad('', 500) end")]
     [TestCase("insert into t values (1) returning array[chr(8364)]")]

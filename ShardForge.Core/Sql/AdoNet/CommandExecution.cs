@@ -191,7 +191,7 @@ internal sealed class CommandExecution : IDisposable
         if (translated.SqlState == SqlState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested
             && !_session.Activity.HasCancelled(_cancel))
             translated = new SqlException(translated.SqlState, "canceling statement due to statement timeout", innerException: error);
-        return new ShardForgeSqlException(translated, failed);
+        return new ShardForgeSqlException(translated, failed) { FollowsCommit = _session.Outcome.HasCommitted };
     }
 
     public void Dispose()

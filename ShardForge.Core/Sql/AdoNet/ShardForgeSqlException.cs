@@ -24,10 +24,11 @@ public sealed class ShardForgeSqlException : DbException
 
     /// <summary>
     /// Whether a retry may succeed. This is true for conflicts (40001, 40P01), overload (53xxx), a missing leader (57P03) and timeouts
-    /// (57014).
+    /// (57014), unless the command had already committed a transaction, which a retry would repeat.
     /// </summary>
-    public override bool IsTransient =>
-        Syntax.SqlState.IsTransient(_error.SqlState);
+    public override bool IsTransient => !FollowsCommit && Syntax.SqlState.IsTransient(_error.SqlState);
+
+    internal bool FollowsCommit { get; init; }
 
     /// <summary>The 1-based character position of the error in the SQL text, or 0 if the error has no position.</summary>
     public int Position => _error.Position;

@@ -6,7 +6,7 @@ namespace ShardForge.Sql.Session;
 
 /// <summary>Knows what the running batch has committed, so that no error tells the client to repeat that.</summary>
 /// <remarks><code>
-/// committed so far                    an error of the statement (22012, 40001)    an error of the node (57P01, 57P03, 53000)
+/// committed so far                    an error of the statement (22012, 57014)    an error of the node (57P01, 57P03, 53000, 40001)
 /// nothing                             as it is                                    as it is
 /// an earlier transaction              as it is, like PostgreSQL                   40003
 /// the statement whose rows are read   40003                                       40003
@@ -55,12 +55,14 @@ internal sealed class BatchOutcome(CancellationToken stopping)
         string? committed = error is null or { SqlState: SqlState.OutcomeUnknown } ? null : _progress switch
         {
             Progress.Statement => "the statement has committed, but its result was not sent",
-            Progress.EarlierTransaction when IsOfNode(error.SqlState) => "a transaction has committed, but what follows it was not finished",
+            Progress.EarlierTransaction when IsOfNode(error) => "a transaction has committed, but what follows it was not finished",
             _ => null,
         };
         return committed is null ? error : new(SqlState.OutcomeUnknown, $"{committed}: {error!.Message}", innerException: error);
     }
 
-    // After these, drivers and pools send the whole batch again, perhaps to another node.
-    private static bool IsOfNode(string state) => state.StartsWith("57P", StringComparison.Ordinal) || state == SqlState.Overloaded;
+    // After these, drivers and pools send the whole batch again, perhaps to another node. 40001 is among them, because it also stands for
+    // a refusal under overload and for locks that a failover has lost, where PostgreSQL would not fail at all.
+    private static bool IsOfNode(SqlException error) => error.SqlState.StartsWith("57P", StringComparison.Ordinal)
+        || error.SqlState is SqlState.Overloaded or SqlState.SerializationFailure || error.InnerException is OverloadedException;
 }
