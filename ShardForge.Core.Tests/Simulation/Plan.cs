@@ -173,6 +173,7 @@ internal sealed record Plan
     public override string ToString() =>
         $"{StorageNodes} storage nodes ({(UsesList ? "StorageNodes" : "Members")}), {ClientNodes} client nodes, {Shards} shards, "
         + $"{(Colocates ? "colocated" : "spread")}, {(MixesEngines ? "two engines, " : "")}{HistoryWindow.TotalSeconds} s of history; "
-        + (!s_setups.Any(each => Has(each.Setup)) ? "" : $"setups {string.Join(',', s_setups.Select(static each => each.Setup).Where(Has))}; ")
+        + (!s_setups.Any(each => Has(each.Setup)) ? ""
+            : $"setups {string.Join(',', s_setups.Select(static each => each.Setup).Where(Has))}; ")
         + $"workloads {string.Join(',', Workloads)}; faults {string.Join(',', Faults.Distinct())}";
 }

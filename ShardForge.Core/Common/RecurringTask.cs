@@ -18,7 +18,7 @@ internal sealed record RecurringTask(string Name, Func<TimeSpan> Pause, Func<Tas
     /// <remarks>The task has to be a new one once it has completed, or else the rounds follow each other without a pause.</remarks>
     public Func<Task>? WakeUp { get; init; }
 
-    /// <summary>The clock on which rounds begin at a fixed rate, without wake-ups. If null, each round is followed by a real pause.</summary>
+    /// <summary>The clock on which rounds begin at a fixed rate, without wake-ups. If null, a real pause follows each.</summary>
     public TimeProvider? Clock { get; init; }
 
     /// <summary>Returns true once the task has nothing more to do, and leaves the list. It is asked after a round that returns.</summary>

@@ -94,7 +94,7 @@ internal sealed class CatchUpBenchmark(string[] args)
         foreach (bool pausesLeader in (bool[])[false, true])
         {
             string leader = "";
-            await UntilAsync("there is a leader", async () => (leader = (await _nodes[0].AskAsync()).Leader) != "");
+            await UntilAsync("there is a leader", async () => (leader = (await _nodes[0].AskAsync()).Leader).Length > 0);
             await _nodes[..2].First(node => node.Name == leader == pausesLeader).PauseAsync(s_pause);
             long resumed = Stopwatch.GetTimestamp();
             TimeSpan wait = await UntilAsync("writes resume", () => Task.FromResult(writers.HasWrittenSince(resumed)));

@@ -121,7 +121,8 @@ internal static class SnapshotFaults
 
             return true;
         }
-        catch (Exception error) when (error is ShardForgeException or IOException or InvalidOperationException or OperationCanceledException)
+        catch (Exception error)
+            when (error is ShardForgeException or IOException or InvalidOperationException or OperationCanceledException)
         {
             return false;       // another fault has stopped the replica or its log
         }

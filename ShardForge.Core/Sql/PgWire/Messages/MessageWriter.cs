@@ -128,7 +128,7 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
         _buffer = larger;
     }
 
-    /// <summary>Writes to a client. One that has said goodbye and left needs no answers, and the rest of its statements still run.</summary>
+    /// <summary>Writes to a client. One that has said goodbye and left needs no answers, and its statements still run.</summary>
     public static async ValueTask SendAsync(
         Stream client, ClientInput? input, ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
     {

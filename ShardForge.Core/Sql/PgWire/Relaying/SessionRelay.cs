@@ -30,7 +30,8 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
         if (!engine.Peers.Others.Any(each => each.NodeId == leader))
             return null;
         SessionRelay relay = new(
-            engine.Peers.Network, leader!, (long)(engine.Client.Context.NextRandom() * long.MaxValue), channel.Stream, channel.Reader.Input);
+            engine.Peers.Network, leader!, (long)(engine.Client.Context.NextRandom() * long.MaxValue),
+            channel.Stream, channel.Reader.Input);
         try
         {
             await relay.AskAsync(RelayStep.Open, channel.Reader.StartupAndRest, s_answerLimit, cancellationToken).ConfigureAwait(false);
