@@ -68,7 +68,10 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
         {
             await BackUpAsync(client.Db, client.Dice.OneIn(4));
             if (_prunes && client.Dice.OneIn(2))
-                await Backups.PruneAsync(Valuables.StoreOf(client.Db), Chain, new() { KeepCount = client.Dice.Between(1, 2) });
+            {
+                await Backups.PruneAsync(Valuables.StoreOf(client.Db), Chain, new() { KeepCount = client.Dice.Between(1, 2) },
+                    cancellationToken: CancellationToken.None);
+            }
         });
 
     private async Task BackUpAsync(ShardForgeCluster db, bool isFull)
@@ -107,13 +110,13 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
     // The end of an archiver sends what is pending, so short lives make many segments.
     private Task ArchiveAsync(Client client) => client.CallAsync("archives", CallKind.Writes | CallKind.UsesStore, async _ =>
     {
-        BackupArchive archive =
-            await client.Db.StartArchiveAsync(Valuables.StoreOf(client.Db), new() { Chain = Chain, Encryption = _data.Encryption });
+        BackupArchive archive = await client.Db.StartArchiveAsync(Valuables.StoreOf(client.Db),
+            new() { Chain = Chain, Encryption = _data.Encryption }, cancellationToken: CancellationToken.None);
         await using (archive)
         {
             for (int left = client.Dice.Pick(3, 10, 100); left > 0 && !client.IsStopping; left--)
             {
-                await Task.Delay(300);
+                await Task.Delay(300, CancellationToken.None);
                 _recoveryPoints.Add(archive.RestorableUntil);
             }
         }

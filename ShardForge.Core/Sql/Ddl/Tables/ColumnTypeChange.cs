@@ -121,7 +121,8 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 
     // After a change from timestamp to timestamptz, an index may call another overload, which reads the time zone.
     private TableIndex WithNewSettings(Table before, TableIndex old, Table after, TableIndex index) =>
-        index.IsComputed && (after.Storage.LayoutOf(index).Dependence & ~before.Storage.LayoutOf(old).Dependence) != 0
+        index.IsComputed
+            && (after.Storage.LayoutOf(index).Dependence & ~before.Storage.LayoutOf(old).Dependence) != SettingDependence.None
             ? new IndexBuilder(context).WithSettings(after, index) : index;
 
     private void RequireNoUsers(Table table, Column column)
