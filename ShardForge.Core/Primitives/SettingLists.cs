@@ -1,3 +1,4 @@
+using System.Net;
 using System.Text.RegularExpressions;
 
 namespace ShardForge;
@@ -88,7 +89,10 @@ internal static partial class SettingLists
     private static string[] SplitEnclosed(string text, Regex separator)
     {
         text = Unquote(text.Trim());
-        return [.. Split(separator.Replace(text is ['[', .. var inner, ']'] ? inner : text, ",")).Select(Unquote)];
+
+        // [::1] is an address that lacks its port, and no list.
+        bool isList = text is ['[', .., ']'] && !(text.AsSpan().Count(':') > 1 && IPAddress.TryParse(text, out _));
+        return [.. Split(separator.Replace(isList ? text[1..^1] : text, ",")).Select(Unquote)];
     }
 
     private static string Unquote(string text) =>

@@ -67,7 +67,7 @@ public sealed class DrawnKeyTests
         {
             trips = await TripCalls.CountAsync(() => _session.RunBatchAsync("insert into tree (up) values (@id)", [1, 1, 1, 1]));
         }
-        while (++batches < 100 && trips > 2);
+        while (++batches < 100 && trips != 2);
         Assert.That(trips, Is.EqualTo(2));
     }
 

@@ -8,7 +8,8 @@ internal sealed class MetricHistory
 {
     public const int SamplesMax = 720;
 
-    private const int PointsMax = 120;
+    // With each node's own lines, the answer is several times as large.
+    private const int PointsMax = 120, NodePointsMax = 90;
 
     private static readonly TimeSpan s_interval = TimeSpan.FromSeconds(5);
 
@@ -53,7 +54,7 @@ internal sealed class MetricHistory
         }
     }
 
-    /// <summary>Returns the newest samples, merged into about 120 points.</summary>
+    /// <summary>Returns the newest samples, merged into at most about 120 points.</summary>
     /// <param name="span">How far to look back.</param>
     /// <param name="withNodes">Whether each node's own series are wanted, besides those of the cluster.</param>
     public MetricGraphs Read(TimeSpan span, bool withNodes)
@@ -61,9 +62,9 @@ internal sealed class MetricHistory
         Sample[] samples;
         lock (_gate)
             samples = [.. _samples];
-        long length = (long)span.TotalMilliseconds, step = length / PointsMax;
+        long length = (long)span.TotalMilliseconds, step = length / (withNodes ? NodePointsMax : PointsMax);
         IEnumerable<Sample> shown = samples.Where(sample => sample.At > samples[^1].At - length);
-        Sample[][] points = step <= s_interval.TotalMilliseconds ? [.. shown.Chunk(1)]
+        Sample[][] points = length / PointsMax <= s_interval.TotalMilliseconds ? [.. shown.Chunk(1)]
             : [.. shown.GroupBy(sample => sample.At / step).Select(static point => point.ToArray())];
         IEnumerable<string> nodes = withNodes ? points.SelectMany(static point => point).SelectMany(static each => each.Nodes.Keys) : [];
         return new MetricGraphs(
