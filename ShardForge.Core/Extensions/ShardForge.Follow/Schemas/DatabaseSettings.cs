@@ -80,7 +80,7 @@ internal sealed partial class DatabaseSettings
             if (noOwner)
                 findings.Note($"The database's privileges are not carried with --no-owner. The source has: {statement}");
             else if (role != Public && !roles.Contains(role))
-                findings.Difference(SchemaDump.LacksRole(role));
+                findings.Note($"The target lacks the role {role}, and so does without: {statement}");
             else if (await target.TryAsync(() => target.ExecuteAsync(statement)) is { } refusal)
                 findings.Difference($"The target refuses \"{statement}\": {refusal.Reason}");
         }

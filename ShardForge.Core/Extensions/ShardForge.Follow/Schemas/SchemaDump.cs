@@ -36,7 +36,7 @@ internal static class SchemaDump
                 if (superusers.Contains(role) && statement.Head[0] is "ALTER" or "GRANT" or "REVOKE")
                     findings.Note($"The target has no superuser {role}, so its objects belong to the role that follows.");
                 else
-                    findings.Difference(LacksRole(role));
+                    findings.Difference($"The target lacks the role {role}. Create it (pg_dumpall --roles-only), or pass --no-owner.");
             }
             else if (refusal.SqlState is PostgresErrorCodes.DuplicateObject or PostgresErrorCodes.DuplicateSchema
                 or PostgresErrorCodes.DuplicateFunction or PostgresErrorCodes.DuplicateTable)
@@ -63,9 +63,6 @@ internal static class SchemaDump
             findings.Difference($"{dependents} more statements need a table or view that could not be created.");
         return true;
     }
-
-    public static string LacksRole(string role) =>
-        $"The target lacks the role {role}. Create it (pg_dumpall --roles-only), or pass --no-owner.";
 
     // Npgsql splits a command at the semicolons of such a body, but not at those in a string.
     private static string Protect(string statement) => statement.Contains("BEGIN ATOMIC", StringComparison.Ordinal)
