@@ -149,6 +149,23 @@ public sealed class DirectoryTests
 
     [Category("Slow")]
     [Test]
+    public async Task R65_A_directory_that_was_given_up_before_a_power_cut_can_be_added_again([Range(1, 8)] int seed)
+    {
+        FaultyFileSystem files = new();
+        await FillAndCloseAsync(files, s_spread);
+        DurableFile.Write(files, Path.Combine(s_b, "reserve"), [0]);
+        ShardForgeCluster node = await OpenAsync(files, s_spread with { ShardDirectories = [s_a] });
+        await UntilAsync(() => files.ListFiles(s_b).Count == 0, Patience, "the directory is given up");
+        files.PowerOff();
+        await node.Node.KillAsync();
+        files.PowerOn(seed);
+
+        await using ShardForgeCluster again = await OpenAsync(files, s_spread);
+        await again.CheckFilledAsync();
+    }
+
+    [Category("Slow")]
+    [Test]
     public async Task R65_A_power_cut_at_any_step_of_moving_the_log_or_a_replica_loses_nothing()
     {
         ShardForgeConfig before = s_plain with { ShardCount = 1 }, after = before with { LogDirectory = s_log, ShardDirectories = [s_a] };

@@ -135,10 +135,16 @@ internal sealed class DiskPlan
 
         // An identity that the node does not remember is left by a crash while the disk was added, or by a disk that was given up.
         Disk added = new(_files, found?.DiskId ?? _random.NextGuid($"run {_identity?.OpenCount} {path}"), path, isListed);
-        if (_files.FileExists(Path.Combine(path, "node")) || (found is null && NodeFiles.FindInTheWay(_files, path) is not null)
-            || s_ownNames.Select(name => Path.Combine(path, name))
-                .Any(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0))
-            throw Refused(setting, $"names {path}, which is new to this node and already has files under a node's names. Move them away");
+        string node = Path.Combine(path, "node");
+        string? inTheWay = _files.FileExists(node) ? node : (found is null ? NodeFiles.FindInTheWay(_files, path) : null)
+            ?? s_ownNames.Select(name => Path.Combine(path, name))
+                .FirstOrDefault(own => _files.FileExists(own) || _files.ListFiles(own).Count + _files.ListDirectories(own).Count > 0);
+        if (inTheWay is not null)
+        {
+            throw Refused(setting,
+                $"names {path}, which is new to this node and already has files under a node's names, such as {inTheWay}. Move them away");
+        }
+
         if (found is null)
             Blank.Add(added);
         return added;

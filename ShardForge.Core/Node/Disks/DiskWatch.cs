@@ -168,8 +168,14 @@ internal sealed class DiskWatch(NodeCore core, OpenReplicas replicas, ReplicaFau
         core.Disks.Save(forgotten: disk);
         await disk.ReleaseAsync().ConfigureAwait(false);
         core.Logger.LogDiskRemoved(core.NodeId, disk.Path);
-        string[] names = isWritable ? [DiskReserve.FileName, ProbeName, DiskIdentity.FileName, "LOCK"] : [];
-        foreach (string name in names)
-            _files.Delete(Path.Combine(disk.Path, name));
+        if (!isWritable)
+            return;
+
+        // Without the identity, these two would count as somebody else's files.
+        _files.Delete(Path.Combine(disk.Path, DiskReserve.FileName));
+        _files.Delete(Path.Combine(disk.Path, ProbeName));
+        _files.FlushDirectory(disk.Path);
+        _files.Delete(Path.Combine(disk.Path, DiskIdentity.FileName));
+        _files.Delete(Path.Combine(disk.Path, "LOCK"));
     }
 }
