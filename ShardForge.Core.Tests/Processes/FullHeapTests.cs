@@ -164,9 +164,10 @@ internal sealed class FullHeapTests
             await command.ExecuteNonQueryAsync();
             return true;
         }
-        catch (NpgsqlException error)
+        catch (Exception error) when (error is NpgsqlException or TimeoutException)
         {
-            if (error.SqlState == PostgresErrorCodes.OutOfMemory)
+            // Npgsql does not wrap a timeout of its first connection.
+            if (error is NpgsqlException { SqlState: PostgresErrorCodes.OutOfMemory })
                 onOutOfMemory?.Invoke();
             return false;
         }
