@@ -214,6 +214,10 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             throw translated;
         if (session.Lease.IsTerminated && translated.SqlState is SqlState.AdminShutdown or SqlState.OutcomeUnknown)
             throw translated;
+
+        // Npgsql sends DISCARD ALL or BEGIN ahead of a command, and reports their error as the command's. So that must not run.
+        if (translated.InnerException is OutOfMemoryException && _reader.Type == 'Q' && _reader.HasMore)
+            throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
         session.Transaction.Fail();
         session.CountError(translated.SqlState);
