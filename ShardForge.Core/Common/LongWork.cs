@@ -13,7 +13,8 @@ namespace ShardForge.Common;
 /// logins       ■
 /// </code>
 /// A thread that wakes up for a point read may wait milliseconds for a CPU that computes. So while there are short requests, the slices get
-/// fewer threads than there are CPUs. Otherwise they get all.
+/// fewer threads than there are CPUs. Otherwise they get all. Flushes and compactions have threads of their own, which are counted here and
+/// pause by themselves (<see cref="IsCrowded"/>).
 /// <para>A slice may block, or go on into the application's code. It stops counting after a while, so nothing can wait for it for ever. All
 /// nodes of a process share the CPUs, and so one instance. Thread-safe.</para>
 /// </remarks>
@@ -41,6 +42,7 @@ internal sealed class LongWork(int cpus)
     private readonly List<Slice> _running = [];
     private ITimer? _timer;
     private long _sharesUntil;
+    private int _ownThreads, _sliceThreads;
     private bool _isTimerSet, _takesNewest;
     private volatile bool _isBusy, _hasBacklog;
 
@@ -58,16 +60,28 @@ internal sealed class LongWork(int cpus)
     /// <summary>Whether any slice waits for a thread.</summary>
     public bool HasBacklog => _hasBacklog;
 
+    public int Cpus => cpus;
+
+    /// <summary>Whether short requests have arrived beside long work lately.</summary>
+    public bool IsShared => Clock() < Volatile.Read(ref _sharesUntil);
+
     // Twice the CPUs leave room for slices that wait for a disk.
-    private int ThreadsMax => Clock() < Volatile.Read(ref _sharesUntil) ? Math.Max(1, cpus - 1 - (cpus / 8)) : 2 * cpus;
+    private int ThreadsMax => IsShared ? Math.Max(1, cpus - 1 - (cpus / 8)) : 2 * cpus;
 
     /// <summary>Notes a short request. While there is no long work, this only reads a flag.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void NoteShort()
     {
-        if (_isBusy && Clock() + ShortMemoryMilliseconds is var until && until != _sharesUntil)
+        if ((_isBusy || Volatile.Read(ref _ownThreads) > 0) && Clock() + ShortMemoryMilliseconds is var until && until != _sharesUntil)
             Volatile.Write(ref _sharesUntil, until);
     }
+
+    /// <summary>Counts threads outside the pool that begin long work, or with a negative number, that pause or end it.</summary>
+    public void CountThreads(int count) => Interlocked.Add(ref _ownThreads, count);
+
+    /// <summary>Whether the counted threads, alone or with the slices, leave no CPU to the short requests that arrive.</summary>
+    public bool IsCrowded(bool countsSlices) =>
+        IsShared && Volatile.Read(ref _ownThreads) + (countsSlices ? Volatile.Read(ref _sliceThreads) : 0) > ThreadsMax;
 
     /// <summary>Queues a slice behind the others of its owner.</summary>
     public void Queue(long owner, Action work)
@@ -122,6 +136,7 @@ internal sealed class LongWork(int cpus)
             // The next slice that is queued or ends tries again.
         }
 
+        Volatile.Write(ref _sliceThreads, _running.Count);
         (_hasBacklog, _isBusy) = (_owners.Count > 0, _owners.Count + _running.Count > 0);
     }
 

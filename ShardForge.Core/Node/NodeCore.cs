@@ -215,6 +215,7 @@ internal sealed class NodeCore
         {
             DiskIsFull = Disks.ReportFull,
             JobEnded = OnStorageJobEnded,
+            Cpus = LongWork.OfProcess,
             SpareBytesMax = Memory.SpareBufferBytes,
             PageCaches = Memory.Bytes is null ? null : new SqlitePageCaches(Config.StorageResources.BlockCacheBytes),
             Cold = CreateColdTier(),

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Sqlite;
@@ -55,6 +56,9 @@ public sealed class StorageResources : IDisposable
         }
     }
 
+    /// <summary>What divides the CPUs between a node's requests and its flushes and compactions. Null outside a node.</summary>
+    internal LongWork? Cpus { get; init; }
+
     /// <summary>A further limit on the free memtable memory that is pooled.</summary>
     internal long SpareBytesMax { get; init; } = long.MaxValue;
 
@@ -69,7 +73,7 @@ public sealed class StorageResources : IDisposable
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, this);
-                return _lsm ??= new LsmShared(Options, SpareBytesMax) { DiskIsFull = DiskIsFull, JobEnded = JobEnded, Cold = Cold };
+                return _lsm ??= new LsmShared(Options, SpareBytesMax, Cpus) { DiskIsFull = DiskIsFull, JobEnded = JobEnded, Cold = Cold };
             }
         }
     }
@@ -143,7 +147,7 @@ public sealed record StorageResourceOptions
 
     /// <summary>
     /// The number of threads for memtable flushes and compactions; at least 1. With several, one is reserved for flushes. Default: half the
-    /// CPU count, but from 2 to 8.
+    /// CPU count, but from 2 to 8. With the default, a node that gets no short requests runs a compaction on each CPU.
     /// </summary>
     public int BackgroundJobs { get => (int)_jobs.Value; init => _jobs = _jobs with { Assigned = value }; }
 
@@ -155,6 +159,9 @@ public sealed record StorageResourceOptions
     /// larger. Default false. It has an effect only on Linux, and on volumes that allow direct I/O.
     /// </summary>
     public bool DirectReads { get; init; }
+
+    /// <summary>Whether the user chose the number of threads. A binder is recognised by having assigned the other settings too.</summary>
+    internal bool AreJobsChosen => _jobs.IsChosen(isCopied: _blockCache.Assigned is not null && _compaction.Assigned is not null);
 
     /// <summary>Tells whether the user chose a memory limit. A binder is recognised by having assigned both other settings too.</summary>
     internal bool IsChosen(string limit) => (limit is nameof(BlockCacheBytes) ? _blockCache : _writeBuffer)

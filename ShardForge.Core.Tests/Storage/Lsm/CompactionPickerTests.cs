@@ -16,14 +16,24 @@ internal sealed class CompactionPickerTests
     // Levels are separated by |, and level 0 is listed newest first.
     [TestCase("", ExpectedResult = "nothing")]
     [TestCase("3:a-z:500", ExpectedResult = "nothing")]
-    [TestCase("4:a-z:500 3:a-z:500", ExpectedResult = "0 [4 3] + 1 [] to 1")]
-    [TestCase("4:d-f:500 3:a-c:500 | 1:a-b:900 2:x-z:900", ExpectedResult = "0 [4 3] + 1 [1] to 1")]
-    [TestCase("4:d-f:3000 3:a-c:3000 | 1:x-z:900", ExpectedResult = "move 0 [4 3] to 1")]
-    [TestCase("4:d-f:3000 3:a-d:3000 | 1:x-z:900", ExpectedResult = "0 [4 3] + 1 [] to 1")]
-    [TestCase(" | 1:a-c:6000 2:d-f:6000 | 5:a-c:9000 6:d-d:100", ExpectedResult = "1 [2] + 2 [6] to 2")]
-    [TestCase(" | 1:a-c:6000 2:d-f:6000 | 5:a-c:9000", ExpectedResult = "move 1 [2] + 2 [] to 2")]
-    [TestCase("9:a-z:10 8:a-z:10 7:a-z:10 | 1:a-c:11000", ExpectedResult = "0 [9 8 7] + 1 [1] to 1")]
-    [TestCase("9:a-z:10 8:a-z:10 | 1:a-c:60000", ExpectedResult = "move 1 [1] + 2 [] to 2")]
+    [TestCase("4:a-z:500 3:a-z:500", ExpectedResult = "0 [4 3] to 6")]
+    [TestCase("4:d-f:500 3:a-c:500 |||||| 1:a-b:900 2:x-z:900", ExpectedResult = "0 [4 3] + 6 [1] to 6")]
+    [TestCase("4:d-f:3000 3:a-c:3000 |||||| 1:x-z:900", ExpectedResult = "move 0 [4 3] to 6")]
+    [TestCase("4:d-f:3000 3:a-d:3000 |||||| 1:x-z:900", ExpectedResult = "0 [4 3] to 6")]
+    [TestCase("||||| 1:a-c:6000 2:d-f:6000 | 5:a-c:9000 6:d-d:100", ExpectedResult = "5 [2] + 6 [6] to 6")]
+    [TestCase("||||| 1:a-c:6000 2:d-f:6000 | 5:a-c:9000", ExpectedResult = "move 5 [2] to 6")]
+    [TestCase("9:a-z:1000 8:a-z:1000 7:a-z:1000 ||||| 1:a-c:11000 | 2:a-z:20000", ExpectedResult = "0 [9 8 7] + 5 [1] to 5")]
+
+    // Small flushes go to the first upper level that has room. Here those levels take 215, 473, 1,038, 2,279 and 5,000 bytes.
+    [TestCase("9:a-z:49 8:a-z:49 |||||| 1:a-z:10000", ExpectedResult = "0 [9 8] to 1")]
+    [TestCase("9:a-z:49 8:a-z:49 | 7:a-z:98 ||||| 1:a-z:10000", ExpectedResult = "0 [9 8] + 1 [7] to 1")]
+    [TestCase("9:a-z:49 8:a-z:49 | 7:a-z:196 | 6:a-z:300 || 5:a-z:2000 || 1:a-z:10000", ExpectedResult = "0 [9 8] + 1 [7] + 2 [6] to 3")]
+    [TestCase("9:a-z:49 8:a-z:49 | 7:a-z:4000 |||| 5:a-z:2000 | 1:a-z:10000", ExpectedResult = "0 [9 8] + 1 [7] + 5 [5] + 6 [1] to 6")]
+    [TestCase("9:a-z:1250 8:a-z:1250 |||||| 1:a-z:10000", ExpectedResult = "0 [9 8] + 6 [1] to 6")]
+
+    // Levels that were filled from the top, or by an ingestion, descend without a rewrite.
+    [TestCase("9:a-z:10 8:a-z:10 | 1:a-c:9000 | 2:a-c:30000 3:d-z:30000", ExpectedResult = "move 2 [2 3] to 6")]
+    [TestCase("|| 1:a-c:6000 2:d-f:7000 | 3:b-x:10 || 4:w-w:10 | 5:a-z:50000", ExpectedResult = "2 [1] + 3 [3] + 5 [4] to 5")]
     public string Pick(string levels)
     {
         CompactionPick? pick = CompactionPicker.Pick(Parse(levels, suffixBytes: 0), s_options, [], isCalm: false);
@@ -33,10 +43,12 @@ internal sealed class CompactionPickerTests
     // An idle engine compacts level 0 early if that brings a benefit.
     [TestCase("4:a-z:500", ExpectedResult = "nothing")]
     [TestCase("4:d-f:500 3:a-c:500", ExpectedResult = "nothing")]
-    [TestCase("4:c-f:500 3:a-c:500", ExpectedResult = "0 [4 3] + 1 [] to 1")]
-    [TestCase("4:a-c:500 | 1:c-y:4000 2:z-z:5000", ExpectedResult = "0 [4] + 1 [1] to 1")]
-    [TestCase("4:a-c:500 | 1:c-z:4001", ExpectedResult = "nothing")]
-    [TestCase("4:a-c:500 | 1:d-z:1", ExpectedResult = "nothing")]
+    [TestCase("4:c-f:500 3:a-c:500", ExpectedResult = "0 [4 3] to 6")]
+    [TestCase("4:a-c:500 |||||| 1:c-y:4000 2:z-z:5000", ExpectedResult = "0 [4] + 6 [1] to 6")]
+    [TestCase("4:a-c:500 |||||| 1:c-z:4001", ExpectedResult = "nothing")]
+    [TestCase("4:a-c:500 |||||| 1:d-z:1", ExpectedResult = "nothing")]
+    [TestCase("|| 4:a-c:200 | 3:a-c:300 ||| 1:c-z:4000", ExpectedResult = "2 [4] + 3 [3] + 6 [1] to 6")]
+    [TestCase("|| 4:a-c:200 | 3:a-c:300 ||| 1:c-z:4001", ExpectedResult = "2 [4] + 3 [3] to 3")]
     public string Calm(string levels)
     {
         CompactionPick? pick = CompactionPicker.Pick(
@@ -44,12 +56,13 @@ internal sealed class CompactionPickerTests
         return pick is null ? "nothing" : Show(pick);
     }
 
-    // A compaction from level 1 to 2 may run in parallel with one from 0 to 1, but two outputs in one level must not overlap.
+    // A compaction from level 5 to 6 may run in parallel with one from 0 to 5, but two outputs in one level must not overlap.
     [TestCase(
-        "9:a-b:1 8:a-b:1 4:d-f:500 3:a-c:500 | 1:a-b:6000 2:x-z:6000 | 5:x-z:10",
-        ExpectedResult = "0 [9 8 4 3] + 1 [1] to 1; 1 [2] + 2 [5] to 2")]
-    [TestCase("9:a-b:1 8:a-b:1 4:d-f:500 3:a-c:500 | 1:a-b:6000 2:e-e:6000", ExpectedResult = "0 [9 8 4 3] + 1 [1 2] to 1")]
-    [TestCase(" | 1:a-c:9500 2:d-f:9000 3:g-i:9000 | 5:b-e:9000 6:h-h:100", ExpectedResult = "1 [3] + 2 [6] to 2; 1 [1] + 2 [5] to 2")]
+        "9:a-b:1000 8:a-b:1 4:d-f:500 3:a-c:500 ||||| 1:a-b:6000 2:x-z:6000 | 5:x-z:10",
+        ExpectedResult = "0 [9 8 4 3] + 5 [1] to 5; 5 [2] + 6 [5] to 6")]
+    [TestCase(
+        "9:a-b:1900 8:a-b:1 4:d-f:500 3:a-c:500 ||||| 1:a-b:6000 2:e-e:6000 | 5:x-z:10", ExpectedResult = "0 [9 8 4 3] + 5 [1 2] to 5")]
+    [TestCase("||||| 1:a-c:9500 2:d-f:9000 3:g-i:9000 | 5:b-e:9000 6:h-h:100", ExpectedResult = "5 [3] + 6 [6] to 6; 5 [1] + 6 [5] to 6")]
     public string Side_by_side(string levels) => PickAll(levels, s_options);
 
     // Sorted runs are listed from newest to oldest. Adjacent level 0 tables that do not overlap count as one run.
@@ -74,15 +87,15 @@ internal sealed class CompactionPickerTests
     {
         // Two tables of level 1 cannot share a key group. The next level's table with other versions of the same key is included, although
         // no full key is in both.
-        LsmVersion version = Parse(" | 1:key_05-key_04:20000 | 2:key_09-key_07:500 3:kez_01-kez_01:500", suffixBytes: 2);
-        Assert.That(Show(CompactionPicker.Pick(version, s_options, [], isCalm: false)!), Is.EqualTo("1 [1] + 2 [2] to 2"));
+        LsmVersion version = Parse("||||| 1:key_05-key_04:20000 | 2:key_09-key_07:500 3:kez_01-kez_01:500", suffixBytes: 2);
+        Assert.That(Show(CompactionPicker.Pick(version, s_options, [], isCalm: false)!), Is.EqualTo("5 [1] + 6 [2] to 6"));
     }
 
     [Test]
     public void A_compaction_is_split_into_subcompactions_at_the_first_keys_of_SSTables()
     {
         LsmVersion version = Parse("4:a-z:4000 3:a-z:4000 | 1:a-c:4000 2:d-f:4000 5:g-k:4000 6:p-q:4000", suffixBytes: 0);
-        CompactionPick pick = LeveledPicker.Down(version, 0, version.Levels[0], mayMove: false);
+        CompactionPick pick = LeveledPicker.AllInto(version, output: 1);
         Assert.That(SubcompactionSplitter.Choose(pick, 3, 1000).Select(Encoding.UTF8.GetString).ToArray(), Is.EqualTo(new[] { "d", "g" }));
         Assert.That(SubcompactionSplitter.Choose(pick, 3, 20_000), Is.Empty);
         Assert.That(SubcompactionSplitter.Choose(pick, 1, 1000), Is.Empty);

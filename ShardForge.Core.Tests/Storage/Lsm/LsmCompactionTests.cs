@@ -175,6 +175,35 @@ internal sealed class LsmCompactionTests
         Assert.That(after.CompactionBytesWritten, Is.Zero);
     }
 
+    // The proportions of 1 GiB of data with flushes of 1 MiB, which one of forty busy shards gets. The node's log adds one more.
+    [Category("Slow")]
+    [Test]
+    public async Task Random_updates_with_small_flushes_are_written_a_few_times()
+    {
+        const int Keys = 40_000, KeysPerFlush = 40, Seed = 98;
+        using StorageResources resources = new();
+        await using IStorageEngine engine = await OpenAsync(
+            resources, new() { LevelBaseBytes = 1 << 20, TableBytes = 256 << 10, Compression = LsmCompression.None });
+        await FillAsync(engine, 0, Keys);
+        await engine.CompactAsync();
+        StorageStatistics before = engine.GetStatistics();
+        Random random = new(Seed);
+        long runs = 0;
+        for (int flush = 0; flush < Keys / KeysPerFlush; flush++)
+        {
+            await FillAsync(engine, Enumerable.Range(0, KeysPerFlush).Select(_ => random.Next(Keys)));
+            await engine.FlushAsync();
+            await WaitUntilAsync(() => engine.GetStatistics() is { CompactionsRunning: 0, CompactionDebtBytes: 0 });
+            runs += engine.GetStatistics().Levels.Count(static level => level is { Level: > 0, Files: > 0 });
+        }
+
+        StorageStatistics after = engine.GetStatistics();
+        long written = after.Levels.Sum(static level => level.BytesWritten) - before.Levels.Sum(static level => level.BytesWritten);
+        double amplification = (double)written / (after.Levels[0].BytesWritten - before.Levels[0].BytesWritten);
+        TestContext.Out.WriteLine($"Seed {Seed}: written {amplification:0.0} times, {runs * KeysPerFlush / (double)Keys:0.0} levels in use");
+        Assert.That(amplification, Is.LessThan(10));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task A_level_0_write_stall_never_lasts_forever([Values] LsmCompactionStyle style)

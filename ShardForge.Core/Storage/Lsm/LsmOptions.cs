@@ -14,8 +14,8 @@ public enum LsmCompression
 public enum LsmCompactionStyle
 {
     /// <summary>
-    /// Each level is one sorted run, <see cref="LsmOptions.LevelMultiplier"/> times larger than the level above. Lowest space and read
-    /// amplification, highest write amplification.
+    /// Each level is one sorted run, up to <see cref="LsmOptions.LevelMultiplier"/> times larger than the level above. Lowest space and
+    /// read amplification, highest write amplification.
     /// </summary>
     Leveled,
 
@@ -93,10 +93,13 @@ public sealed record LsmOptions
     /// </summary>
     public int LevelZeroStopTables { get; init; } = 36;
 
-    /// <summary>The target size of level 1, in bytes. At least 4 KiB, default 256 MiB.</summary>
+    /// <summary>
+    /// The target size, in bytes, of the base level: the first level that is compacted one SSTable at a time. The levels above it are sized
+    /// from the flushes. At least 4 KiB, default 256 MiB.
+    /// </summary>
     public long LevelBaseBytes { get; init; } = 256L * 1024 * 1024;
 
-    /// <summary>The ratio between the target sizes of consecutive levels. 2 to 100, default 10.</summary>
+    /// <summary>The largest ratio between the target sizes of consecutive levels, from the base level on. 2 to 100, default 10.</summary>
     public int LevelMultiplier { get; init; } = 10;
 
     /// <summary>The target size of an SSTable written by a compaction, in bytes. 1 KiB to 4 GiB, default 64 MiB.</summary>

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Compaction;
 using ShardForge.Storage.Lsm.Memtables;
@@ -19,6 +20,9 @@ internal sealed class LsmShared : IDisposable
     /// </summary>
     private const int ChunksKeptMax = 16;
 
+    /// <summary>A compaction needs buffers, so a node with little memory does not run one on each of many CPUs.</summary>
+    private const long WriteBufferBytesPerCompaction = 8 * 1024 * 1024;
+
     private readonly long _writeBufferBytes;
     private readonly Lock _gate = new();
     private readonly HashSet<LsmCounters> _engines = [];
@@ -26,14 +30,17 @@ internal sealed class LsmShared : IDisposable
     private int _engineCount;
     private long _queuedReads, _activeBytes;
 
-    public LsmShared(StorageResourceOptions options, long spareBytesMax = long.MaxValue)
+    public LsmShared(StorageResourceOptions options, long spareBytesMax = long.MaxValue, LongWork? cpus = null)
     {
         _writeBufferBytes = options.WriteBufferBytes;
         DirectReads = options.DirectReads;
         Cache = new BlockCache(options.BlockCacheBytes);
         long spareBytes = Math.Min(options.WriteBufferBytes, spareBytesMax);
         Chunks = new NativeChunkPool((int)Math.Min(ChunksKeptMax, spareBytes / NativeChunkPool.ChunkBytes));
-        Workers = new BackgroundWorkers(options.BackgroundJobs);
+        long idleCompactions = cpus is null || options.AreJobsChosen
+            ? 0 : Math.Min(cpus.Cpus, options.WriteBufferBytes / WriteBufferBytesPerCompaction);
+        Workers = new BackgroundWorkers(options.BackgroundJobs, cpus, (int)idleCompactions);
+        CompactionThrottle = new(cpus ?? new LongWork(Environment.ProcessorCount), static () => ThreadPool.PendingWorkItemCount > 0);
         TableBuffers = new TableBufferPool(options.BackgroundJobs);
         RateLimit = new RateLimit(options.CompactionBytesPerSecond);
     }
@@ -48,7 +55,7 @@ internal sealed class LsmShared : IDisposable
 
     public RateLimit RateLimit { get; }
 
-    public CompactionThrottle CompactionThrottle { get; } = new(static () => ThreadPool.PendingWorkItemCount > 0);
+    public CompactionThrottle CompactionThrottle { get; }
 
     /// <inheritdoc cref="StorageResourceOptions.DirectReads"/>
     public bool DirectReads { get; }

@@ -25,6 +25,7 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
             Snapshots = environment.Snapshots.ToArray(),
             TableBytes = long.MaxValue,
             VersionSuffixBytes = contents.SuffixBytes,
+            Yield = environment.Shared.CompactionThrottle.CreateFlushYield(() => contents.CanRotate, environment.Stop.Token),
         };
         using MemtableCursor cursor = memtable.NewCursor();
         Write(task, cursor, memtable.GetWholeTombstones(), edit, level: 0, environment.Counters.AddDiskBytesOf, environment.Stop.Token);

@@ -9,7 +9,10 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// callers bound the queues: an engine queues at most one flush, one compaction with its subcompactions, and one file deletion job. Jobs
 /// must not throw, because nothing above them catches.
 /// </remarks>
-internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
+/// <param name="threadsMax">The number of threads.</param>
+/// <param name="cpus">Counts the threads that run a job, or is null outside a node.</param>
+/// <param name="idleCompactionsMax">The number of compactions while no short requests arrive, if that is more than usual.</param>
+internal sealed class BackgroundWorkers(int threadsMax, LongWork? cpus = null, int idleCompactionsMax = 0) : IDisposable
 {
     private readonly object _gate = new();
     private readonly Queue<Action> _urgent = new(), _other = new();
@@ -18,7 +21,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
     private bool _disposed;
 
     /// <summary>The maximum number of compactions or subcompactions that run concurrently.</summary>
-    public int CompactionsMax => Math.Max(1, threadsMax - 1);
+    public int CompactionsMax => Math.Max(Math.Max(1, threadsMax - 1), cpus is { IsShared: false } ? idleCompactionsMax : 0);
 
     /// <summary>Runs waiting urgent jobs on the calling thread. A long job calls this at points where it holds no latch.</summary>
     public void RunUrgent()
@@ -49,7 +52,7 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
                 _idle--;
                 Monitor.Pulse(_gate);
             }
-            else if (_threads.Count < threadsMax)
+            else if (_threads.Count < Math.Max(threadsMax, idleCompactionsMax + 1))
                 StartThreadLocked();
             (urgent ? _urgent : _other).Enqueue(job);
             _urgentWaiting = _urgent.Count;
@@ -109,7 +112,9 @@ internal sealed class BackgroundWorkers(int threadsMax) : IDisposable
                 }
             }
 
+            cpus?.CountThreads(1);
             job();
+            cpus?.CountThreads(-1);
             if (!other)
                 continue;
             lock (_gate)

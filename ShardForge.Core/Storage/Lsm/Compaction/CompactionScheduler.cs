@@ -14,9 +14,6 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     /// <summary>The write load counts as low if at most 1/N of a memtable was written during the last flush.</summary>
     private const int CalmMemtableShare = 8;
 
-    /// <summary>The input limit of one step of a manual compaction, in multiples of the target SSTable size.</summary>
-    private const long ManualPieceTables = 8;
-
     /// <summary>
     /// Postpones compactions left over from the previous run so that they do not slow a node's startup. A flush starts them earlier.
     /// </summary>
@@ -37,6 +34,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     private readonly Queue<ManualCompaction> _manual = new();
     private readonly List<CompactionPick> _running = [];    // includes the ranges reserved by an ingestion
     private readonly ReadPressure _reads = new();
+    private LsmVersion? _declinedForReads;                  // has no compaction to offer, however much it is read
     private int _jobCount;                                  // in the queue and running
     private int _comingRanges;                              // manual compactions that wait for their flush
     private bool _isQueued, _isBehind, _isDisposed;
@@ -92,7 +90,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
 
         KeyRange own = range.HasEnd ? KeyRange.Between(range.Start.ToArray(), range.End.ToArray()) : KeyRange.From(range.Start.ToArray());
-        ManualCompaction compaction = new(own, ManualPieceTables * _options.TableBytes, progress, cancellationToken);
+        ManualCompaction compaction = new(own, _options, progress, cancellationToken);
         try
         {
             await _writes.FlushMemtableAsync(cancellationToken).ConfigureAwait(false);
@@ -135,13 +133,16 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     /// </summary>
     public void NoteReads()
     {
-        if (_contents.Log is not null || _contents.LevelZeroCount == 0 || !_gate.TryEnter())
+        if (_contents.Log is not null || LeveledPicker.EstimateCalmBytes(_contents.Versions.Current, _options) == 0 || !_gate.TryEnter())
             return;
         try
         {
             _reads.Sample(_environment.Counters.Reads, _environment.Counters.Writes);
-            if (!_isDisposed && IsCalmLocked())
+            if (!_isDisposed && _contents.Versions.Current != _declinedForReads && IsCalmLocked())
+            {
                 ScheduleLocked();
+                _declinedForReads = _jobCount == 0 ? _contents.Versions.Current : null;
+            }
         }
         catch (OutOfMemoryException)
         {
@@ -254,7 +255,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     {
         LsmVersion version = _contents.Versions.Current;
         return _comingRanges == 0 && _contents.ImmutableCountLocked == 0 && (_contents.Log is null
-            ? _reads.JustifiesCompaction(version.LevelBytes(0) + version.LevelBytes(1), _environment.Counters.Writes)
+            ? _reads.JustifiesCompaction(LeveledPicker.EstimateCalmBytes(version, _options), _environment.Counters.Writes)
             : _contents.Active.Bytes <= _environment.Shared.MemtableBytes(_options) / CalmMemtableShare);
     }
 

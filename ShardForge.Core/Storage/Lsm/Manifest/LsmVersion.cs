@@ -11,6 +11,7 @@ namespace ShardForge.Storage.Lsm.Manifest;
 internal sealed class LsmVersion
 {
     private readonly Lock _gate = new();
+    private readonly long[] _levelBytes;
     private RangeTombstoneSet? _tombstones;
     private int _references = 1;
 
@@ -19,6 +20,7 @@ internal sealed class LsmVersion
     public LsmVersion(TableFile[][] levels, LsmVersion? previous = null)
     {
         Levels = levels;
+        _levelBytes = Array.ConvertAll(levels, static level => level.Sum(static table => table.Bytes));
         foreach (TableFile[] level in levels)
         {
             foreach (TableFile table in level)
@@ -46,7 +48,7 @@ internal sealed class LsmVersion
     /// <summary>The range tombstones of all SSTables, loaded on first use.</summary>
     public RangeTombstoneSet Tombstones => HasTombstones ? Volatile.Read(ref _tombstones) ?? LoadTombstones() : RangeTombstoneSet.Empty;
 
-    public long LevelBytes(int level) => Levels[level].Sum(static table => table.Bytes);
+    public long LevelBytes(int level) => _levelBytes[level];
 
     public bool TryAddReference() => ReferenceCount.TryAdd(ref _references);
 
