@@ -229,6 +229,7 @@ internal sealed partial class EventLoop
         for (long seen = -1; ;)
         {
             _alarm.Wait();
+            HeapWatch.Look();
             bool hasCollected = collections != (collections = GC.CollectionCount(0));
             bool isStuck = Volatile.Read(ref _steps) == seen && !Volatile.Read(ref _isWaiting) && IsStuck(seen, hasCollected);
             lock (_gate)
@@ -367,6 +368,7 @@ internal sealed partial class EventLoop
                 Poll.Wait();
             if (_eventCount == 0)
                 _eventCount = loop._epoll.Wait(isIdle ? milliseconds : 0);
+            HeapWatch.Look();
             TellStreams();
             bool isTooMuch = ReviewLoad();
             lock (loop._gate)

@@ -30,6 +30,7 @@ internal static class LastResort
     {
         try
         {
+            HeapWatch.Look();
             work();
         }
         catch (Exception error)
@@ -42,6 +43,7 @@ internal static class LastResort
     {
         try
         {
+            HeapWatch.Look();
             work(state);
         }
         catch (Exception error)
@@ -66,6 +68,7 @@ internal static class LastResort
 
         static void Fire(Action work, bool isRepeatable)
         {
+            HeapWatch.Look();
             if (isRepeatable)
                 FullHeap.Retry(work);
             else

@@ -180,7 +180,8 @@ internal sealed class LongWork(int cpus)
 
         public void Execute()
         {
-            s_current = this;
+            // A thread's first use of a thread-static field needs memory.
+            FullHeap.Retry(this, static slice => s_current = slice);
             try
             {
                 work();

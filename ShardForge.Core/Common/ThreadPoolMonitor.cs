@@ -121,6 +121,7 @@ internal sealed class ThreadPoolMonitor : IDisposable
             Interlocked.Exchange(ref s_isIdle, isIdle);
             s_wake.WaitOne(probe.IsWaiting ? s_shortPause : isIdle && !s_hasWork ? s_idlePause : s_pause);
             Volatile.Write(ref s_isIdle, false);
+            HeapWatch.Look();
             TellFault();
             SpareDescriptors.Look();
             if (SpareDescriptors.AreShort)

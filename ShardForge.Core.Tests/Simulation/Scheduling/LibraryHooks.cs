@@ -47,6 +47,12 @@ internal static class LibraryHooks
     {
     }
 
+    // The real heap's collections are not part of a seed.
+    [Hook(typeof(HeapWatch), nameof(HeapWatch.Look))]
+    public static void LookAtHeap()
+    {
+    }
+
     [Hook(typeof(ThreadPoolMonitor), nameof(ThreadPoolMonitor.Start))]
     public static object WatchPool(object onStarved) => RuntimeHelpers.GetUninitializedObject(typeof(ThreadPoolMonitor));
 

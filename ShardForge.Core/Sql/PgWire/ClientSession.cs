@@ -215,8 +215,10 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         if (session.Lease.IsTerminated && translated.SqlState is SqlState.AdminShutdown or SqlState.OutcomeUnknown)
             throw translated;
 
-        // Npgsql sends DISCARD ALL or BEGIN ahead of a command, and reports their error as the command's. So that must not run.
-        if (translated.InnerException is OutOfMemoryException && _reader.Type == 'Q' && _reader.HasMore)
+        // After a full heap, the statement may still be running. And Npgsql sends DISCARD ALL or BEGIN ahead of a command and reports
+        // their error as the command's, so what follows must not run.
+        if (translated.GetBaseException() is OutOfMemoryException
+            && (translated.SqlState == SqlState.OutcomeUnknown || (_reader.Type == 'Q' && _reader.HasMore)))
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
         session.Transaction.Fail();

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
@@ -41,7 +42,9 @@ internal sealed class BatchOutcome(CancellationToken stopping)
     /// <returns>The error that the client gets, or null if the exception has no SQLSTATE and must be rethrown unchanged.</returns>
     public SqlException? Explain(Exception thrown)
     {
-        if (_hasSentCommit && thrown is OutOfMemoryException or SqlException { InnerException: OutOfMemoryException })
+        // In a full heap, an await may have failed while the statement goes on to its commit.
+        if (thrown is OutOfMemoryException or SqlException { InnerException: OutOfMemoryException }
+            && (_hasSentCommit || HeapWatch.WasNearlyFull))
             return new(SqlState.OutcomeUnknown, "out of memory: the transaction may or may not have committed", innerException: thrown);
         SqlException? error = ErrorTranslation.Translate(thrown);
 
