@@ -94,6 +94,13 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         ShardForgeConfig config, NodeEnvironment environment, CancellationToken cancellationToken)
     {
         SettingWarnings.Log(config);
+        if (config.ShareDirectory)
+        {
+            // The process's role may depend on what the directory says.
+            config.Validate();
+            environment = await NodeEncryption.UnlockAsync(config, environment, cancellationToken).ConfigureAwait(false);
+        }
+
         SharedDirectory? shared = SharedDirectory.For(config, environment);
         Task<NodeRuntime> opening = shared?.OpenAsync(cancellationToken) ?? NodeRuntime.OpenAsync(config, environment, cancellationToken);
         ShardForgeCluster cluster = new(await opening.ConfigureAwait(false), environment, shared);

@@ -4,6 +4,7 @@ using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Metadata.Members;
 using ShardForge.Storage;
+using ShardForge.Storage.Memory;
 
 namespace ShardForge;
 
@@ -50,6 +51,7 @@ public sealed partial record ShardForgeConfig
         ValidateDisks();
         ValidateBackupStores();
         ValidateColdStorage();
+        ValidateEncryption();
         ValidateLabels();
         ValidateLimits();
         ValidateStorageNodes();
@@ -93,6 +95,17 @@ public sealed partial record ShardForgeConfig
             : StorageEngine is not LsmEngineFactory ? $"needs the storage engine 'lsm', and this node has '{StorageEngine.Name}'"
             : ColdStorage.FindError();
         Require(error is null, nameof(ColdStorage), $"{error}");
+    }
+
+    private void ValidateEncryption()
+    {
+        if (Encryption is null)
+            return;
+        string? error = Encryption.FindError() ?? (DataDirectory is null ? null
+            : StorageEngine is not ({ UsesFileSystem: true } or MemoryEngineFactory)
+                ? $"cannot protect the storage engine '{StorageEngine.Name}', which opens its own files. Use 'lsm', or encrypt the volume"
+            : !System.Security.Cryptography.AesGcm.IsSupported ? "needs AES-GCM, which this platform does not have" : null);
+        Require(error is null, nameof(Encryption), $"{error}");
     }
 
     private void ValidateLabels()

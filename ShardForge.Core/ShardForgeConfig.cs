@@ -206,6 +206,12 @@ public sealed partial record ShardForgeConfig
     public ColdStorageOptions? ColdStorage { get; init; }
 
     /// <summary>
+    /// The key that encrypts the node's files and cold objects (encryption at rest). With null, the default, they are not encrypted. Once a
+    /// directory has been opened with a key, it needs one. A node without a directory ignores the setting.
+    /// </summary>
+    public EncryptionOptions? Encryption { get; init; }
+
+    /// <summary>
     /// The stores that scheduled backups can use, by name. The cluster setting <c>backup.store</c> chooses one. Give every node the same
     /// stores. Empty by default.
     /// </summary>

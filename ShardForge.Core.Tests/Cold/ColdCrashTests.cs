@@ -1,6 +1,7 @@
 using ShardForge.Node;
 using ShardForge.Testing;
 using ShardForge.Tests.Cluster;
+using ShardForge.Tests.Encryption;
 using static ShardForge.Tests.Cold.ColdData;
 
 namespace ShardForge.Tests.Cold;
@@ -22,24 +23,25 @@ public sealed class ColdCrashTests
 
     [Category("Slow")]
     [Test]
-    public async Task Nothing_is_lost_and_no_object_stays_behind([Values] ColdWork work)
+    public async Task Nothing_is_lost_and_no_object_stays_behind([Values] ColdWork work, [Values] bool isEncrypted)
     {
         int stride = Environment.GetEnvironmentVariable("SHARDFORGE_LONG") == "1" ? 1 : work == ColdWork.Split ? 29 : 7;
         int seed = TestContext.CurrentContext.Random.Next(1_000), step = 1 + (seed % stride);
         await TestContext.Out.WriteLineAsync($"seed {seed}");
-        while (await CrashAsync(work, step, seed))
+        while (await CrashAsync(work, step, seed, isEncrypted))
             step += stride;
         await TestContext.Out.WriteLineAsync($"{work} has fewer than {step} steps");
     }
 
     /// <returns>False if the work had ended before the step.</returns>
-    private static async Task<bool> CrashAsync(ColdWork work, int step, int seed)
+    private static async Task<bool> CrashAsync(ColdWork work, int step, int seed, bool isEncrypted)
     {
         FaultyFileSystem files = new();
         FlakyStore store = new(), mortal = new(store.Inner);
         SkippingTime time = new();
         NodeEnvironment environment = Quick with { FileSystem = files };
         ShardForgeConfig config = ConfigOf(Path.GetFullPath("/cold"), mortal) with { TimeProvider = time };
+        config = config with { Encryption = isEncrypted ? TestKey.Options("a") : null };
         config = config with { ColdStorage = config.ColdStorage! with { After = TimeSpan.FromHours(1) } };
         ShardForgeCluster first = await OpenAsync(config, environment);
         await first.FillAsync(Keys);

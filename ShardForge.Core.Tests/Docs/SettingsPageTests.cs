@@ -22,6 +22,7 @@ public sealed partial class SettingsPageTests
     [TestCase("settings.md", typeof(ShardForgeConfig))]
     [TestCase("settings.md", typeof(StorageResourceOptions))]
     [TestCase("settings.md", typeof(ColdStorageOptions))]
+    [TestCase("settings.md", typeof(ShardForge.Backup.EncryptionOptions))]
     [TestCase("settings.md", typeof(PostgresListenerOptions))]
     [TestCase("settings.md", typeof(PeerTlsOptions))]
     [TestCase("settings.md", typeof(ShardForge.Backup.BackupStoreOptions))]

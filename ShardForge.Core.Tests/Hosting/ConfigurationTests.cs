@@ -213,6 +213,7 @@ public sealed class ConfigurationTests
         Check<StorageResourceOptions>(SettingsReader.Resources);
         Check<PeerTlsOptions>(SettingsReader.Tls);
         Check<ColdStorageOptions>(SettingsReader.ColdStorage);
+        Check<ShardForge.Backup.EncryptionOptions>(SettingsReader.Encryption);
         Check<ShardForge.Backup.BackupStoreOptions>(SettingsReader.BackupStore);
         Check<ShardForge.Sql.PostgresListenerOptions>(SettingsReader.Postgres);
 

@@ -11,7 +11,7 @@ internal sealed record Plan
     private static readonly (Setup Setup, string[] Workloads, string Fault)[] s_setups =
     [
         (Setup.Cold, ["shelves"], "store"), (Setup.Disks, [], "lost-disk"), (Setup.Shared, [], "second-process"),
-        (Setup.Upgrade, [], "finish"),
+        (Setup.Upgrade, [], "finish"), (Setup.Encrypted, [], "compact"),
     ];
 
     // A copy of a data directory is complete for only a day, and needs an operator who deletes a marker. So cold storage goes only with
@@ -54,6 +54,9 @@ internal sealed record Plan
 
     public required Setup Setups { get; init; }
 
+    /// <summary>Whether the first processes of an encrypted cluster run without a key.</summary>
+    public required bool BeginsPlain { get; init; }
+
     public required string[] Workloads { get; init; }
 
     public required string[] Faults { get; init; }
@@ -71,12 +74,14 @@ internal sealed record Plan
 
     /// <param name="dice">The source of all choices.</param>
     /// <param name="given">The setups of the run, or null if the seed is to choose.</param>
-    public static Plan Choose(Dice dice, Setup? given)
+    /// <param name="added">Setups that the run gets in any case.</param>
+    public static Plan Choose(Dice dice, Setup? given, Setup added)
     {
         // The weights of the lists are only what most seeds begin with. The others take everything as equally likely.
         bool isEven = dice.OneIn(3);
         Setup drawn = s_setups.Where(_ => dice.OneIn(7)).Aggregate(Setup.None, static (all, each) => all | each.Setup);
-        (Setup Setup, string[] Workloads, string Fault)[] setups = Array.FindAll(s_setups, each => (given ?? drawn).HasFlag(each.Setup));
+        Setup chosen = (given ?? drawn) | added;
+        (Setup Setup, string[] Workloads, string Fault)[] setups = Array.FindAll(s_setups, each => chosen.HasFlag(each.Setup));
 
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
         bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(3);
@@ -101,7 +106,8 @@ internal sealed record Plan
             DriftMax = dice.Pick(500, 500, 20_000),
             Overlap = dice.Pick(1, 2, 3, 3),
             FollowsOneIn = dice.Pick(0, 4, 2),
-            Setups = given ?? drawn,
+            Setups = chosen,
+            BeginsPlain = dice.OneIn(3) && !chosen.HasFlag(Setup.Shared),
 
             // The workloads that make backups share their keys and their chain.
             Workloads =
@@ -143,6 +149,8 @@ internal sealed record Plan
             CacheBytes = dice.Pick(0, 256 << 10, 4 << 20),
             BringBack = Scheduler.RunningTime > TimeSpan.FromSeconds(1) && dice.OneIn(4),
         },
+        Encryption = Has(Setup.Encrypted) && (!BeginsPlain || Scheduler.RunningTime > TimeSpan.FromSeconds(1))
+            ? SimulatedKey.Draw(dice) : null,
         Enlist = Workloads.Contains("hosting"),
         ShardCount = Shards,
         HistoryWindow = HistoryWindow,

@@ -48,7 +48,8 @@ internal sealed class Run(World world, Dice dice)
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
-        Plan plan = Plan.Choose(dice.Split(), options.Setups.Length == 0 ? null : Enum.Parse<Setup>(options.Setups, ignoreCase: true));
+        Setup? setups = options.Setups.Length == 0 ? null : Enum.Parse<Setup>(options.Setups, ignoreCase: true);
+        Plan plan = Plan.Choose(dice.Split(), setups, options.IsEncrypted ? Setup.Encrypted : Setup.None);
         plan = plan with
         {
             Workloads = options.Workloads.Length == 0 ? plan.Workloads : options.Workloads.Split(','),

@@ -17,4 +17,7 @@ internal enum Setup
 
     /// <summary>The cluster begins at the previous feature level, and an administrator finishes the upgrade.</summary>
     Upgrade = 8,
+
+    /// <summary>The nodes encrypt their files, some only after a restart, and most restarts rotate the host's key.</summary>
+    Encrypted = 16,
 }

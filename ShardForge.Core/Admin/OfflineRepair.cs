@@ -14,11 +14,13 @@ internal static class OfflineRepair
 {
     private const string LockName = "LOCK", ReserveName = "reserve";
 
-    public static async Task<DataVerification> VerifyAsync(string directory, IObjectStore? coldStore, CancellationToken cancellationToken)
+    public static async Task<DataVerification> VerifyAsync(
+        StoppedDirectory source, IObjectStore? coldStore, CancellationToken cancellationToken)
     {
         using StorageResources resources = StoppedReplicaSet.CreateResources(coldStore);
-        OverlayFileSystem files = new();
-        StoppedDisks disks = new(directory);
+        string directory = source.Path;
+        IFileSystem files = source.CreateOverlay();
+        StoppedDisks disks = new(source);
         List<StorageDamage> damage = [.. disks.Missing];
         List<string> skipped = [];
         int replicas = 0, fileCount = 0, unread = 0;
@@ -67,13 +69,14 @@ internal static class OfflineRepair
     }
 
     public static async Task<DataRepair> RepairAsync(
-        string directory, string target, IObjectStore? coldStore, CancellationToken cancellationToken)
+        StoppedDirectory source, string target, IObjectStore? coldStore, CancellationToken cancellationToken)
     {
         using StorageResources resources = StoppedReplicaSet.CreateResources(coldStore);
         if (Directory.Exists(target) && Directory.EnumerateFileSystemEntries(target).Any())
             throw new InvalidOperationException($"{target} is not empty. Nothing was written.");
-        OverlayFileSystem files = new();
-        StoppedDisks disks = new(directory);
+        string directory = source.Path;
+        IFileSystem files = source.CreateOverlay();
+        StoppedDisks disks = new(source);
         if (CheckLog(files, disks.LogPath) is { } broken)
             throw new CorruptionException(broken.Path, broken.Offset, $"{broken.Reason} Nothing was written.");
         bool existed = Directory.Exists(target);
@@ -101,8 +104,13 @@ internal static class OfflineRepair
                     continue;
                 }
 
-                StorageEngineContext context =
-                    new() { Directory = generation, VersionSuffixBytes = MvccKey.SuffixBytes, Resources = resources };
+                StorageEngineContext context = new()
+                {
+                    Directory = generation,
+                    FileSystem = source.Files,
+                    VersionSuffixBytes = MvccKey.SuffixBytes,
+                    Resources = resources,
+                };
                 StorageRepair saved = await StorageEngines.RepairAsync(context, copy, cancellationToken).ConfigureAwait(false);
                 damage.AddRange(saved.Damage);
                 entries += saved.EntriesSaved + saved.OperationsSaved;
@@ -119,7 +127,7 @@ internal static class OfflineRepair
     }
 
     /// <summary>Returns the corruption that startup would find in the write-ahead log, or null if there is none.</summary>
-    private static StorageDamage? CheckLog(OverlayFileSystem files, string path)
+    private static StorageDamage? CheckLog(IFileSystem files, string path)
     {
         try
         {
@@ -132,7 +140,7 @@ internal static class OfflineRepair
         }
     }
 
-    private static void CheckMetadata(OverlayFileSystem files, string path, ulong magic, List<StorageDamage> damage)
+    private static void CheckMetadata(IFileSystem files, string path, ulong magic, List<StorageDamage> damage)
     {
         try
         {
@@ -145,7 +153,7 @@ internal static class OfflineRepair
     }
 
     /// <summary>Lists the directories of all generations, each with its name relative to its disk.</summary>
-    private static IEnumerable<(string Path, string Name)> GenerationsOf(OverlayFileSystem files, StoppedDisks disks) =>
+    private static IEnumerable<(string Path, string Name)> GenerationsOf(IFileSystem files, StoppedDisks disks) =>
         from disk in disks.Present
         from replica in NodeFiles.ListReplicas(files, disk).Order(StringComparer.Ordinal)
         from generation in files.ListDirectories(replica).Order(StringComparer.Ordinal)
@@ -153,7 +161,7 @@ internal static class OfflineRepair
 
     /// <summary>Verifies a replica's files. Files of an engine that cannot be verified count as intact and are copied unchanged.</summary>
     private static async Task<StorageVerification> TryVerifyAsync(
-        OverlayFileSystem files, string generation, StorageResources resources, CancellationToken cancellationToken)
+        IFileSystem files, string generation, StorageResources resources, CancellationToken cancellationToken)
     {
         LoadEngine(files, generation);
         try
@@ -169,7 +177,7 @@ internal static class OfflineRepair
     }
 
     /// <summary>Throws if a replica's engine is not installed, so that files which nobody has read do not pass as intact.</summary>
-    private static void LoadEngine(OverlayFileSystem files, string generation)
+    private static void LoadEngine(IFileSystem files, string generation)
     {
         if (EngineMarker.FindName(files, generation) is AddOnEngines.RocksDbName)
             AddOnEngines.RocksDbFor(generation).Load();

@@ -9,13 +9,15 @@ namespace ShardForge.Admin;
 /// <summary>Finds the log and the replicas of a stopped node, in the directories in which the node last saw them.</summary>
 internal sealed class StoppedDisks
 {
-    private readonly IFileSystem _files = PhysicalFileSystem.Instance;
+    private readonly IFileSystem _files;
     private readonly string _home;
     private readonly DiskMap _map;
 
     /// <exception cref="CorruptionException">The list of directories is corrupt.</exception>
-    public StoppedDisks(string dataDirectory)
+    public StoppedDisks(StoppedDirectory directory)
     {
+        string dataDirectory = directory.Path;
+        _files = directory.Files;
         _home = dataDirectory;
         _map = DiskMap.Read(_files, dataDirectory, NodeIdentity.Read(_files, dataDirectory));
         Present.Add(dataDirectory);

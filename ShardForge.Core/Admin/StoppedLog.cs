@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
@@ -13,19 +14,21 @@ internal static class StoppedLog
     /// <summary>
     /// Opens the log. The caller must close it with <see cref="NodeLog.KillAsync"/>, because a clean shutdown would write.
     /// </summary>
-    public static NodeLog Open(OverlayFileSystem files, string directory, string nodeId) =>
-        NodeLog.Open(files, new StoppedDisks(directory).LogPath, OptionsOf(nodeId));
+    public static NodeLog Open(IFileSystem overlay, StoppedDirectory directory, string nodeId) =>
+        NodeLog.Open(overlay, new StoppedDisks(directory).LogPath, OptionsOf(nodeId));
 
     /// <summary>Passes every command in the log's files to a callback, including commands that are no longer in a Raft log.</summary>
-    public static async Task ReadCommandsAsync(string directory, string nodeId, Action<ReplicaId, ReadOnlySpan<byte>> found) =>
-        await NodeLog.Open(new OverlayFileSystem(), new StoppedDisks(directory).LogPath, OptionsOf(nodeId) with { CommandFound = found })
+    public static async Task ReadCommandsAsync(
+        StoppedDirectory directory, string nodeId, Action<ReplicaId, ReadOnlySpan<byte>> found) =>
+        await NodeLog.Open(directory.CreateOverlay(), new StoppedDisks(directory).LogPath, OptionsOf(nodeId) with { CommandFound = found })
             .KillAsync().ConfigureAwait(false);
 
     /// <summary>Reads the last entries of a shard's Raft log, oldest first.</summary>
     /// <exception cref="InvalidOperationException">The node has no replica of the shard.</exception>
-    public static async Task<IReadOnlyList<LogEntryOverview>> ReadLastAsync(string directory, string nodeId, ShardId shard, int count)
+    public static async Task<IReadOnlyList<LogEntryOverview>> ReadLastAsync(
+        StoppedDirectory directory, string nodeId, ShardId shard, int count)
     {
-        NodeLog log = Open(new OverlayFileSystem(), directory, nodeId);
+        NodeLog log = Open(directory.CreateOverlay(), directory, nodeId);
         try
         {
             IReplicaLog replica = log.Replicas.FirstOrDefault(

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Runtime.CompilerServices;
+using ShardForge.Admin.Encryption;
 using ShardForge.Admin.Recovery;
 using ShardForge.Backup;
 using ShardForge.Common;
@@ -23,14 +24,14 @@ namespace ShardForge.Admin;
 public sealed class StoppedNode : IAsyncDisposable
 {
     private readonly IDisposable _lock;
-    private readonly string _directory;
+    private readonly StoppedDirectory _directory;
     private readonly NodeIdentity _identity;
     private readonly ClusterState? _state;
     private readonly TimeProvider _time;
     private readonly Lock _gate = new();
     private Task<StoppedReplicaSet>? _replicas;
 
-    private StoppedNode(string directory, IDisposable held, NodeIdentity identity, ClusterState? state, TimeProvider time)
+    private StoppedNode(StoppedDirectory directory, IDisposable held, NodeIdentity identity, ClusterState? state, TimeProvider time)
     {
         _time = time;
         _directory = directory;
@@ -48,11 +49,58 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <summary>Opens and locks a data directory.</summary>
     /// <param name="dataDirectory">The node's <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>.</param>
     /// <param name="timeProvider">The clock that defines the latest state, or null for the system clock.</param>
-    /// <exception cref="ConfigurationException">The path is not a data directory, its format is newer, or its node is running.</exception>
+    /// <exception cref="ConfigurationException">The path is not a data directory, its format is newer, or its node is running. Or it is
+    /// encrypted, and needs <see cref="OpenAsync"/>.</exception>
     /// <exception cref="CorruptionException">The node's identity file is corrupt.</exception>
     public static StoppedNode Open(string dataDirectory, TimeProvider? timeProvider = null)
     {
         ArgumentException.ThrowIfNullOrEmpty(dataDirectory);
+        (string path, IDisposable held, NodeIdentity identity) = TakeLock(dataDirectory);
+        try
+        {
+            NodeKeys.RequirePlain(PhysicalFileSystem.Instance, path);
+            return Create(new(path, Keys: null), held, identity, timeProvider);
+        }
+        catch
+        {
+            held.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>Opens and locks a data directory that may be encrypted.</summary>
+    /// <param name="dataDirectory">The node's <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>.</param>
+    /// <param name="encryption">The node's key, or null if it has none. It is ignored if the directory is not encrypted.</param>
+    /// <param name="timeProvider">The clock that defines the latest state, or null for the system clock.</param>
+    /// <param name="cancellationToken">Cancels the call of the key service.</param>
+    /// <exception cref="ConfigurationException">The key is wrong or missing, or <see cref="Open"/> would refuse the directory.</exception>
+    /// <exception cref="IOException">The key service has failed.</exception>
+    public static async Task<StoppedNode> OpenAsync(
+        string dataDirectory, EncryptionOptions? encryption, TimeProvider? timeProvider = null,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(dataDirectory);
+        if (encryption?.FindError() is { } error)
+            throw new ConfigurationException("Encryption", $"Encryption {error}. Nothing was opened or changed.");
+        (string path, IDisposable held, NodeIdentity identity) = TakeLock(dataDirectory);
+        try
+        {
+            HostKeys? host = encryption is null ? null : new(encryption, logger: null);
+            NodeKeys? keys = await NodeKeys.UnlockAsync(PhysicalFileSystem.Instance, path, host, cancellationToken).ConfigureAwait(false);
+            return Create(new(path, keys?.Files.Keys), held, identity, timeProvider);
+        }
+        catch
+        {
+            held.Dispose();
+            throw;
+        }
+    }
+
+    private static StoppedNode Create(StoppedDirectory directory, IDisposable held, NodeIdentity identity, TimeProvider? time) =>
+        new(directory, held, identity, ReadState(directory.Files, directory.Path), time ?? TimeProvider.System);
+
+    private static (string Path, IDisposable Held, NodeIdentity Identity) TakeLock(string dataDirectory)
+    {
         IFileSystem files = PhysicalFileSystem.Instance;
         string path = Path.GetFullPath(dataDirectory);
 
@@ -62,15 +110,7 @@ public sealed class StoppedNode : IAsyncDisposable
         IDisposable held = files.TryLock(Path.Combine(path, "LOCK")) ?? throw new ConfigurationException("DataDirectory",
             $"{path} is in use by a running node that does not answer this program: it is another user's, or runs without "
                 + "LocalAdministration.");
-        try
-        {
-            return new StoppedNode(path, held, identity, ReadState(files, path), timeProvider ?? TimeProvider.System);
-        }
-        catch
-        {
-            held.Dispose();
-            throw;
-        }
+        return (path, held, identity);
     }
 
     /// <summary>Describes the node that owns the directory, and its replicas.</summary>
@@ -85,6 +125,7 @@ public sealed class StoppedNode : IAsyncDisposable
             Cluster = _identity.ClusterName,
             ClusterId = _identity.ClusterId == Guid.Empty ? null : _identity.ClusterId,
             Engine = _identity.Engine,
+            IsEncrypted = _directory.Keys is not null,
             LogDirectory = disks.LogDirectory,
             ShardDirectories = disks.ShardDirectories,
             Starts = _identity.OpenCount,

@@ -18,6 +18,9 @@ public sealed record StoppedNodeOverview
     /// <summary>The storage engine that wrote the data.</summary>
     public required string Engine { get; init; }
 
+    /// <summary>Whether the node has a key for encryption at rest. Files from before that key stay plain until a purge.</summary>
+    public bool IsEncrypted { get; init; }
+
     /// <summary>The directory of the node's write-ahead log, or null if the log is in the data directory.</summary>
     public string? LogDirectory { get; init; }
 

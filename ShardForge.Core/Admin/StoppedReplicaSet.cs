@@ -1,6 +1,7 @@
 using ShardForge.Admin.Recovery;
 using ShardForge.Backup;
 using ShardForge.Backup.Stores;
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Members;
 using ShardForge.Consensus.NodeLog;
@@ -43,12 +44,12 @@ internal sealed class StoppedReplicaSet(TimeProvider time, StoppedDisks disks, I
         };
 
     public static async Task<StoppedReplicaSet> OpenAsync(
-        string directory, NodeIdentity identity, ClusterState? state, TimeProvider time, IObjectStore? coldStore,
+        StoppedDirectory directory, NodeIdentity identity, ClusterState? state, TimeProvider time, IObjectStore? coldStore,
         CancellationToken cancellationToken)
     {
         StoppedDisks disks = new(directory);
         StoppedReplicaSet set = new(time, disks, coldStore);
-        OverlayFileSystem files = new();
+        IFileSystem files = directory.CreateOverlay();
         NodeLog log = StoppedLog.Open(files, directory, identity.NodeId);
         try
         {
@@ -164,7 +165,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time, StoppedDisks disks, I
     }
 
     private async Task AddAsync(
-        NodeLog nodeLog, IReplicaLog log, ReplicaDescriptor descriptor, OverlayFileSystem files, string directory, NodeIdentity identity,
+        NodeLog nodeLog, IReplicaLog log, ReplicaDescriptor descriptor, IFileSystem files, string directory, NodeIdentity identity,
         ClusterState state, CancellationToken cancellationToken)
     {
         ShardReplica replica = await ShardReplica.OpenAsync(new ShardReplicaOptions

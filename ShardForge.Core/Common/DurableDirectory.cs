@@ -55,12 +55,12 @@ internal static class DurableDirectory
         try
         {
             // Somebody may have added an entry meanwhile, so a real directory is not deleted recursively.
-            if (files is not PhysicalFileSystem)
+            if (!files.IsPhysical())
                 files.DeleteDirectory(directory);
             else if (new DirectoryInfo(directory) is { Exists: true, LinkTarget: null } real)
                 real.Delete();
         }
-        catch (IOException) when (files is PhysicalFileSystem)
+        catch (IOException) when (files.IsPhysical())
         {
             // It is a mount point, or no longer empty.
         }

@@ -125,6 +125,12 @@ public interface IFile : IDisposable
     long Length { get; }
 
     /// <summary>
+    /// The unit in bytes in which the file is written: 1 by default, and 4,068 if it is encrypted. A power failure during a write can
+    /// destroy all of each page that the write touches. So after a <see cref="Flush"/>, append only from the start of a page.
+    /// </summary>
+    int PageBytes => 1;
+
+    /// <summary>
     /// Reads up to <paramref name="buffer"/>'s length from <paramref name="offset"/>; fewer bytes only at the end of the file.
     /// </summary>
     /// <returns>Bytes read.</returns>
@@ -152,6 +158,7 @@ public interface IFile : IDisposable
     /// Memory-maps the first <paramref name="bytes"/> bytes of a zero-filled file, shared and writable. Stores survive a process crash at
     /// once, and a power failure after the next <see cref="Flush"/>.
     /// </summary>
+    /// <exception cref="NotSupportedException">The file is encrypted.</exception>
     IMappedRegion Map(long bytes);
 }
 

@@ -110,6 +110,14 @@ internal static class SettingsReader
         [nameof(ColdStorageOptions.Store)] = static (_, value) => throw value.OnlyInCode(nameof(ColdStorageOptions.Address)),
     };
 
+    internal static readonly Dictionary<string, Setter<EncryptionOptions>> Encryption = new(StringComparer.OrdinalIgnoreCase)
+    {
+        [nameof(EncryptionOptions.Passphrase)] = static (keys, value) => keys with { Passphrase = value.IsNull ? null : value.Text() },
+        [nameof(EncryptionOptions.EarlierPassphrases)] = static (keys, value) => keys with { EarlierPassphrases = value.Secrets() },
+        [nameof(EncryptionOptions.KeyWrapper)] = static (_, value) => throw value.OnlyInCode(),
+        [nameof(EncryptionOptions.EarlierKeyWrappers)] = static (_, value) => throw value.OnlyInCode(),
+    };
+
     // This table is declared last, because it refers to the others.
     internal static readonly Dictionary<string, Setter<ShardForgeConfig>> Node = new(StringComparer.OrdinalIgnoreCase)
     {
@@ -169,6 +177,10 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.StorageEngine)] = static (config, value) => config with { StorageEngine = Engine(value) },
         [nameof(ShardForgeConfig.ColdStorage)] = static (config, value) =>
             config with { ColdStorage = value.IsNull ? null : value.Read(ColdStorage, new ColdStorageOptions()) },
+        [nameof(ShardForgeConfig.Encryption)] = static (config, value) => config with
+        {
+            Encryption = value.IsNull ? null : value.Section("Passphrase").Read(Encryption, new EncryptionOptions()),
+        },
         [nameof(ShardForgeConfig.BackupStores)] = static (config, value) => config with
         {
             BackupStores = value.Children().ToDictionary(
@@ -291,6 +303,14 @@ internal static class SettingsReader
             return IsNull ? [] : !string.IsNullOrWhiteSpace(section.Value) ? Parse(parseAll) : throw Refused(
                 "is empty. Omit the setting if the list has no entries.");
         }
+
+        /// <summary>Reads an array of secrets, or a single one. No message repeats them.</summary>
+        public string[] Secrets() =>
+            IsNull ? [] : Items() is { Length: > 0 } items ? [.. items.Select(static item => item.Text())] : [Text()];
+
+        /// <summary>Refuses a value in place of a section without repeating it, since it may be the secret that belongs below.</summary>
+        public Setting Section(string child) =>
+            IsSection ? this : throw Refused($"must be a section. Did you mean {section.Path}:{child}?");
 
         /// <summary>Reads names with values from a section, or from one string such as <c>zone=a; disk=ssd</c>.</summary>
         public Dictionary<string, T> Pairs<T>(Func<string, T> parse, Func<string, string[]> split)

@@ -64,7 +64,11 @@ internal sealed class DataLocation
         (config.StorageEngine as IAddOnEngineFactory)?.Load();
         DiskPlan plan = new(config, files, path, identity, random);
         foreach (Disk disk in plan.Disks.Where(static disk => disk.Missing is null))
+        {
+            NodeEncryption.CheckHeaders(files, disk.Path);
             StoredFormats.Check(files, disk.Path, config.StorageEngine);
+        }
+
         return new DataLocation(files, path, plan) { IsFormed = isFormed };
     }
 
@@ -72,7 +76,7 @@ internal sealed class DataLocation
     public static (IFileSystem Files, string Path) Find(ShardForgeConfig config, NodeEnvironment environment)
     {
         string path = FullPath(config);
-        IFileSystem files = environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
+        IFileSystem files = environment.Keys?.Files ?? environment.FileSystem ?? (config.DataDirectory is null ? new InMemoryFileSystem()
             : new PhysicalFileSystem(
                 config.DataDirectoryMode is { } mode ? new(mode) : FilePermissions.Like(System.IO.Path.Combine(path, "LOCK"))));
         return (files, path);

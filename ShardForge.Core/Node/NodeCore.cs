@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
 using Microsoft.Extensions.Logging;
+using ShardForge.Admin.Encryption;
 using ShardForge.Backup;
 using ShardForge.Backup.Stores;
 using ShardForge.Common;
@@ -112,6 +113,9 @@ internal sealed class NodeCore
     public Task BroughtUp => Metadata.Membership.BroughtUp;
 
     public DataLocation Location { get; private set; } = null!;
+
+    /// <summary>The data keys, or null if the node's files are not encrypted.</summary>
+    public NodeKeys? Keys => _environment.Keys;
 
     /// <summary>The advertised address at which other nodes reach this one.</summary>
     public AdvertisedAddress? Own { get; private set; }
@@ -308,7 +312,7 @@ internal sealed class NodeCore
 
     private ColdTier? CreateColdTier() => ColdStore is null ? null : new(
         new ColdObjects(new ColdStore(ColdStore), Stopping) { ReadTimeout = _environment.ColdReadTimeout ?? ColdObjects.Timeout },
-        new ColdCache(Location.Files, Path.Combine(Directory.TemporaryDirectory, "cold-cache"), Config.ColdStorage!.CacheBytes,
+        new ColdCache(Location.Files.Beneath(), Path.Combine(Directory.TemporaryDirectory, "cold-cache"), Config.ColdStorage!.CacheBytes,
             () => Directory.HasRoom && Directory.HasRoomFor(ColdCacheRoomBytes)),
         Config.TimeProvider);
 
@@ -326,6 +330,7 @@ internal sealed class NodeCore
             Logger = Loggers.CreateLogger("ShardForge.Log"),
             Instruments = Instruments,
         };
+        Keys?.Store();
         Disks = new NodeDisks(this, await DiskSetup.RunAsync(Config, Location, options, Random, Logger).ConfigureAwait(false),
             options.DiskReserveBytes);
         LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.HasRoom, disk.ReportFull) : null;

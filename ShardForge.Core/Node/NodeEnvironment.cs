@@ -1,5 +1,6 @@
 using System.Diagnostics.Metrics;
 using System.Net;
+using ShardForge.Admin.Encryption;
 using ShardForge.Common;
 using ShardForge.Metadata.Members;
 using ShardForge.Network;
@@ -15,6 +16,15 @@ internal sealed record NodeEnvironment
 
     /// <summary>The file system. Null means real files if there is a data directory, and in-memory files otherwise.</summary>
     public IFileSystem? FileSystem { get; init; }
+
+    /// <summary>The host's keys, once a start has looked at them. They cache what they derive from a passphrase.</summary>
+    public HostKeys? HostKeys { get; init; }
+
+    /// <summary>The data keys of an encrypted directory, once a start has unwrapped them.</summary>
+    public NodeKeys? Keys { get; init; }
+
+    /// <summary>Whether new databases are colocated, as the open has found it.</summary>
+    public bool? Colocates { get; init; }
 
     /// <summary>The transport between nodes, or null for TCP.</summary>
     public ITransport? Transport { get; init; }

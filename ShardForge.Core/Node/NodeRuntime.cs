@@ -52,8 +52,7 @@ namespace ShardForge.Node;
 [SuppressMessage("Design", "CA1001", Justification = "Closed in order by StopAsync, with all that it wires.")]
 internal sealed class NodeRuntime
 {
-    // This is asked before the first await, after which the caller's execution context is gone.
-    private readonly bool _colocates = Homes.ColocatesByDefault();
+    private readonly bool _colocates;
 
     private static readonly TimeSpan s_drainLimit = TimeSpan.FromSeconds(1);
 
@@ -88,6 +87,7 @@ internal sealed class NodeRuntime
 
     private NodeRuntime(ShardForgeConfig config, NodeEnvironment environment)
     {
+        _colocates = environment.Colocates!.Value;
         _core = new NodeCore(config, environment);
         config = _core.Config;
         _pool = ThreadPoolMonitor.Start(threads => _core.Logger.LogPoolStarved(config.NodeId, threads));
@@ -217,6 +217,9 @@ internal sealed class NodeRuntime
     {
         config.Validate();
 
+        // This is asked before the first await, after which the caller's execution context is gone.
+        environment = environment with { Colocates = Homes.ColocatesByDefault() };
+
         // Timers, threads and loops live as long as the node. If they captured the caller's ExecutionContext, they would keep its
         // AsyncLocals and activity alive for that long.
         using (ExecutionContext.SuppressFlow())
@@ -228,8 +231,10 @@ internal sealed class NodeRuntime
     {
         while (true)
         {
+            environment = await NodeEncryption.UnlockAsync(config, environment, cancellationToken).ConfigureAwait(false);
             RemovedDirectory.Empty(config, environment);
-            NodeRuntime node = new(LocalHost.WithRole(config, environment), environment);
+            ShardForgeConfig own = LocalHost.WithRole(config, environment);
+            NodeRuntime node = new(own, await NodeEncryption.PrepareAsync(own, environment, cancellationToken).ConfigureAwait(false));
             try
             {
                 await node.StartAsync(cancellationToken).ConfigureAwait(false);
@@ -285,7 +290,7 @@ internal sealed class NodeRuntime
                 DecodeProgram = SearchProgram.TryDecode,
                 DecodeRowLookup = RowLookup.TryDecode,
             });
-        _administration = new NodeAdministration(this, hasFolder: _core.Location.Files is PhysicalFileSystem);
+        _administration = new NodeAdministration(this, hasFolder: _core.Location.Files.IsPhysical());
         _core.StartLinks();
         _saying = _status.RunAsync();
         Telemetry = new NodeTelemetry(_core, _replicas, _status, Transactions.Feeds, Repair) { Cold = Cold };

@@ -78,9 +78,16 @@ internal static class StorageFiles
         }
     }
 
-    /// <summary>Copies a file and fsyncs the copy.</summary>
+    /// <summary>Copies a file and fsyncs the copy. Like a hard link, the copy has the same stored bytes, and so the same key.</summary>
     public static void Copy(IFileSystem files, string source, string target, CancellationToken cancellationToken)
     {
+        if (files is SealedFileSystem sealing)
+        {
+            using (sealing.Names.Begin(target))
+                Copy(sealing.Stored, source, target, cancellationToken);
+            return;
+        }
+
         using IFile from = files.Open(source, FileOpenMode.Read);
         using IFile to = files.Open(target, FileOpenMode.CreateNew);
         byte[] buffer = new byte[CopyBufferBytes];

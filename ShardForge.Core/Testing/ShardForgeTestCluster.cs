@@ -358,6 +358,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             Enlist = _options.Enlist,
             BackupStores = _options.BackupStores,
             ColdStorage = _options.ColdStorage,
+            Encryption = _options.Encryption,
         });
     }
 

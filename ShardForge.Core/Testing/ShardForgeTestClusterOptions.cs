@@ -83,6 +83,9 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Every node's <see cref="ShardForgeConfig.ColdStorage"/>. Null by default.</summary>
     public ColdStorageOptions? ColdStorage { get; init; }
 
+    /// <summary>Every node's <see cref="ShardForgeConfig.Encryption"/>. Null by default.</summary>
+    public EncryptionOptions? Encryption { get; init; }
+
     /// <summary>The directory in which the private sockets get theirs, or null for the temporary directory.</summary>
     internal string? SocketParent { get; init; }
 

@@ -1,3 +1,5 @@
+using ShardForge.Backup;
+
 namespace ShardForge.Samples;
 
 internal static class SettingsSnippets
@@ -22,6 +24,18 @@ internal static class SettingsSnippets
         {
             DataDirectory = "data",
             ColdStorage = new ColdStorageOptions { Store = store, After = TimeSpan.FromDays(7), CacheBytes = 4L << 30 },
+        };
+        // end
+        return config;
+    }
+
+    public static ShardForgeConfig WithEncryption(string passphrase)
+    {
+        // snippet: encryption
+        ShardForgeConfig config = new()
+        {
+            DataDirectory = "data",
+            Encryption = new EncryptionOptions { Passphrase = passphrase },
         };
         // end
         return config;

@@ -6,7 +6,9 @@ using ShardForge.Testing;
 namespace ShardForge.Tests.Consensus.NodeLog;
 
 /// <summary>Injects a crash or a disk failure at every file operation, and checks long random runs against a model.</summary>
-public sealed class LogCrashTests
+[TestFixture(false)]
+[TestFixture(true)]
+public sealed class LogCrashTests(bool isEncrypted)
 {
     private static readonly NodeLogOptions s_small = new()
     {
@@ -44,7 +46,7 @@ public sealed class LogCrashTests
     {
         Gen.Int[0, 1_000_000].Sample(seed =>
         {
-            using LogRun run = new(seed, s_small, replicas: 6);
+            using LogRun run = new(seed, new(s_small, isEncrypted: isEncrypted), replicas: 6);
             run.RunAsync(rounds: 6, stepsPerRound: 40).GetAwaiter().GetResult();
         }, iter: 25, threads: 1);
     }
@@ -59,15 +61,15 @@ public sealed class LogCrashTests
             FaultyFileSystem files = new() { Platform = Enum.Parse<SimulatedPlatform>(platform) };
             files.CreateDirectory("/data");
             files.FlushDirectory("/");
-            using LogRun run = new(seed, s_small, replicas: 3, files);
+            using LogRun run = new(seed, new(s_small, files, isEncrypted), replicas: 3);
             await run.RunAsync(rounds: 5, stepsPerRound: 12);
         }
     }
 
     // Runs the script until an operation fails, checks the recovered log, continues, and cuts the power once more.
-    private static async Task<long> RunAsync(int seed, int steps, long failAt, FileFault fault, bool cutsPower = true)
+    private async Task<long> RunAsync(int seed, int steps, long failAt, FileFault fault, bool cutsPower = true)
     {
-        LogFixture fixture = new(s_small);
+        LogFixture fixture = new(s_small, isEncrypted: isEncrypted);
         LogScript script = new(seed, replicaCount: 3, largeBytes: 20_000);
         if (failAt != long.MaxValue)
             fixture.Files.FailAt(failAt, fault);
@@ -108,9 +110,9 @@ public sealed class LogCrashTests
         return operations;
     }
 
-    private sealed class LogRun(int seed, NodeLogOptions options, ulong replicas, FaultyFileSystem? files = null) : IDisposable
+    private sealed class LogRun(int seed, LogFixture fixture, ulong replicas) : IDisposable
     {
-        private readonly LogFixture _fixture = new(options, files);
+        private readonly LogFixture _fixture = fixture;
         private readonly LogScript _script = new(seed, replicas, largeBytes: 30_000);
         private readonly Random _random = new(seed);
 

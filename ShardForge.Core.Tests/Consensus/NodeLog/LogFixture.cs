@@ -14,9 +14,10 @@ internal sealed class LogFixture : IAsyncDisposable
 {
     public const string Directory = "/data/log";
     private readonly NodeLogOptions _options;
+    private readonly IFileSystem _seam;
     private int _flushCount;
 
-    public LogFixture(NodeLogOptions? options = null, FaultyFileSystem? files = null)
+    public LogFixture(NodeLogOptions? options = null, FaultyFileSystem? files = null, bool isEncrypted = false)
     {
         NodeLogOptions given = options ?? new() { SegmentBytes = 64 * 1024 };
         _options = given with
@@ -29,6 +30,7 @@ internal sealed class LogFixture : IAsyncDisposable
             NewLogId = new Guid("00112233-4455-6677-8899-aabbccddeeff"),
         };
         Files = files ?? new();
+        _seam = isEncrypted ? SealedFileSystem.Temporary(Files) : Files;
         Files.BeforeOperation = operation => _flushCount += operation.Kind == FileOperationKind.Flush ? 1 : 0;
         if (files is null)
         {
@@ -105,7 +107,7 @@ internal sealed class LogFixture : IAsyncDisposable
         Assert.That(lease.Entries.Span[0].Payload.Span.SequenceEqual(payload));
     }
 
-    public Log Open() => Log.Open(Files, Directory, _options);
+    public Log Open() => Log.Open(_seam, Directory, _options);
 
     public async Task UntilAsync(Func<bool> holds, string what)
     {

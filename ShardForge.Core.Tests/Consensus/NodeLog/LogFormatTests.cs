@@ -47,7 +47,8 @@ public sealed class LogFormatTests
         text.Append(
             Hex($"header: log {header.LogId}, number {header.Number}, {header.Bytes} bytes, from position {header.StartPosition}, batches "
             + $"up to {header.BatchBytesMax}", segment.AsSpan(0, 60)));
-        for (int at = 4096; LogFormat.TryReadPromise(segment.AsSpan(at), seed, at, out LogPromise promise); at += (int)LogFormat.AlignUp(promise.BatchBytes))
+        for (int at = 4096; LogFormat.TryReadPromise(segment.AsSpan(at), seed, at, out LogPromise promise);
+            at += (promise.BatchBytes + 4095) & ~4095)
         {
             text.Append(
                 CultureInfo.InvariantCulture,

@@ -27,6 +27,7 @@ internal static class CommandLine
     private static readonly Option<double?> s_cpu = new("--cpu-seconds") { Description = "No further seed begins after this CPU time." };
     private static readonly Option<int> s_repeat = new("--repeat") { Description = "Checks that so many of the seeds repeat exactly." };
     private static readonly Option<bool> s_trace = new("--trace") { Description = "Writes the trace of a seed that passes, too." };
+    private static readonly Option<bool> s_encrypted = new("--encrypted") { Description = "Adds the setup Encrypted to every seed." };
     private static readonly Option<string> s_workloads = Names("--workloads", Workload.All.Select(static each => each.Name));
     private static readonly Option<string> s_faults = Names("--faults", Fault.All.Select(static each => each.Name));
     private static readonly Option<string> s_setups = Names("--setups", Enum.GetNames<Setup>());
@@ -65,7 +66,7 @@ internal static class CommandLine
     {
         Command command = new(name, description)
         {
-            s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_setups, s_knobs, s_trace, s_repeat, s_resume,
+            s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_setups, s_encrypted, s_knobs, s_trace, s_repeat, s_resume,
         };
         Array.ForEach(own, command.Add);
         command.SetAction(given =>
@@ -103,6 +104,7 @@ internal static class CommandLine
         Workloads = given.GetValue(s_workloads) ?? "",
         Faults = given.GetValue(s_faults) ?? "",
         Setups = given.GetValue(s_setups) ?? "",
+        IsEncrypted = given.GetValue(s_encrypted),
         Knobs = given.GetValue(s_knobs) ?? "",
         Bug = bug,
         KeepsTrace = given.GetValue(s_trace),

@@ -18,6 +18,9 @@ internal sealed record RunOptions
 
     public string Setups { get; init; } = "";
 
+    /// <summary>Whether the run has <see cref="Setup.Encrypted"/> beside its other setups.</summary>
+    public bool IsEncrypted { get; init; }
+
     /// <summary>The limits that are small; see <see cref="LimitKnobs.Choose"/>.</summary>
     public string Knobs { get; init; } = "";
 
@@ -44,7 +47,7 @@ internal sealed record RunOptions
     /// <summary>The command that repeats this run, from the root of the repository.</summary>
     public string Command => $"dotnet run --project ShardForge.Core.Tests/Simulation -- run {Seed}"
         + Option("seconds", Seconds == DefaultSeconds ? "" : $"{Seconds}") + Option("workloads", Workloads) + Option("faults", Faults)
-        + Option("setups", Setups) + Option("knobs", Knobs) + Option("bug", Bug);
+        + Option("setups", Setups) + Option("knobs", Knobs) + Option("bug", Bug) + (IsEncrypted ? " --encrypted" : "");
 
     public static RunOptions FromLine(string line) => JsonSerializer.Deserialize<RunOptions>(line)!;
 

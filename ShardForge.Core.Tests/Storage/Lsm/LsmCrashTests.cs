@@ -36,6 +36,28 @@ internal sealed class LsmCrashTests
         }
     }
 
+    [Category("Slow")]
+    [Test]
+    public async Task So_it_does_with_encryption([Values(FileFault.PowerOff, FileFault.Error, FileFault.DiskFull)] FileFault fault)
+    {
+        using StorageResources resources = new(new StorageResourceOptions { BackgroundJobs = 1, BlockCacheBytes = 1 << 20 });
+        FaultyFileSystem counted = new();
+        await new LsmScript(SealedFileSystem.Temporary(counted), resources, log: false).RunAsync();
+        for (long at = 1; at <= counted.OperationCount; at += IsLong ? 1 : 3)
+        {
+            FaultyFileSystem files = new();
+            files.FailAt(at, fault);
+            LsmScript script = new(SealedFileSystem.Temporary(files), resources, log: false);
+            await script.RunAsync();
+            if (fault == FileFault.PowerOff)
+                files.PowerOn((int)at);
+            else if (at % 2 == 0)
+                files.PowerCut((int)at);
+            files.FailNothing();
+            await CheckAsync(script, $"fault={fault} at={at}");
+        }
+    }
+
     [Test]
     public async Task A_power_cut_after_a_close_loses_nothing([Values(0, 1, 3)] int writes)
     {

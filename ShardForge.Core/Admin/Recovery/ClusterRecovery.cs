@@ -51,7 +51,7 @@ public sealed class ClusterRecovery
             ?? throw new InvalidOperationException("No directory belongs to a member of a formed cluster, so there is nothing to recover.");
         if (opened.Find(survivor => survivor.State.ClusterId != state.ClusterId) is { } stranger)
         {
-            throw new InvalidOperationException($"The directories belong to different clusters: {stranger.Directory} is of "
+            throw new InvalidOperationException($"The directories belong to different clusters: {stranger.Directory.Path} is of "
                 + $"{stranger.State.ClusterId}, and another is of {state.ClusterId}. Nothing was written.");
         }
 

@@ -7,7 +7,7 @@ using ShardForge.Storage;
 namespace ShardForge.Admin.Recovery;
 
 /// <summary>A surviving data directory, with its replicas replayed.</summary>
-internal sealed record Survivor(string Directory, string NodeId, ClusterState State, IReadOnlyList<ReplayedReplica> Replicas);
+internal sealed record Survivor(StoppedDirectory Directory, string NodeId, ClusterState State, IReadOnlyList<ReplayedReplica> Replicas);
 
 /// <summary>A replica of a stopped node, with the facts from its Raft log.</summary>
 /// <param name="Replica">The replica, with its log applied.</param>
@@ -101,7 +101,8 @@ internal sealed class SurvivingShards
             if (buffer.Length < cursor.Key.Length)
                 buffer = new byte[2 * cursor.Key.Length];
             if (!MvccKey.TryReadUserKey(cursor.Key, space, buffer, out int keyBytes, out int prefixBytes))
-                throw new InvalidDataException($"The replica of shard {shard.Replica.Shard.Value} in {shard.Node.Directory} is corrupt.");
+                throw new InvalidDataException(
+                    $"The replica of shard {shard.Replica.Shard.Value} in {shard.Node.Directory.Path} is corrupt.");
             if (OwnerOf(buffer.AsSpan(0, keyBytes)) == shard)
                 visit(buffer.AsSpan(0, keyBytes), cursor.Key[prefixBytes..], cursor.Value);
         }

@@ -1,8 +1,8 @@
 namespace ShardForge.Backup;
 
 /// <summary>
-/// Wraps (encrypts) a backup's random data key with a key that is kept elsewhere, such as in a key management service (KMS) or a hardware
-/// security module.
+/// Wraps (encrypts) the random data key of a backup or a node with a key that is kept elsewhere, such as in a key management service (KMS)
+/// or a hardware security module.
 /// </summary>
 public interface IKeyWrapper
 {

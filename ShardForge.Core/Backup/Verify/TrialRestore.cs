@@ -2,6 +2,7 @@ using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Restore;
 using ShardForge.Backup.Runs;
 using ShardForge.Backup.Sealing;
+using ShardForge.Common;
 using ShardForge.Storage;
 
 namespace ShardForge.Backup.Verify;
@@ -9,6 +10,7 @@ namespace ShardForge.Backup.Verify;
 /// <summary>Restores a chain's newest state into a temporary storage engine, and compares the result with the manifests.</summary>
 /// <remarks>
 /// The engine's files are in the temporary directory and are deleted afterwards. They need as much space as a single-node cluster.
+/// They are encrypted with a key that stays in memory.
 /// </remarks>
 internal static class TrialRestore
 {
@@ -21,8 +23,9 @@ internal static class TrialRestore
         string folder = Directory.CreateTempSubdirectory("shardforge-verify-").FullName;
         try
         {
-            IStorageEngine engine = await StorageEngines.Lsm().OpenAsync(
-                new StorageEngineContext { Directory = folder, WriteAheadLog = false }, cancellationToken).ConfigureAwait(false);
+            IFileSystem files = SealedFileSystem.Temporary(PhysicalFileSystem.Instance);
+            StorageEngineContext context = new() { Directory = folder, FileSystem = files, WriteAheadLog = false };
+            IStorageEngine engine = await StorageEngines.Lsm().OpenAsync(context, cancellationToken).ConfigureAwait(false);
             await using (engine.ConfigureAwait(false))
             {
                 Dictionary<string, ContentHash> hashes = plan.Backups.ToDictionary(

@@ -46,7 +46,7 @@ internal sealed class DirectoryLock : IDisposable
         if (CountEntries(_path) != 1)
             return;
         DurableDirectory.FlushParents(_files, _path);
-        if (_files is PhysicalFileSystem physical)
+        if (_files.Beneath() is PhysicalFileSystem physical)
             physical.Permissions.Apply(_path);
     }
 

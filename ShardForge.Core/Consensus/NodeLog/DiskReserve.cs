@@ -49,7 +49,7 @@ internal sealed class DiskReserve : IAsyncDisposable
     /// <param name="logger">Receives the changes of state.</param>
     public DiskReserve(IFileSystem files, string directory, long bytes, string nodeName, ILogger logger)
     {
-        _files = files;
+        _files = files.Beneath();
         _directory = directory;
         _path = Path.Combine(directory, FileName);
         _bytes = bytes;

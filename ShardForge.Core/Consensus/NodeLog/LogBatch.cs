@@ -30,7 +30,7 @@ internal sealed class LogBatch
     /// <summary>Starts a batch at a block boundary that has room for at least one block.</summary>
     public void Begin(LogSegment segment, long offset, LogPosition durable, int bytesMax)
     {
-        Invariant.Require(offset % LogFormat.BlockBytes == 0 && offset + LogFormat.BlockBytes <= segment.Bytes);
+        Invariant.Require(offset % segment.BlockBytes == 0 && offset + segment.BlockBytes <= segment.Bytes);
         // Recovery zeroes only this many bytes after the start of a torn batch.
         Invariant.Require(bytesMax <= segment.BatchBytesMax);
         Placed.Clear();
@@ -81,7 +81,7 @@ internal sealed class LogBatch
     public ReadOnlySpan<byte> Finish()
     {
         LogFormat.WritePromise(_buffer, _segment!.Seed, _offset, new LogPromise(_durable, _bytes));
-        int padded = (int)LogFormat.AlignUp(_bytes);
+        int padded = (int)_segment.AlignUp(_bytes);
         Grow(padded);
         _buffer.AsSpan(_bytes, padded - _bytes).Clear();
         return _buffer.AsSpan(0, padded);
@@ -105,6 +105,6 @@ internal sealed class LogBatch
     private void Grow(int bytes)
     {
         if (bytes > _buffer.Length)
-            Array.Resize(ref _buffer, (int)LogFormat.AlignUp(Math.Max(bytes, Math.Min(_bytesMax, 2 * _buffer.Length))));
+            Array.Resize(ref _buffer, (int)_segment!.AlignUp(Math.Max(bytes, Math.Min(_bytesMax, 2 * _buffer.Length))));
     }
 }

@@ -16,18 +16,19 @@ namespace ShardForge.Consensus.NodeLog;
 ///            record in a recycled file, nor a copy of a log file inside a user's value, is mistaken for a record (R29)
 /// </code>
 /// The <em>promise</em> record is the batch header: it holds the batch's length and the log's durable end when the batch was started. The
-/// only format version is 1.
+/// only format version is 1. In an encrypted segment, the header and the blocks have the size of its pages instead of 4,096 (R261).
 /// </remarks>
 internal static class LogFormat
 {
-    public const int BlockBytes = 4096, HeaderBytes = BlockBytes, Version = 1;
+    public const int BlockBytes = 4096, Version = 1;
     public const int RecordHeaderBytes = 17, PromiseBodyBytes = 20, PromiseBytes = RecordHeaderBytes + PromiseBodyBytes;
     public const int FragmentHeadBytes = 9, EntryHeadBytes = 17;
     private const ulong Magic = 0x0147_4F4C_4B52_4853;                      // "SHRKLOG" 1
     private const int CrcAt = 4, ReplicaAt = 8, KindAt = 16;
     private const int HeaderUsedBytes = 60, HeaderCrcAt = 12;
 
-    public static long AlignUp(long bytes) => (bytes + BlockBytes - 1) & ~(BlockBytes - 1L);
+    /// <summary>The size of the header of a segment in this file, and the unit to which its batches are padded.</summary>
+    public static int BlockBytesOf(IFile file) => file.PageBytes > 1 ? file.PageBytes : BlockBytes;
 
     /// <summary>The initial value of every record checksum in a segment.</summary>
     public static uint Seed(Guid logId, long number)
@@ -54,7 +55,7 @@ internal static class LogFormat
     /// Parses a segment header. Throws <see cref="CorruptionException"/> if it is corrupt, and <see cref="ConfigurationException"/> for an
     /// unknown version.
     /// </summary>
-    public static LogSegmentHeader ReadHeader(ReadOnlySpan<byte> block, string path)
+    public static LogSegmentHeader ReadHeader(ReadOnlySpan<byte> block, string path, int blockBytes = BlockBytes)
     {
         if (block.Length < HeaderUsedBytes || BinaryPrimitives.ReadUInt64LittleEndian(block) != Magic)
             throw new CorruptionException(path, 0, "this is not a segment of a node log.");
@@ -68,7 +69,7 @@ internal static class LogFormat
         LogSegmentHeader header = new(new Guid(block.Slice(16, 16), bigEndian: true), BinaryPrimitives.ReadInt64LittleEndian(block[32..]),
             BinaryPrimitives.ReadInt64LittleEndian(block[40..]), BinaryPrimitives.ReadInt64LittleEndian(block[48..]),
                 BinaryPrimitives.ReadInt32LittleEndian(block[56..]));
-        if (header.Bytes < 2 * BlockBytes || header.Bytes % BlockBytes != 0 || header.Number < 1 || header.StartPosition < 0
+        if (header.Bytes < 2 * blockBytes || header.Bytes % blockBytes != 0 || header.Number < 1 || header.StartPosition < 0
             || header.BatchBytesMax < BlockBytes)
             throw new CorruptionException(path, 0, $"the segment header has invalid values: {header}.");
         return header;

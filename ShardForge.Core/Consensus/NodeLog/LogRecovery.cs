@@ -1,3 +1,5 @@
+using ShardForge.Common;
+
 namespace ShardForge.Consensus.NodeLog;
 
 /// <summary>
@@ -55,7 +57,8 @@ internal sealed class LogRecovery : IDisposable
     /// <summary>The start of the last batch, which no later promise confirms as durable, or null if there is no such batch.</summary>
     public LogPosition? Unpromised { get; private set; }
 
-    public byte[] UnpromisedBytes { get; private set; } = [];
+    /// <summary>That batch as it is stored, beneath any encryption.</summary>
+    public (byte[] Bytes, long Offset) UnpromisedStored { get; private set; }
 
     public Dictionary<ReplicaId, LogSegment> RemovedIds { get; } = [];
 
@@ -100,12 +103,12 @@ internal sealed class LogRecovery : IDisposable
     private void ReadBatches(List<LogSegment> segments, LogPosition? end)
     {
         int at = 0;
-        Durable = new(segments[0].Number, LogFormat.HeaderBytes);
+        Durable = new(segments[0].Number, segments[0].BlockBytes);
         while (true)
         {
             End = ReadSegment(new LogBatchReader(segments[at]), isFirst: at == 0);
             if (at + 1 == segments.Count || !new LogBatchReader(segments[at + 1])
-                .TryReadPromise(LogFormat.HeaderBytes, out LogPromise promise) || promise.Durable != End)
+                .TryReadPromise(segments[at + 1].BlockBytes, out LogPromise promise) || promise.Durable != End)
                 break;
             Durable = End;
             at++;
@@ -118,7 +121,8 @@ internal sealed class LogRecovery : IDisposable
         EndsWhereClosed = End == end;
         if (EndsWhereClosed)
             Unpromised = null;
-        if (FindPromiseBeyond(segments, at, End, EndsWhereClosed ? LogFormat.AlignUp(segments[at].BatchBytesMax) : long.MaxValue) is { } later)
+        if (FindPromiseBeyond(segments, at, End, EndsWhereClosed ? segments[at].AlignUp(segments[at].BatchBytesMax) : long.MaxValue)
+            is { } later)
             throw Corruption(
                 segments[at], End, $"the batch at offset {later.Offset:N0} of segment {later.Segment} promises that it was durable");
 
@@ -126,25 +130,25 @@ internal sealed class LogRecovery : IDisposable
         Ready = at + 1 < segments.Count ? segments[at + 1] : null;
         Surplus.AddRange(segments.Skip(at + 2));
         if (Unpromised is { } last)
-            UnpromisedBytes = new LogBatchReader(segments[at]).ReadPadded(last.Offset, (int)(End.Offset - last.Offset));
+            UnpromisedStored = segments[at].File.ReadStored(last.Offset, End.Offset);
     }
 
     // Replays the batches of a segment, and returns the boundary after the last valid one.
     private LogPosition ReadSegment(LogBatchReader reader, bool isFirst)
     {
         LogSegment segment = reader.Segment;
-        LogPosition at = new(segment.Number, LogFormat.HeaderBytes);
+        LogPosition at = new(segment.Number, segment.BlockBytes);
         Unpromised = null;
         while (reader.TryReadBatch(at.Offset, out LogPromise promise, out ReadOnlySpan<byte> batch))
         {
             // The first batch of the oldest segment names the end of a segment that was freed.
             if (promise.Durable != Durable
-                && !(isFirst && at.Offset == LogFormat.HeaderBytes && promise.Durable.Segment == segment.Number - 1))
+                && !(isFirst && at.Offset == segment.BlockBytes && promise.Durable.Segment == segment.Number - 1))
                 throw new CorruptionException(
                     segment.Path, at.Offset, $"the batch expects the log before it to end at {promise.Durable}, but it ends at {Durable}.");
             Apply(segment, at.Offset, batch);
             Unpromised = at;
-            at = Durable = new LogPosition(segment.Number, at.Offset + LogFormat.AlignUp(promise.BatchBytes));
+            at = Durable = new LogPosition(segment.Number, at.Offset + segment.AlignUp(promise.BatchBytes));
         }
 
         return at;
@@ -188,11 +192,11 @@ internal sealed class LogRecovery : IDisposable
         {
             LogSegment segment = segments[at];
             LogBatchReader reader = new(segment);
-            long first = segment.Number == broken.Segment ? broken.Offset + LogFormat.BlockBytes : LogFormat.HeaderBytes;
+            long first = segment.Number == broken.Segment ? broken.Offset + segment.BlockBytes : segment.BlockBytes;
             long end = bytesMax == long.MaxValue
                 ? segment.Bytes
-                : Math.Min(segment.Bytes, segment.Number == broken.Segment ? broken.Offset + bytesMax + 1 : LogFormat.HeaderBytes + 1);
-            for (long offset = first; offset < end; offset += LogFormat.BlockBytes)
+                : Math.Min(segment.Bytes, segment.Number == broken.Segment ? broken.Offset + bytesMax + 1 : segment.BlockBytes + 1);
+            for (long offset = first; offset < end; offset += segment.BlockBytes)
             {
                 if (reader.TryReadPromise(offset, out LogPromise promise) && promise.Durable > broken)
                     return new LogPosition(segment.Number, offset);
@@ -220,7 +224,7 @@ internal sealed class LogBatchReader(LogSegment segment)
     public bool TryReadPromise(long offset, out LogPromise promise)
     {
         promise = default;
-        return offset + LogFormat.BlockBytes <= segment.Bytes && LogFormat.TryReadPromise(
+        return offset + segment.BlockBytes <= segment.Bytes && LogFormat.TryReadPromise(
             Peek(offset, LogFormat.PromiseBytes), segment.Seed, offset, out promise);
     }
 
@@ -241,9 +245,6 @@ internal sealed class LogBatchReader(LogSegment segment)
 
         return at == batch.Length && batch.Length == promise.BatchBytes;
     }
-
-    /// <summary>Returns a copy of a batch, including its padding.</summary>
-    public byte[] ReadPadded(long offset, int bytes) => Peek(offset, bytes).ToArray();
 
     private ReadOnlySpan<byte> Peek(long offset, int bytes)
     {

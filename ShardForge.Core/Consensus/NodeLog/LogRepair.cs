@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
 
@@ -13,15 +14,16 @@ internal static class LogRepair
     {
         LogSegment current = recovered.Segments[^1];
         // Rewrite the last batch as it was read. After a failed fsync its pages may never reach the disk unless they are written again.
-        if (recovered.Unpromised is { } last)
-            current.File.Write(recovered.UnpromisedBytes, last.Offset);
+        // The batch may have been acknowledged, so its stored bytes must stay the same: new nonces would let a torn write destroy it.
+        if (recovered.Unpromised is not null)
+            current.File.Beneath().Write(recovered.UnpromisedStored.Bytes, recovered.UnpromisedStored.Offset);
 
         // R29: zero the torn tail so that none of it can reappear. Only one batch was in flight, so the maximum batch size bounds it. Do
         // this after a clean close too: a later run may have lost power, leaving only a torn batch and the old end file.
         if (Zero(current, recovered.End.Offset) is > 0 and long bytes && !recovered.EndsWhereClosed)
             NodeLogMessages.CutOff(logger, store.Directory, bytes, recovered.End.Offset, current.Number);
         if (recovered.Ready is not null)
-            Zero(recovered.Ready, LogFormat.HeaderBytes);
+            Zero(recovered.Ready, recovered.Ready.BlockBytes);
         if (recovered.Unpromised is not null)
             current.File.Flush();
 
@@ -34,8 +36,8 @@ internal static class LogRepair
     // Zeroes up to one maximum batch from the offset, and returns the size of the chunks that were not zero already.
     private static long Zero(LogSegment segment, long offset)
     {
-        byte[] block = new byte[16 * LogFormat.BlockBytes];
-        long end = Math.Min(segment.Bytes, offset + LogFormat.AlignUp(segment.BatchBytesMax));
+        byte[] block = new byte[16 * segment.BlockBytes];
+        long end = Math.Min(segment.Bytes, offset + segment.AlignUp(segment.BatchBytesMax));
         long zeroed = 0;
         for (; offset < end; offset += block.Length)
         {

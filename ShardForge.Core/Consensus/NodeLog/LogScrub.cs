@@ -18,16 +18,15 @@ internal static class LogScrub
             try
             {
                 using IFile file = files.Open(path, FileOpenMode.Read);
-                byte[] block = new byte[LogFormat.HeaderBytes];
-                LogSegment segment = new(path, file, LogFormat.ReadHeader(block.AsSpan(0, file.Read(block, 0)), path));
-                long durable = durablePosition - segment.StartPosition, at = LogFormat.HeaderBytes;
+                LogSegment segment = new(path, file, LogSegment.ReadHeader(file, path));
+                long durable = durablePosition - segment.StartPosition, at = segment.BlockBytes;
                 LogBatchReader reader = new(segment);
                 while (at < durable && reader.TryReadBatch(at, out LogPromise promise, out _))
                 {
                     // Only the first batch of the next segment tells where a segment ends.
-                    if (at == LogFormat.HeaderBytes && before is { } last && promise.Durable != last.End && files.FileExists(last.Path))
+                    if (at == segment.BlockBytes && before is { } last && promise.Durable != last.End && files.FileExists(last.Path))
                         throw Broken(last.Path, last.End.Offset);
-                    at += LogFormat.AlignUp(promise.BatchBytes);
+                    at += segment.AlignUp(promise.BatchBytes);
                     progress(promise.BatchBytes);
                 }
 

@@ -21,6 +21,9 @@ internal sealed class LogSegment(string path, IFile file, in LogSegmentHeader he
 
     public long Bytes { get; } = header.Bytes;
 
+    /// <summary>The unit to which batches are padded. The header takes the first block.</summary>
+    public int BlockBytes { get; } = LogFormat.BlockBytesOf(file);
+
     public long StartPosition { get; } = header.StartPosition;
 
     /// <summary>The maximum batch size in this segment, which bounds how far a torn write can extend.</summary>
@@ -39,6 +42,15 @@ internal sealed class LogSegment(string path, IFile file, in LogSegmentHeader he
     public bool IsNeeded => LiveEntryCount > 0 || LiveStateCount > 0;
 
     public bool HasReaders => Volatile.Read(ref _readerCount) > 0;
+
+    /// <summary>Reads the header of a segment's file.</summary>
+    public static LogSegmentHeader ReadHeader(IFile file, string path)
+    {
+        byte[] block = new byte[LogFormat.BlockBytesOf(file)];
+        return LogFormat.ReadHeader(block.AsSpan(0, file.Read(block, 0)), path, block.Length);
+    }
+
+    public long AlignUp(long bytes) => (bytes + BlockBytes - 1) / BlockBytes * BlockBytes;
 
     public void Pin() => Interlocked.Increment(ref _readerCount);
 

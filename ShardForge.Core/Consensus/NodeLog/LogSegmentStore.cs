@@ -30,11 +30,16 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     public static bool IsSegment(string path) => NumberOf(path, SegmentSuffix) is not null;
 
     /// <summary>Creates a segment, recycling a freed file of the same size if there is one.</summary>
-    public LogSegment Create(in LogSegmentHeader header)
+    /// <param name="wanted">The header. Its size is rounded down to whole blocks.</param>
+    public LogSegment Create(in LogSegmentHeader wanted)
     {
+        int blockBytes = files is SealedFileSystem ? SealedLayout.DataBytes : LogFormat.BlockBytes;
+        LogSegmentHeader header = wanted with { Bytes = wanted.Bytes / blockBytes * blockBytes };
         string path = PathOf(header.Number, SegmentSuffix), source = PathOf(header.Number, NewSuffix);
         long bytes = header.Bytes;
         int kept = _free.FindIndex(file => file.Bytes == bytes);
+        for (; kept >= 0 && !MayRecycle(_free[kept].Path); kept = _free.FindIndex(file => file.Bytes == bytes))
+            DropFree(kept);
         bool recycles = kept >= 0;
         if (recycles)
         {
@@ -47,7 +52,9 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         {
             if (!recycles)
                 Fill(file, header.Bytes);
-            Span<byte> block = stackalloc byte[LogFormat.HeaderBytes];
+            else
+                (file as SealedFile)?.Renew();
+            Span<byte> block = stackalloc byte[blockBytes];
             LogFormat.WriteHeader(block, header);
             file.Write(block, 0);
             file.Flush();
@@ -86,6 +93,16 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         _free.Add((path, segment.Bytes));
         if (_free.Count > FreeCountMax)
             DropFree(_free.IndexOf(_free.MinBy(static kept => kept.Bytes)));
+    }
+
+    // A recycled file keeps its old bytes, which must be neither plain nor under a key that is to be dropped. It gets a new header, so
+    // that no file key seals more than one segment's pages.
+    private bool MayRecycle(string path)
+    {
+        if (files is not SealedFileSystem sealing)
+            return true;
+        using IFile file = files.Open(path, FileOpenMode.Read);
+        return (file as SealedFile)?.DataKey == sealing.Keys.Newest;
     }
 
     private void DropFree(int at)
@@ -178,8 +195,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
 
     private static LogSegment OpenOne(long number, string path, IFile file, LogSegment? before)
     {
-        byte[] block = new byte[LogFormat.HeaderBytes];
-        LogSegmentHeader header = LogFormat.ReadHeader(block.AsSpan(0, file.Read(block, 0)), path);
+        LogSegmentHeader header = LogSegment.ReadHeader(file, path);
         if (header.Number != number)
             throw new CorruptionException(path, 0, $"the segment header has number {header.Number}.");
         if (file.Length < header.Bytes)

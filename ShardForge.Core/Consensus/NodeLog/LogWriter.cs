@@ -175,7 +175,7 @@ internal sealed partial class LogWriter
 
     private void WriteBatch()
     {
-        if (_current.Bytes - _offset < LogFormat.BlockBytes && !TryRoll())
+        if (_current.Bytes - _offset < _current.BlockBytes && !TryRoll())
         {
             _isStuck = true;
             return;
@@ -382,7 +382,7 @@ internal sealed partial class LogWriter
         // On a full disk the end of the reserve is for records that free segments, so the last batch stays unconfirmed for now.
         if (RoomBytes - LogFormat.BlockBytes < CommandReserveBytes / MarksPart)
             return;
-        if (_current.Bytes - _offset < LogFormat.BlockBytes && !TryRoll())
+        if (_current.Bytes - _offset < _current.BlockBytes && !TryRoll())
             return;
         _batch.Begin(_current, _offset, _durable, BatchBytesMax);
         WriteAndFlush();
@@ -399,7 +399,7 @@ internal sealed partial class LogWriter
         _segments.Add(next);
         Volatile.Write(ref _current, next);
         // The durable position stays at the end of the previous segment, so the first promise here covers that segment's last batch.
-        Interlocked.Exchange(ref _offset, LogFormat.HeaderBytes);
+        Interlocked.Exchange(ref _offset, next.BlockBytes);
         OnRolled();
         // Listeners may have been disposed before the log closes.
         if (_queue.State == GroupCommitState.Open)

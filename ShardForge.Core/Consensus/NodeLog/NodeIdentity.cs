@@ -11,6 +11,7 @@ namespace ShardForge.Consensus.NodeLog;
 /// </code>
 /// The file is replaced atomically: write a temporary file, fsync, rename, and fsync the directory. The only format version is 1.
 /// Bit 16 of the version is set while the node has other directories, so that builds that would not look there refuse to open it.
+/// Bit 17 does the same once the node has encrypted files. This file itself is never encrypted.
 /// <para>The instance id is chosen at random when the directory is created. The open count is durably incremented at each open, before the
 /// node contacts others. Together they let peers detect a copied or rolled-back directory.</para>
 /// </remarks>
@@ -18,7 +19,8 @@ internal sealed record NodeIdentity
 {
     private const string Name = "node", NewName = "node.new";
     private const ulong Magic = 0x0145_444F_4E4B_4853;                      // "SHKNODE" 1
-    private const int Version = 1, OtherDisksFlag = 1 << 16, HeadBytes = 56, CrcAt = 12, TextBytesMax = 1024;
+    private const int Version = 1, OtherDisksFlag = 1 << 16, EncryptedFlag = 1 << 17;
+    private const int HeadBytes = 56, CrcAt = 12, TextBytesMax = 1024;
 
     public required string NodeId { get; init; }
 
@@ -37,6 +39,9 @@ internal sealed record NodeIdentity
     /// <summary>Whether the log or replicas may be in other directories.</summary>
     public bool HasOtherDisks { get; init; }
 
+    /// <summary>Whether the node has the file <c>keys</c>. A write through a file system that encrypts sets this.</summary>
+    public bool IsEncrypted { get; init; }
+
     /// <summary>Reads the identity, or returns null if the directory has none yet.</summary>
     /// <exception cref="CorruptionException">The file is corrupt.</exception>
     /// <exception cref="ConfigurationException">The file has a newer format.</exception>
@@ -47,7 +52,7 @@ internal sealed record NodeIdentity
             return null;
         byte[] bytes = new byte[HeadBytes + (3 * (2 + TextBytesMax)) + 1];
         int length;
-        using (IFile file = files.Open(path, FileOpenMode.Read))
+        using (IFile file = files.Beneath().Open(path, FileOpenMode.Read))
             length = file.Read(bytes, 0);
         if (length < HeadBytes || length == bytes.Length || BinaryPrimitives.ReadUInt64LittleEndian(bytes) != Magic)
             throw new CorruptionException(path, 0, "this is not the identity of a node.");
@@ -56,7 +61,7 @@ internal sealed record NodeIdentity
         if (stored != computed)
             throw new CorruptionException(path, 0, $"CRC-32C stored {stored:x8}, computed {computed:x8}.");
         int version = BinaryPrimitives.ReadInt32LittleEndian(all[8..]);
-        if ((version & ~OtherDisksFlag) != Version)
+        if ((version & ~(OtherDisksFlag | EncryptedFlag)) != Version)
             throw new ConfigurationException(
                 "DataDirectory", $"{path} has format {version}; this build reads {Version}. Nothing was changed.");
         ReadOnlySpan<byte> rest = all[HeadBytes..];
@@ -66,6 +71,7 @@ internal sealed record NodeIdentity
             ClusterId = new Guid(all.Slice(32, 16), bigEndian: true),
             OpenCount = BinaryPrimitives.ReadInt64LittleEndian(all[48..]),
             HasOtherDisks = (version & OtherDisksFlag) != 0,
+            IsEncrypted = (version & EncryptedFlag) != 0,
             NodeId = ReadText(ref rest, path),
             ClusterName = ReadText(ref rest, path),
             Engine = ReadText(ref rest, path),
@@ -92,7 +98,8 @@ internal sealed record NodeIdentity
         byte[] nodeId = Text(NodeId), clusterName = Text(ClusterName), engine = Text(Engine);
         byte[] bytes = new byte[HeadBytes + 6 + nodeId.Length + clusterName.Length + engine.Length];
         BinaryPrimitives.WriteUInt64LittleEndian(bytes, Magic);
-        BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(8), HasOtherDisks ? Version | OtherDisksFlag : Version);
+        int flags = (HasOtherDisks ? OtherDisksFlag : 0) | (IsEncrypted || files is SealedFileSystem ? EncryptedFlag : 0);
+        BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(8), Version | flags);
         InstanceId.TryWriteBytes(bytes.AsSpan(16), bigEndian: true, out _);
         ClusterId.TryWriteBytes(bytes.AsSpan(32), bigEndian: true, out _);
         BinaryPrimitives.WriteInt64LittleEndian(bytes.AsSpan(48), OpenCount);
@@ -106,7 +113,7 @@ internal sealed record NodeIdentity
 
         BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(CrcAt), Crc(bytes));
         string newPath = Path.Combine(dataDirectory, NewName);
-        DurableFile.Write(files, newPath, bytes);
+        DurableFile.Write(files.Beneath(), newPath, bytes);
         files.Rename(newPath, Path.Combine(dataDirectory, Name));
         files.FlushDirectory(dataDirectory);
     }

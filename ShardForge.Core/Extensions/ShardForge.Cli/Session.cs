@@ -1,7 +1,9 @@
 using System.CommandLine;
 using System.Globalization;
+using Microsoft.Extensions.Configuration;
 using ShardForge.Admin;
 using ShardForge.Backup;
+using ShardForge.Hosting;
 
 namespace ShardForge.Cli;
 
@@ -28,11 +30,22 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
     /// <summary>The store that <c>--cold-store</c> names, or null. It is opened at first use, and closed when the command ends.</summary>
     public IObjectStore? ColdStore => field ??= _coldAddress?.OpenExisting();
 
+    /// <summary>
+    /// The key of stopped nodes. It comes from the variables that <c>serve</c> reads, because all users can see arguments.
+    /// </summary>
+    public static EncryptionOptions? FindEncryption()
+    {
+        const string Section = ShardForgeConfigurationExtensions.DefaultSection, Key = $"{Section}:{nameof(ShardForgeConfig.Encryption)}";
+        IConfigurationSection given = new ConfigurationBuilder().AddEnvironmentVariables().Build().GetSection(Key);
+        return !given.Exists() ? null
+            : new ConfigurationBuilder().AddInMemoryCollection(given.AsEnumerable()).Build().GetShardForgeConfig().Encryption;
+    }
+
     /// <summary>Opens the directory of a stopped node. The caller disposes it.</summary>
-    public StoppedNode OpenStopped(string directory)
+    public async Task<StoppedNode> OpenStoppedAsync(string directory, CancellationToken cancellationToken)
     {
         IObjectStore? store = ColdStore;
-        StoppedNode node = StoppedNode.Open(directory, console.Time);
+        StoppedNode node = await StoppedNode.OpenAsync(directory, FindEncryption(), console.Time, cancellationToken);
         node.ColdStore = store;
         return node;
     }

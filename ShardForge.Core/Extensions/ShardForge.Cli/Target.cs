@@ -37,7 +37,7 @@ internal sealed class Target : IAsyncDisposable
             throw new InvalidOperationException($"There is no directory '{data}'.");
         return await AdminConnection.TryOpenAsync(data, cancellationToken) is { } connection
             ? new Target(data) { Running = connection }
-            : new Target(data) { Stopped = session.OpenStopped(data) };
+            : new Target(data) { Stopped = await session.OpenStoppedAsync(data, cancellationToken) };
     }
 
     public IAsyncEnumerable<ScanEntry> ScanAsync(KeyRange range, ScanOptions options, CancellationToken cancellationToken) =>

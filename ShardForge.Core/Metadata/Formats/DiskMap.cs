@@ -61,7 +61,7 @@ internal sealed record DiskRecord(Guid Id, string Path, bool IsListed, bool HasF
 /// <summary>The file <c>disk</c>, by which a node recognises a directory as its own. An empty mount point has none.</summary>
 /// <remarks><code>
 /// content | instance id of the data directory guid | disk id guid | node id string |        in a <see cref="MetadataFile"/>
-/// </code></remarks>
+/// </code>It is never encrypted, so that a node can tell whose disk it has found.</remarks>
 internal sealed record DiskIdentity(Guid InstanceId, Guid DiskId, string NodeId)
 {
     public const string FileName = "disk";
@@ -72,7 +72,7 @@ internal sealed record DiskIdentity(Guid InstanceId, Guid DiskId, string NodeId)
     /// <exception cref="CorruptionException">The file is corrupt.</exception>
     public static DiskIdentity? Read(IFileSystem files, string directory)
     {
-        if (MetadataFile.TryLoad(files, Path.Combine(directory, FileName), Magic) is not { } content)
+        if (MetadataFile.TryLoad(files.Beneath(), Path.Combine(directory, FileName), Magic) is not { } content)
             return null;
         MetadataReader reader = new(content);
         return new DiskIdentity(reader.Guid(), reader.Guid(), reader.Text());
@@ -92,6 +92,6 @@ internal sealed record DiskIdentity(Guid InstanceId, Guid DiskId, string NodeId)
         }
     }
 
-    public void Write(IFileSystem files, string directory) => MetadataFile.Save(
-        files, Path.Combine(directory, FileName), Magic, new MetadataWriter().Guid(InstanceId).Guid(DiskId).Text(NodeId).Written);
+    public void Write(IFileSystem files, string directory) => MetadataFile.Save(files.Beneath(),
+        Path.Combine(directory, FileName), Magic, new MetadataWriter().Guid(InstanceId).Guid(DiskId).Text(NodeId).Written);
 }

@@ -145,7 +145,8 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
             }
 
             // An empty directory can return to a cluster that has other nodes, but would otherwise become a new one.
-            Guid stored = StoredNode.Read(config, _environment)?.ClusterId ?? Guid.Empty;
+            NodeEnvironment unlocked = await NodeEncryption.UnlockAsync(config, _environment, cancellationToken).ConfigureAwait(false);
+            Guid stored = StoredNode.Read(config, unlocked)?.ClusterId ?? Guid.Empty;
             if (stored != Guid.Empty || _client?.Metadata.Current is { HasSeveralNodes: false })
                 RequireSameCluster(stored);
             NodeRuntime storage = await NodeRuntime.OpenAsync(config, _environment, cancellationToken).ConfigureAwait(false);

@@ -6,6 +6,7 @@ using ShardForge.Sql.PgWire;
 namespace ShardForge.Node.Clients;
 
 /// <summary>The private temporary folder in which a client node sorts and joins large results. The first spill creates it.</summary>
+/// <remarks>Its files are always encrypted, with a key that stays in memory.</remarks>
 internal sealed class SpillFolder : IDisposable
 {
     private const long FreeBytesMin = 32 * 1024 * 1024;
@@ -17,7 +18,7 @@ internal sealed class SpillFolder : IDisposable
     public WorkSpace CreateWorkSpace(long memoryBytesMax)
     {
         PhysicalFileSystem files = new(new FilePermissions(UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.UserExecute));
-        return new(files, _path, memoryBytesMax)
+        return new(SealedFileSystem.Temporary(files), _path, memoryBytesMax)
         {
             IsInMemory = false,
             HasRoomFor = bytes => bytes + FreeBytesMin <= files.GetFreeBytes(Path.GetDirectoryName(_path)!),

@@ -40,7 +40,7 @@ internal sealed class StubScan
                     scan.Directories.Add(directory);
                     scan.Try(() =>
                     {
-                        using IFile file = files.Open(path, FileOpenMode.Read);
+                        using IFile file = files.Beneath().Open(path, FileOpenMode.Read);
                         if (ColdStub.TryRead(file) is { } stub)
                             scan.Named[stub.Name] = stub;
                     });

@@ -191,6 +191,7 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
     private void ScrubNodeFiles()
     {
         string home = core.Location.Path, formation = Path.Combine(home, MetadataFile.FormationName);
+        core.Keys?.Scrub(IsCorrupt);
         if (IsCorrupt(() => NodeIdentity.Read(_files, home)))
             core.Directory.Identity.Write(_files, home);
         if (IsCorrupt(() => DiskMap.Read(_files, home, core.Directory.Identity with { HasOtherDisks = false })))

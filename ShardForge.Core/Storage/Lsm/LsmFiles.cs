@@ -54,10 +54,10 @@ internal sealed class LsmFiles(
     /// <summary>Opens an SSTable's file for reading. Behind a stub, that is a file with the bytes of its object.</summary>
     public IFile OpenFile(TableFile table)
     {
-        IFile file = Open(table, shared is { DirectReads: true }, out ColdStub? stub);
-        if (shared is { DirectReads: true } && PhysicalFileSystem.IsBuffered(file))
+        IFile file = Open(table, shared is { DirectReads: true }, out _);
+        if (shared is { DirectReads: true } && PhysicalFileSystem.IsBuffered(ColdFile.Of(file)?.StubFile ?? file.Beneath()))
             shared.IsDirectRefused = true;
-        return stub is null ? file : new ColdFile(file, stub, shared!.Cold);
+        return file;
     }
 
     /// <summary>Checks that an SSTable of the manifest exists with its length, and finds out its age and whether it is a stub.</summary>
@@ -66,7 +66,7 @@ internal sealed class LsmFiles(
         using IFile file = Open(table, isDirect: false, out ColdStub? stub);
         table.Stub = stub;
         table.WrittenAt = Now;
-        if (shared?.Cold is not null && fileSystem is PhysicalFileSystem
+        if (shared?.Cold is not null && fileSystem.IsPhysical()
             && new DateTimeOffset(File.GetLastWriteTimeUtc(file.Path)) is var written && written < table.WrittenAt)
             table.WrittenAt = written;
     }
@@ -122,8 +122,8 @@ internal sealed class LsmFiles(
 
         if (newest.Path is null)
             return;
-        using IFile table = fileSystem.Open(newest.Path, FileOpenMode.Read);
-        if (ColdStub.TryRead(table) is null)
+        using IFile table = ColdFile.Open(fileSystem, newest.Path, objects: null);
+        if (ColdFile.Of(table) is null)
             TableFormat.ReadFooter(table, table.Length);
     }
 
@@ -154,12 +154,14 @@ internal sealed class LsmFiles(
         string path = TablePath(table.Number);
         if (!fileSystem.FileExists(path))
             throw new CorruptionException(path, 0, "the manifest names this table, and it is missing.");
-        IFile file = isDirect ? fileSystem.OpenDirect(path) : fileSystem.Open(path, FileOpenMode.Read);
+        IFile file = isDirect ? fileSystem.Beneath().OpenDirect(path) : fileSystem.Beneath().Open(path, FileOpenMode.Read);
         try
         {
             long bytes = file.Length;
-            stub = bytes == table.Bytes ? null : ColdStub.TryRead(file);
-            if ((bytes = stub?.TableBytes ?? bytes) != table.Bytes)
+            stub = bytes >= table.Bytes ? null : ColdStub.TryRead(file);
+            IFile stored = stub is null ? file : new ColdFile(file, stub, shared?.Cold);
+            file = fileSystem.Unseal(stored);
+            if ((bytes = file is SealedFile or ColdFile ? file.Length : bytes) != table.Bytes)
             {
                 throw new CorruptionException(
                     path, bytes, $"the manifest says that this table has {table.Bytes:N0} bytes, and it has {bytes:N0}.");

@@ -72,8 +72,9 @@ internal static class DirectoryCommands
             }
 
             string nodes = string.Join(", ", node.Nodes), starts = node.Starts == 1 ? "once" : $"{Cell.Of(node.Starts)} times";
+            string engine = node.IsEncrypted ? $"{node.Engine}, encrypted" : node.Engine;
             await session.Output.WriteLineAsync(
-                $"Node {node.Node} of cluster {node.Cluster}, with {nodes}; engine {node.Engine}, started {starts}");
+                $"Node {node.Node} of cluster {node.Cluster}, with {nodes}; engine {engine}, started {starts}");
             string[] columns = ["shard", "slots", "last entry", "not in its files yet", "size", "locks"];
             await session.Output.WriteRowsAsync(columns, node.Replicas.Select(replica => (string?[])
             [

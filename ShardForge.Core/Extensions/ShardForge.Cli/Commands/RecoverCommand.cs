@@ -45,7 +45,7 @@ internal static class RecoverCommand
             {
                 IEnumerable<string> others = (session.Get(also) ?? []).Select(FullPathOf);
                 foreach (string directory in others.Except([FullPathOf(session.DataDirectory!)], StringComparer.Ordinal))
-                    survivors.Add(session.OpenStopped(directory));
+                    survivors.Add(await session.OpenStoppedAsync(directory, token));
 
                 // A single directory comes back with all that it has, unless it shows that the nodes were lost in the middle of writes.
                 bool isPlainCopy = survivors.Count == 1 && !session.Get(strict) && !session.Get(assumeIdle);
@@ -108,6 +108,7 @@ internal static class RecoverCommand
             DataDirectory = path,
             ShardCount = Math.Min(recovery.Report.Shards.Count, ShardCountMax),
             PartitionRule = node.PartitionRule,
+            Encryption = Session.FindEncryption(),
             OperationTimeout = TimeSpan.FromMinutes(1),
             LocalAdministration = false,
         }, cancellationToken);

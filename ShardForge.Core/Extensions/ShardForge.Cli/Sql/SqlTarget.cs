@@ -34,6 +34,7 @@ internal sealed class SqlTarget : IAsyncDisposable
             LogDirectory = node.LogDirectory,
             ShardDirectories = node.ShardDirectories,
             LocalAdministration = false,
+            Encryption = node.IsEncrypted ? Session.FindEncryption() : null,
             ColdStorage = session.ColdStore is { } store ? new ColdStorageOptions { Store = store, After = TimeSpan.MaxValue } : null,
         }, cancellationToken);
         await session.TellAsync($"The node is not running: its database is opened for this call.");

@@ -14,7 +14,8 @@ namespace ShardForge.Storage.Lsm.Cold;
 /// </code>
 /// Numbers are little-endian. The object is the whole SSTable. The parts are the ranges of it that also stay on the local disk, where
 /// their blocks keep their own checksums: the header, the filter, the index, and the data blocks that <see cref="ChooseParts"/> names.
-/// A stub is always shorter than its SSTable, and the manifest does not know the difference.
+/// A stub is always shorter than its SSTable, and the manifest does not know the difference. The stub of an encrypted SSTable has whole
+/// stored pages, and its sizes and offsets are those of the stored file. Its head is not encrypted.
 /// </remarks>
 internal sealed class ColdStub
 {
@@ -103,11 +104,19 @@ internal sealed class ColdStub
         }
 
         Keep(Math.Max(TableFormat.HeaderBytes, reader.OffsetOf(reader.BlockCount)), table.Bytes);
+        if (reader.File is SealedFile file)
+        {
+            (long Offset, long End)[] plain = [.. parts];
+            parts = [(0, SealedLayout.PageBytes)];
+            foreach ((long offset, long end) in plain.Select(static part => SealedLayout.StoredRange(part.Offset, part.End)))
+                Keep(offset, Math.Min(end, file.Stored.Length));
+        }
+
         return [.. parts];
 
         void Keep(long offset, long end)
         {
-            if (parts[^1].End == offset)
+            if (parts[^1].End >= offset)
                 parts[^1] = (parts[^1].Offset, end);
             else
                 parts.Add((offset, end));

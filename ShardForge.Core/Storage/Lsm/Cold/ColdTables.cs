@@ -20,7 +20,8 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
     /// <summary>An upload may take a minute, and a second more for each this many bytes.</summary>
     private const int UploadBytesPerSecondMin = 100_000;
 
-    private readonly IFileSystem _files = environment.FileSystem;
+    // SSTables move as they are stored, so an encrypted one stays encrypted.
+    private readonly IFileSystem _files = environment.FileSystem.Beneath();
 
     private ColdObjects Objects => environment.Shared.Cold!.Objects!;
 
@@ -144,8 +145,8 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
     {
         try
         {
-            uint[] checksums = new uint[ColdStub.CountChunks(table.Bytes)];
-            ColdStub stub = new(source.Path, name, table.Bytes, checksums, ColdStub.ChooseParts(table, movable));
+            uint[] checksums = new uint[ColdStub.CountChunks(source.Length)];
+            ColdStub stub = new(source.Path, name, source.Length, checksums, ColdStub.ChooseParts(table, movable));
             table.StaysLocal = stub.FileBytes >= table.Bytes - (table.Bytes / 10);
             if (table.StaysLocal)
                 return null;
@@ -211,10 +212,10 @@ internal sealed class ColdTables(LsmEnvironment environment, LsmContents content
     private void Rename(TableFile table, ColdStub? stub, string temporary)
     {
         if (OperatingSystem.IsWindows())
-            table.Reader.ReplaceFile(ColdFile.Open(_files, temporary, environment.Shared.Cold));
+            table.Reader.ReplaceFile(ColdFile.Open(environment.FileSystem, temporary, environment.Shared.Cold));
         try
         {
-            _files.Rename(temporary, environment.Files.TablePath(table.Number));
+            environment.FileSystem.Rename(temporary, environment.Files.TablePath(table.Number));
         }
         catch when (OperatingSystem.IsWindows())
         {

@@ -10,13 +10,14 @@ namespace ShardForge.Storage.Lsm.Manifest;
 /// header   | magic 8 | format version 4 | zero 4 | manifest number 8 | zero 4 | CRC-32C 4 of the preceding 28 bytes |
 /// record   | payload bytes 4 | CRC-32C 4 | kind 1 | promised offset 8 | payload |
 ///   CRC      seeded with manifest number and offset; over length, kind, promise, payload
-///   kind     1 edit, 2 promise (no payload)
+///   kind     1 edit, 2 promise (its payload is ignored)
 ///   promised offset  a durability watermark: the file was fsynced up to that offset when the record was written
 /// </code>
 /// An edit is committed when its fsync completes. A promise record, a durability watermark that says so, is then appended without an fsync.
 /// <para><b>Torn tail or corruption.</b> Reading stops at the first invalid record. If a later valid record promises an offset beyond that
 /// point, durable data has been lost, which is corruption. Otherwise the invalid bytes are a torn write that was never fsynced, and are
 /// truncated.</para>
+/// <para><b>Encryption.</b> Each edit is preceded by a promise record with a payload of zeros, so that it ends with a page (R261).</para>
 /// Versions of the format: 1 (this one).
 /// </remarks>
 internal static class ManifestFormat

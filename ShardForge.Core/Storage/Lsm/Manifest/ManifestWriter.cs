@@ -58,23 +58,33 @@ internal sealed class ManifestWriter : IDisposable
     /// <param name="number">The manifest's file number.</param>
     /// <param name="endOffset">The offset after the last valid record.</param>
     /// <param name="isDurable">Whether all edits are known to be on disk. If not, they are rewritten.</param>
-    public static ManifestWriter Continue(IFileSystem files, string path, ulong number, long endOffset, bool isDurable)
+    /// <returns>Null if the edits end inside a page, as in a snapshot from a node without encryption. Nothing may follow them.</returns>
+    public static ManifestWriter? Continue(IFileSystem files, string path, ulong number, long endOffset, bool isDurable)
     {
         IFile file = files.Open(path, FileOpenMode.ReadWrite);
         try
         {
+            if (endOffset % file.PageBytes != 0)
+            {
+                file.Dispose();
+                return null;
+            }
+
             // The edits just read may exist only in the OS page cache, and the caller is about to delete files because of them.
             if (file.Length > endOffset)
                 file.SetLength(endOffset);
             if (!isDurable)
             {
                 // A failed fsync leaves its pages marked clean, so a later fsync would skip them. Rewriting makes them dirty again.
-                byte[] edits = new byte[endOffset];
-                file.Write(edits.AsSpan(0, file.Read(edits, 0)), 0);
+                (byte[] edits, long offset) = file.ReadStored(0, endOffset);
+                file.Beneath().Write(edits, offset);
             }
 
             file.Flush();
-            return new(file, number, endOffset, endOffset);
+            ManifestWriter writer = new(file, number, endOffset, endOffset);
+            if (file.PageBytes > 1)
+                writer.AppendPromise();
+            return writer;
         }
         catch
         {
@@ -92,7 +102,7 @@ internal sealed class ManifestWriter : IDisposable
                 isTransient: false);
         byte[] encoded = edit.Encode();
         Invariant.Check(VersionEdit.Decode(encoded, _file.Path, _offset).Encode().AsSpan().SequenceEqual(encoded));
-        byte[] record = ManifestFormat.Record(Number, _offset, ManifestRecordKind.Edit, _durableOffset, encoded);
+        byte[] record = Frame(encoded);
 
         bool isWritten = false;
         try
@@ -112,20 +122,35 @@ internal sealed class ManifestWriter : IDisposable
 
         _offset += record.Length;
         _durableOffset = _offset;
+        return record.Length + AppendPromise();
+    }
+
+    public void Dispose() => _file.Dispose();
+
+    // The padding comes first, so that an edit that is valid ends with a page, whatever else a power failure has torn.
+    private byte[] Frame(byte[] edit)
+    {
+        if (_file.PageBytes == 1)
+            return ManifestFormat.Record(Number, _offset, ManifestRecordKind.Edit, _durableOffset, edit);
+        long end = _offset + ManifestFormat.RecordHeaderBytes + ManifestFormat.RecordHeaderBytes + edit.Length;
+        byte[] zeros = new byte[(_file.PageBytes - (end % _file.PageBytes)) % _file.PageBytes];
+        byte[] padding = ManifestFormat.Record(Number, _offset, ManifestRecordKind.Promise, _durableOffset, zeros);
+        return [.. padding, .. ManifestFormat.Record(Number, _offset + padding.Length, ManifestRecordKind.Edit, _durableOffset, edit)];
+    }
+
+    private int AppendPromise()
+    {
         byte[] promise = ManifestFormat.Record(Number, _offset, ManifestRecordKind.Promise, _durableOffset, []);
         try
         {
             _file.Write(promise, _offset);
             _offset += promise.Length;
+            return promise.Length;
         }
         catch (Exception error) when (error is IOException or UnauthorizedAccessException)
         {
             // The edit is committed even without its promise record. The next edit overwrites the remains and carries the same promise.
-            return record.Length;
+            return 0;
         }
-
-        return record.Length + promise.Length;
     }
-
-    public void Dispose() => _file.Dispose();
 }

@@ -82,9 +82,13 @@ internal sealed class VersionSet : IDisposable
     }
 
     /// <summary>Reopens the loaded manifest for appending, and makes its content durable.</summary>
-    public void Continue(ulong manifestNumber, long endOffset, bool isDurable) =>
+    public void Continue(ulong manifestNumber, long endOffset, bool isDurable)
+    {
         _manifest = ManifestWriter.Continue(
             _files, Path.Combine(_directory, ManifestFormat.FileName(manifestNumber)), manifestNumber, endOffset, isDurable);
+        if (_manifest is null)
+            StartManifest();
+    }
 
     /// <summary>A lower bound on the number of the next new file.</summary>
     public ulong NextFileNumber => Volatile.Read(ref _nextFileNumber);

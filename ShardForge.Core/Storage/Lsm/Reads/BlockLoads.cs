@@ -81,7 +81,7 @@ internal sealed class BlockLoads : IDisposable
         ILookup<bool, Load> places = wanted.ToLookup(IsRemote);
         return Task.WhenAll(places[true].Select(FetchAsync).Append(ReadLocalAsync([.. places[false]])));
 
-        static bool IsRemote(Load load) => load.Read.File is ColdFile;
+        static bool IsRemote(Load load) => ColdFile.Of(load.Read.File) is not null;
     }
 
     private static async Task ReadLocalAsync(List<Load> loads)
@@ -110,7 +110,7 @@ internal sealed class BlockLoads : IDisposable
     {
         try
         {
-            load.End(await ((ColdFile)load.Read.File).ReadAsync(load.Read.Buffer, load.Read.Offset).ConfigureAwait(false), error: null);
+            load.End(await ColdFile.ReadAsync(load.Read.File, load.Read.Buffer, load.Read.Offset).ConfigureAwait(false), error: null);
         }
         catch (Exception error)
         {

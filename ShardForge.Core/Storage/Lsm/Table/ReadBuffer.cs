@@ -79,8 +79,8 @@ internal sealed class ReadBuffer : IDisposable
     {
         bool follows = file == _file && offset == _nextOffset;
         int bytesMax = AheadBytesMax;
-        if (file is ColdFile cold)
-            (bytesMax, endOffset) = (ColdAheadBytesMax, Math.Min(endOffset, cold.Stub.Locate(offset).End));
+        if (ColdFile.Of(file) is not null)
+            (bytesMax, endOffset) = (ColdAheadBytesMax, Math.Min(endOffset, ColdFile.Locate(file, offset).End));
         _aheadBytes = follows ? Math.Clamp(2 * _aheadBytes, AheadBytesFirst, bytesMax) : 0;
         bool isLong = store is not null && _aheadBytes >= BackgroundBytesMin, hasWaited = true;
         if (!TryAppendNext(follows, offset, storedBytes))
@@ -139,8 +139,8 @@ internal sealed class ReadBuffer : IDisposable
             _buffer = ArrayPool<byte>.Shared.Rent(bytes);
             store.CountQueuedReads(1);
             FileRead[] read = [new(file, offset, _buffer.AsMemory(0, bytes))];
-            _isCold = file is ColdFile;
-            _reading = file is ColdFile cold ? FetchAsync(cold, read[0]) : store.FileSystem.ReadAsync(read, _bytesRead);
+            _isCold = ColdFile.Of(file) is not null;
+            _reading = _isCold ? FetchAsync(read[0]) : store.FileSystem.ReadAsync(read, _bytesRead);
         }
 
         public int Bytes { get; }
@@ -166,9 +166,9 @@ internal sealed class ReadBuffer : IDisposable
         }
 
         // The reader threads serve the disks of the whole process, so none of them may wait for an object store.
-        private async Task FetchAsync(ColdFile file, FileRead read)
+        private async Task FetchAsync(FileRead read)
         {
-            Task<int> fetch = file.ReadAsync(read.Buffer, read.Offset);
+            Task<int> fetch = ColdFile.ReadAsync(read.File, read.Buffer, read.Offset);
             await ((Task)fetch).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (fetch.IsCompletedSuccessfully)
                 _bytesRead[0] = await fetch.ConfigureAwait(false);

@@ -113,7 +113,7 @@ internal sealed unsafe class TableReader : IDisposable
             return true;
 
         // A cold SSTable has its filter in the local stub, and a lookup without it would go to the object store.
-        if (filter.IsAbsent && (_file is ColdFile || filter.IsWorthLoading()))
+        if (filter.IsAbsent && (ColdFile.Of(_file) is not null || filter.IsWorthLoading()))
             LoadFilter(isNeeded: true);
         return filter.MayContain(hash);
     }
@@ -338,7 +338,7 @@ internal sealed unsafe class TableReader : IDisposable
         _counters.CountMiss();
         IFile file = _file;
         BlockHandle handle = _index!.Handle(number);
-        StoredBlock stored = file is ColdFile ? ReadCold(handle, buffer)
+        StoredBlock stored = ColdFile.Of(file) is not null ? ReadCold(handle, buffer)
             : buffer.Read(file, _tableId, handle, _dataEndOffset, Owner?.Store);
         return Admit(number, stored, fillCache, out isLoose);
     }

@@ -64,7 +64,7 @@ internal sealed unsafe class TableCheck(
         if (!Try(() => ColdFile.Open(files, path, reader), out IFile? opened))
             return;
         using IFile file = opened!;
-        ColdStub? stub = (file as ColdFile)?.Stub;
+        ColdStub? stub = ColdFile.Of(file)?.Stub;
         IsObjectUnread = stub is not null && reader is null;
         if (IsObjectUnread && sink is not null)
             throw stub!.StoreIsNotSet();
@@ -88,7 +88,7 @@ internal sealed unsafe class TableCheck(
         foreach (BlockHandle handle in blocks)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (!Try(() => TableFormat.CheckHandle(path, Bytes, handle)) || !(isWhole || stub!.Locate(handle.Offset).At is not null))
+            if (!Try(() => TableFormat.CheckHandle(path, Bytes, handle)) || !(isWhole || IsInStub(file, handle)))
                 continue;
             Progress?.Invoke(handle.Bytes);
             TryReadBlock(file, footer.TableId, handle, (view, _) => Walk(view.WithTrailersAbove(_sequenceBase), handle.Offset, sink));
@@ -98,6 +98,9 @@ internal sealed unsafe class TableCheck(
         if (summary is not null && IsIntact && !IsObjectUnread && Entries != summary.Entries)
             Report(0, $"the manifest says that this table has {summary.Entries:N0} entries, and it has {Entries:N0}.");
     }
+
+    private static bool IsInStub(IFile file, BlockHandle handle) =>
+        ColdFile.Locate(file, handle.Offset) is (true, long end) && handle.Offset + handle.Bytes + TableFormat.BlockTrailerBytes <= end;
 
     private bool TryReadIndex(IFile file, TableFooter footer, out List<BlockHandle> blocks)
     {
