@@ -50,6 +50,9 @@ internal static class FeatureLevels
     /// <summary>A snapshot outlives its sender's leadership (R242). It is enough that the two nodes of a message support this.</summary>
     public const int ResumedSnapshots = Release06;
 
+    /// <summary>SSTables of format 3, with a partitioned index and the bounds of their timestamps. Snapshots carry them.</summary>
+    public const int PartitionedTables = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

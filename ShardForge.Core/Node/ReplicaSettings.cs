@@ -28,6 +28,7 @@ internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
             Generation = generation,
             StorageEngine = core.Config.StorageEngine,
             Resources = core.Resources,
+            MayPartitionTables = () => core.Metadata.LastKnown?.FeatureLevel >= FeatureLevels.PartitionedTables,
             FileSystem = core.Location.Files,
             PartitionRule = settings.PartitionRule,
             Slots = descriptor.Slots,

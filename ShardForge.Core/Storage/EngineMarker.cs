@@ -49,9 +49,11 @@ internal static class EngineMarker
     /// <param name="firstFiles">The names of files that an interrupted creation may have left behind. They are deleted before the new
     /// attempt.</param>
     /// <param name="create">Writes the initial files durably. Called only if there is no marker.</param>
+    /// <param name="createdVersion">The format version of a new directory, or null for the newest.</param>
     /// <returns>The directory lock. Dispose it after the engine has closed its files.</returns>
     public static IDisposable Acquire(
-        IFileSystem files, string directory, string engineName, uint formatVersion, IReadOnlyList<string> firstFiles, Action create)
+        IFileSystem files, string directory, string engineName, uint formatVersion, IReadOnlyList<string> firstFiles, Action create,
+        uint? createdVersion = null)
     {
         // Also checked before locking, because locking creates a file and a refused directory must stay unchanged.
         _ = IsMarked(files, directory, engineName, formatVersion, firstFiles);
@@ -70,7 +72,7 @@ internal static class EngineMarker
                 foreach (string name in firstFiles)
                     files.Delete(Path.Combine(directory, name));
                 create();
-                Write(files, directory, engineName, formatVersion);
+                Write(files, directory, engineName, createdVersion ?? formatVersion);
             }
 
             return held;
@@ -136,11 +138,16 @@ internal static class EngineMarker
     }
 
     /// <summary>Returns the name of the engine that wrote a directory, or null if the marker is missing or corrupt.</summary>
-    public static string? FindName(IFileSystem files, string directory)
+    public static string? FindName(IFileSystem files, string directory) => TryRead(files, directory)?.Name;
+
+    /// <summary>Returns the format version of a directory, or 0 if the marker is missing or corrupt.</summary>
+    public static uint FindVersion(IFileSystem files, string directory) => TryRead(files, directory)?.Version ?? 0;
+
+    private static (string Name, uint Version)? TryRead(IFileSystem files, string directory)
     {
         try
         {
-            return files.FileExists(Path.Combine(directory, FileName)) ? Read(files, directory).Name : null;
+            return files.FileExists(Path.Combine(directory, FileName)) ? Read(files, directory) : null;
         }
         catch (CorruptionException)
         {

@@ -178,6 +178,12 @@ public sealed record StorageScanOptions
     /// Keeps the blocks read by this scan out of the block cache, so that a one-time full scan does not evict hot blocks.
     /// </summary>
     internal bool BypassesCache { get; init; }
+
+    /// <summary>
+    /// The only timestamps that a forward scan wants, or null for all. An engine may then skip entries with other timestamps, or return
+    /// them although they were deleted. So the scan serves only to find keys.
+    /// </summary>
+    internal TimestampWindow? Timestamps { get; init; }
 }
 
 /// <summary>A cursor over a key range. The cursor starts before the first entry and does not see later writes. Not thread-safe.</summary>

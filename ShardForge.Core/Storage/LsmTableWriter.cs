@@ -31,8 +31,8 @@ public sealed class LsmTableWriter : IDisposable
 
     /// <summary>Creates the SSTable file.</summary>
     /// <param name="path">The path of a new file. On the engine's volume, ingestion can hard-link the file instead of copying it.</param>
-    /// <param name="options">The target engine's options, or null for the defaults. Block size, compression, Bloom filter bits and time to
-    /// live (TTL) are used.</param>
+    /// <param name="options">The target engine's options, or null for the defaults. Block size, compression, Bloom filter bits, time to
+    /// live (TTL) and <see cref="LsmOptions.UpgradeFormat"/> are used.</param>
     /// <param name="fileSystem">The file system, or null for the operating system's.</param>
     /// <param name="versionSuffixBytes">The target engine's <see cref="StorageEngineContext.VersionSuffixBytes"/>; 0 for a standalone
     /// engine.</param>
@@ -53,7 +53,7 @@ public sealed class LsmTableWriter : IDisposable
         // The id seeds the block checksums, and cannot be mistaken for an engine's file number.
         ulong tableId = LsmFiles.ExternalTableId(XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(path)), chosen.TimeToLive is not null);
         _expiry = chosen.TimeToLive is { } timeToLive ? new ExpiryClock(timeProvider ?? TimeProvider.System, timeToLive) : null;
-        _writer = new SstWriter(_file, tableId, chosen, versionSuffixBytes, static _ => { });
+        _writer = new SstWriter(_file, tableId, chosen, versionSuffixBytes, static _ => { }) { IsPartitioned = chosen.UpgradeFormat };
     }
 
     /// <summary>The number of entries added so far.</summary>

@@ -46,6 +46,9 @@ public sealed record StorageEngineContext
     /// <summary>The prefix of keys that are mostly read in order, if any. They get larger blocks, and so a smaller index.</summary>
     internal ReadOnlyMemory<byte> ScannedPrefix { get; init; }
 
+    /// <summary>Tells whether all nodes can read SSTables of format 3. Called on any thread. Null in a standalone engine.</summary>
+    internal Func<bool>? MayPartitionTables { get; init; }
+
     /// <summary>The source of compaction filters. If null, compactions drop only overwritten and deleted entries.</summary>
     internal ICompactionFilterSource? CompactionFilter { get; init; }
 }

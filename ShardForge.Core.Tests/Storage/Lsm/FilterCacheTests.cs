@@ -4,7 +4,7 @@ using ShardForge.Storage;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
-/// <summary>The memory of Bloom filters follows the lookups, and not the size of the data. Only even keys exist.</summary>
+/// <summary>In format 2, the memory of Bloom filters follows the lookups, and not the size of the data. Only even keys exist.</summary>
 internal sealed class FilterCacheTests
 {
     private const int Tables = 12, KeysPerTable = 17_000, FilterBytes = KeysPerTable * 4;
@@ -26,6 +26,7 @@ internal sealed class FilterCacheTests
             Directory = _directory.FullName,
             Resources = _resources,
             WriteAheadLog = false,
+            MayPartitionTables = static () => false,
             ScannedPrefix = new byte[] { 1 },
         });
         for (int table = 0; table < Tables; table++)

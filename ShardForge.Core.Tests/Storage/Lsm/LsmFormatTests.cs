@@ -63,6 +63,19 @@ internal sealed class LsmFormatTests
                 4);
         }
 
+        using (IFile file = files.Open("/u.sst", FileOpenMode.CreateNew))
+        {
+            LsmOptions options = new() { Compression = LsmCompression.None };
+            SstWriter writer = new(file, 7, options, 8, static _ => { }) { IsPartitioned = true };
+            writer.Add([.. "apple"u8, 255, 255, 255, 255, 255, 255, 255, 255 - 30], EntryTrailer.Of(9, EntryKind.Put), "1"u8);
+            writer.Add([.. "banana"u8, 255, 255, 255, 255, 255, 255, 255, 255 - 20], EntryTrailer.Of(7, EntryKind.Delete), []);
+            writer.Finish();
+            byte[] table = new byte[file.Length];
+            file.Read(table, 0);
+            Add(text, "table 7 in format 3, with the timestamps 30 and 20: header (magic, version, crc), then data block, filter page, "
+                + "partition, properties, index, footer", table, 8, 4, 4);
+        }
+
         string expectedPath = Path.Combine(TestContext.CurrentContext.TestDirectory, "Storage", "Lsm", "Formats.txt");
         if (Environment.GetEnvironmentVariable("SHARDFORGE_REWRITE") is { Length: > 0 } folder)
             File.WriteAllText(Path.Combine(folder, "Formats.txt"), text.ToString());

@@ -69,6 +69,6 @@ internal sealed class LsmCheckpoint(LsmEnvironment environment, LsmContents cont
         VersionEdit edit = versions.Snapshot(version, versions.LastSequence, logNumber: number);
         ManifestWriter.Create(_fileSystem, manifest, number, edit).Dispose();
         CurrentFile.Write(_fileSystem, directory, number);
-        EngineMarker.Write(_fileSystem, directory, environment.MarkerName, LsmEngine.FormatVersion);
+        EngineMarker.Write(_fileSystem, directory, environment.MarkerName, environment.MarkerVersion);
     }
 }

@@ -36,7 +36,12 @@ namespace ShardForge.Storage.Lsm;
 internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersionGet, IRangeEstimator
 {
     public const string EngineName = "lsm", ExpiringEngineName = "lsm with time to live";
-    public const uint FormatVersion = 1;
+
+    /// <summary>
+    /// The versions in a directory's marker. A standalone engine writes SSTables of format 3 only under version 2, which releases up to 0.5
+    /// refuse. A replica keeps version 1, because its snapshots may go to such a release.
+    /// </summary>
+    public const uint FormatVersion = 2, FirstFormatVersion = 1;
 
     private readonly LsmEnvironment _environment;
     private readonly LsmContents _contents;
@@ -254,11 +259,22 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
         Release();
     }
 
+    private void LockDirectory(string directory)
+    {
+        (IFileSystem files, string name) = (_environment.FileSystem, _environment.MarkerName);
+        bool isStandalone = _environment.Context.MayPartitionTables is null;
+        _directoryLock = EngineMarker.Acquire(files, directory, name, FormatVersion, [], static () => { },
+            createdVersion: isStandalone ? FormatVersion : FirstFormatVersion);
+        _environment.MarkerVersion = EngineMarker.FindVersion(files, directory);
+        if (isStandalone && _environment.Options.UpgradeFormat && _environment.MarkerVersion < FormatVersion)
+            EngineMarker.Write(files, directory, name, _environment.MarkerVersion = FormatVersion);
+    }
+
     private void Recover(CancellationToken cancellationToken)
     {
         StorageEngineContext context = _environment.Context;
         string directory = _environment.Files.Directory;
-        _directoryLock = EngineMarker.Acquire(_environment.FileSystem, directory, _environment.MarkerName, FormatVersion);
+        LockDirectory(directory);
         long replayed = new LsmRecovery(_environment, _contents, _outputs).Run(cancellationToken);
         VersionSet versions = _contents.Versions;
         _contents.VisibleSequence = versions.LastSequence;

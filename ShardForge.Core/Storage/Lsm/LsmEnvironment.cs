@@ -48,6 +48,12 @@ internal sealed class LsmEnvironment : IDisposable
     /// </summary>
     public string MarkerName => Options.TimeToLive is null ? LsmEngine.EngineName : LsmEngine.ExpiringEngineName;
 
+    /// <summary>The format version in the directory's marker, once the engine has read it.</summary>
+    public uint MarkerVersion { get; set; }
+
+    /// <summary>Whether new SSTables get format 3. A node decides that for its replicas, and the marker for a standalone engine.</summary>
+    public bool WritesPartitioned => Context.MayPartitionTables?.Invoke() ?? MarkerVersion >= LsmEngine.FormatVersion;
+
     public LsmCounters Counters { get; } = new();
 
     public CompactionCounters CompactionCounters { get; } = new();

@@ -114,6 +114,16 @@ public sealed record LsmOptions
     /// </remarks>
     public TimeSpan? TimeToLive { get; init; }
 
+    /// <summary>
+    /// Whether a standalone engine writes the newest SSTable format in a directory that version 0.5 or earlier created, which those
+    /// versions then cannot open any more. Default false. That format keeps no whole indexes and Bloom filters in memory.
+    /// </summary>
+    /// <remarks>
+    /// A new directory always gets the newest format, and so does a node once its cluster's upgrade is finished. An
+    /// <see cref="LsmTableWriter"/> writes it only with this setting.
+    /// </remarks>
+    public bool UpgradeFormat { get; init; }
+
     internal const int LevelCount = 7;
 
     /// <summary>Throws a <c>ConfigurationException</c> if a setting is out of range.</summary>

@@ -55,6 +55,7 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
                 return (number, new SstWriter(file, number, environment.Options, contents.SuffixBytes, written, buffers)
                 {
                     ScannedPrefix = environment.Context.ScannedPrefix,
+                    IsPartitioned = environment.WritesPartitioned,
                 });
             }, (number, summary) =>
             {

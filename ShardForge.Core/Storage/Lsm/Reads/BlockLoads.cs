@@ -16,28 +16,28 @@ internal sealed class BlockLoads : IDisposable
     /// <summary>A batch takes no further block once it has this many bytes.</summary>
     private const int BatchBytesMax = 8 * 1024 * 1024;
 
-    private readonly Dictionary<(TableReader Table, int Number), Load> _loads = [];
+    private readonly Dictionary<(TableReader Table, long Offset), Load> _loads = [];
     private List<Load> _wanted = [];
     private long _wantedBytes;
     private Task _reading = Task.CompletedTask;
 
     /// <summary>Adds a block to the next batch, unless that is full. The caller is in a read epoch.</summary>
-    public void Add(TableReader table, int number, BlockHandle handle)
+    public void Add(TableReader table, BlockHandle handle)
     {
-        if (_wanted.Count == BlocksMax || _wantedBytes >= BatchBytesMax || _loads.ContainsKey((table, number)))
+        if (_wanted.Count == BlocksMax || _wantedBytes >= BatchBytesMax || _loads.ContainsKey((table, handle.Offset)))
             return;
         Load load = new(table, handle.Offset, handle.Bytes + TableFormat.BlockTrailerBytes);
-        _loads.Add((table, number), load);
+        _loads.Add((table, handle.Offset), load);
         table.Owner!.AddReference();
         _wanted.Add(load);
         _wantedBytes += load.Read.Buffer.Length;
     }
 
     /// <summary>Gets a block that an earlier batch has read, or throws the error with which that failed.</summary>
-    public bool TryGet(TableReader table, int number, out ReadOnlySpan<byte> stored)
+    public bool TryGet(TableReader table, long offset, out ReadOnlySpan<byte> stored)
     {
         stored = default;
-        if (!_loads.TryGetValue((table, number), out Load? load) || !load.HasEnded)
+        if (!_loads.TryGetValue((table, offset), out Load? load) || !load.HasEnded)
             return false;
         if (load.Error is null)
         {
@@ -49,7 +49,7 @@ internal sealed class BlockLoads : IDisposable
             ExceptionDispatchInfo.Throw(load.Error);
 
         // The SSTable moved to or from the object store, and its old file was closed under the read.
-        _loads.Remove((table, number));
+        _loads.Remove((table, offset));
         load.Release();
         return false;
     }

@@ -16,7 +16,8 @@ namespace ShardForge.Storage.Lsm.Reads;
 internal sealed class DeferredReads
 {
     /// <summary>
-    /// After this many batches a read blocks instead. A lookup needs one batch, and one more for each false Bloom filter hit.
+    /// After this many batches a read blocks instead. A lookup needs one batch for its data block, and one for each filter page, index
+    /// partition or false Bloom filter hit on the way.
     /// </summary>
     private const int BatchesMax = 32;
 

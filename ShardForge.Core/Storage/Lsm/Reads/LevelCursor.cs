@@ -64,7 +64,7 @@ internal sealed class LevelCursor(bool fillCache) : TableCursor(fillCache)
 
     private bool TryOpen(int table)
     {
-        if ((uint)table >= (uint)_tables!.Count)
+        if ((uint)table >= (uint)_tables!.Count || IsBeyondWindow(_tables[table].Smallest))
         {
             Close();
             _open = -1;

@@ -33,9 +33,9 @@ internal sealed class LsmIterator : RangeIterator, IBatchIterator
     /// <param name="range">The keys to iterate over.</param>
     /// <param name="state">The read state. The iterator takes over the reference.</param>
     /// <param name="sequence">The highest visible sequence number.</param>
-    /// <param name="fillsCache">Whether the blocks read are added to the block cache.</param>
+    /// <param name="options">The scan's options, or null.</param>
     public LsmIterator(
-        LsmEnvironment environment, ScanCursorPool pool, KeyRange range, ReadState state, ulong sequence, bool fillsCache = true)
+        LsmEnvironment environment, ScanCursorPool pool, KeyRange range, ReadState state, ulong sequence, StorageScanOptions? options)
         : base(range)
     {
         _environment = environment;
@@ -47,7 +47,8 @@ internal sealed class LsmIterator : RangeIterator, IBatchIterator
         _endWord = AbbreviatedKey.Of(_end);
         _tombstones = state.TombstoneSets();
         _cursors = pool.Rent();
-        _cursors.FillsCache = fillsCache;
+        _cursors.FillsCache = options?.BypassesCache != true;
+        _cursors.Window = options?.Timestamps is { } window ? (window, _end) : (null, null);
         _merge = state.OpenCursors(_cursors);
     }
 

@@ -83,7 +83,7 @@ internal ref struct MultiVersionSeek
         foreach (int i in new Bits(wanted))
         {
             if (run[places[i].Table].Reader is var table && table.MayContain(places[i].Hash))
-                places[i].Block = table.FindBlock(_keys[i], _seek.Trailer);
+                places[i].Block = table.Index.Peek(_keys[i], _seek.Trailer);
             else
                 wanted &= ~(1u << i);
         }
@@ -105,8 +105,8 @@ internal ref struct MultiVersionSeek
         if (_highest.SequenceCompareTo(run[at].End) >= 0)
             return false;
         TableReader table = run[at].Reader;
-        int first = table.FindBlock(_lowest, _seek.Trailer), last = table.FindBlock(_highest, _seek.Trailer);
-        if (last - first >= NeighbourBlocksMax)
+        int first = table.Index.Peek(_lowest, _seek.Trailer), last = table.Index.Peek(_highest, _seek.Trailer);
+        if (first == BlockIndex.Unknown || last == BlockIndex.Unknown || last - first >= NeighbourBlocksMax)
             return false;
         for (int block = first; block <= last; block++)
         {
@@ -117,7 +117,7 @@ internal ref struct MultiVersionSeek
         Span<(int Block, ulong Hash)> places = stackalloc (int, ulong)[IMultiVersionGet.KeysMax];
         foreach (int i in new Bits(_open))
         {
-            places[i] = (table.FindBlockAmong(_keys[i], _seek.Trailer, first, last), BloomFilter.Hash(_keys[i], _seek.SuffixBytes));
+            places[i] = (table.Index.PeekAmong(_keys[i], _seek.Trailer, first, last), BloomFilter.Hash(_keys[i], _seek.SuffixBytes));
             table.PrefetchEntry(places[i].Block, places[i].Hash);
         }
 

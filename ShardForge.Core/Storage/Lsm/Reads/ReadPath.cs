@@ -95,8 +95,7 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         ReadState state = contents.AcquireState();
         try
         {
-            return new LsmIterator(
-                environment, _cursors, range, state, SequenceOf(options?.Snapshot), fillsCache: options?.BypassesCache != true);
+            return new LsmIterator(environment, _cursors, range, state, SequenceOf(options?.Snapshot), options);
         }
         catch
         {

@@ -91,7 +91,7 @@ internal sealed class ReadState : IRetired, IDisposable
             TableHit hit = default;
             try
             {
-                if (reader.TrySeek(reader.FindBlock(key, seek), key, hash, seek, nextBlock: false, ref hit) && hit.Found.IsKey)
+                if (reader.TrySeek(reader.Index.Peek(key, seek), key, hash, seek, nextBlock: false, ref hit) && hit.Found.IsKey)
                     return Deliver(hit.Found.Trailer, hit.Found.Value, covered, value);
                 if (hit.IsDeferred)
                     return false;
@@ -135,11 +135,11 @@ internal sealed class ReadState : IRetired, IDisposable
 
             // A key not found so far is usually in the oldest run, so prefetch its block without waiting for the filter.
             TableReader table = _runs[i][tables[i]].Reader;
-            int block = i == _runs.Length - 1 ? table.FindBlock(key, seek.Trailer) : -1;
+            int block = i == _runs.Length - 1 ? table.Index.Peek(key, seek.Trailer) : BlockIndex.Unknown;
             if (block >= 0)
                 table.TryPrefetchTags(block);
             if (table.MayContain(hash))
-                read = seek.In(table, block >= 0 ? block : table.FindBlock(key, seek.Trailer), key, hash);
+                read = seek.In(table, block >= 0 ? block : table.Index.Peek(key, seek.Trailer), key, hash);
         }
 
         return read;

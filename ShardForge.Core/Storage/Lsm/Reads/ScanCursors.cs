@@ -24,6 +24,9 @@ internal sealed class ScanCursors
     /// <summary>Whether the blocks read are added to the block cache.</summary>
     public bool FillsCache { get; set; } = true;
 
+    /// <summary>The arguments of <see cref="Table.TableCursor.SkipOutside"/> for each sorted run.</summary>
+    public (TimestampWindow? Timestamps, byte[]? End) Window { get; set; }
+
     public ReadAheadBatch Ahead => field ??= new();
 
     public ReadOnlySpan<byte> SavedKey => _key.AsSpan(0, _keyBytes);
@@ -43,6 +46,7 @@ internal sealed class ScanCursors
             _runs.Add(new LevelCursor(fillCache: true));
         LevelCursor cursor = _runs[_runCount++];
         cursor.FillCache(FillsCache);
+        cursor.SkipOutside(Window.Timestamps, Window.End);
         cursor.Open(run);
         Add(cursor);
     }

@@ -56,7 +56,7 @@ internal readonly ref struct VersionSeek(ulong sequence, Span<byte> suffix, IBuf
         return LsmVersionRead.NotHere;
     }
 
-    /// <summary>Searches an SSTable. <paramref name="block"/> is the result of <see cref="TableReader.FindBlock"/> for the key.</summary>
+    /// <summary>Searches an SSTable. <paramref name="block"/> is the result of <see cref="BlockIndex.Peek"/> for the key.</summary>
     public LsmVersionRead In(TableReader table, int block, ReadOnlySpan<byte> key, ulong hash)
     {
         TableHit hit = default;

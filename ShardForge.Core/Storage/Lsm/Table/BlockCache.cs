@@ -12,8 +12,8 @@ namespace ShardForge.Storage.Lsm.Table;
 /// and is evicted from there unless it was used again. A block that returns soon after its eviction enters the main queue. A scan therefore
 /// passes through the small queue without disturbing hot blocks.
 /// <para>Built from <see cref="BlockCacheShard"/> (queues and latch), <see cref="CachedBlock"/> and <see cref="BlockMemory"/>. Pinned
-/// blocks are never freed, so they can push the cache over its budget. The indexes and Bloom filters of open SSTables count against the
-/// budget too.</para>
+/// blocks are never freed, so they can push the cache over its budget. Index partitions and filter pages are cached like data blocks.
+/// What an open SSTable keeps in memory counts against the budget too: the top of its index, or in format 2 all of it.</para>
 /// </remarks>
 internal sealed unsafe class BlockCache : IRetired, IDisposable
 {
@@ -81,9 +81,9 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
     /// <summary>
     /// Allocates memory for a block that is about to be read. The caller fills in the content and the rest of the header.
     /// </summary>
-    public CachedBlock* Allocate(int contentBytes, int tagRoom)
+    public CachedBlock* Allocate(int contentBytes, int tagRoom, bool isPartition = false)
     {
-        CachedBlock* block = _memory.Allocate(CachedBlock.BytesFor(contentBytes, tagRoom));
+        CachedBlock* block = _memory.Allocate(CachedBlock.BytesFor(contentBytes, tagRoom), staysLong: isPartition);
         block->ContentBytes = contentBytes;
         block->TagRoom = (ushort)tagRoom;
         return block;
@@ -97,11 +97,13 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
     /// <param name="block">The block, which the cache takes over.</param>
     /// <param name="isLoose">True if the block was not cached and still belongs to the caller: it exceeds the budget, or too many evicted
     /// blocks wait for a reader.</param>
+    /// <param name="isMetadata">Whether it is an index partition or a filter page, which serves the keys of many data blocks, and so
+    /// enters the main queue at once.</param>
     /// <returns>The block to use. If another thread filled the cell first, this is that thread's block and the given one has been
     /// freed.</returns>
-    public CachedBlock* Insert(nint* cell, CachedBlock* block, out bool isLoose)
+    public CachedBlock* Insert(nint* cell, CachedBlock* block, out bool isLoose, bool isMetadata = false)
     {
-        CachedBlock* inserted = Shard(cell).Insert(cell, block, out isLoose);
+        CachedBlock* inserted = Shard(cell).Insert(cell, block, out isLoose, isMetadata);
         if (_memory.IsCrowded)
             EvictEmptiestSlab();
         return inserted;
@@ -122,6 +124,21 @@ internal sealed unsafe class BlockCache : IRetired, IDisposable
             if ((cells[index] & 1) == 0 && cells[index] != 0)
                 Shard(cells + index).Remove(cells + index);
         }
+    }
+
+    /// <summary>Removes the index partitions of an SSTable that is being closed, with their data blocks.</summary>
+    public void RemovePartitions(nint* cells, int count)
+    {
+        for (int index = 0; index < count; index++)
+        {
+            CachedBlock* partition = cells[index] == 0 ? null : Shard(cells + index).TryPin(cells + index);
+            if (partition == null)
+                continue;
+            RemoveAll(IndexPartition.Cells(partition), partition->EntryCount);
+            Unpin(partition);
+        }
+
+        RemoveAll(cells, count);
     }
 
     /// <summary>Charges the budget for memory that an open SSTable holds. Closing the SSTable passes the negative amount.</summary>

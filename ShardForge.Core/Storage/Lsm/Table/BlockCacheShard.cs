@@ -23,6 +23,9 @@ internal sealed unsafe class BlockCacheShard
 
     private const int SmallShare = 10;
 
+    /// <summary>Index partitions and filter pages have this much room even in a cache that is too small for data blocks.</summary>
+    private const long MetadataBytesMin = 128 * 1024;
+
     private readonly Lock _gate = new();
     private readonly BlockMemory _memory;
     private readonly Queue<(long Stamp, long Bytes, nint First)> _limbo = new();
@@ -40,9 +43,9 @@ internal sealed unsafe class BlockCacheShard
 
     public long UsedBytes => Volatile.Read(ref _usedBytes);
 
-    private long BatchBytesLocked => Math.Min(BatchBytesMax, _budgetBytes / BatchShare);
+    private long BatchBytesLocked => Math.Min(BatchBytesMax, Math.Max(_budgetBytes, MetadataBytesMin) / BatchShare);
 
-    public CachedBlock* Insert(nint* cell, CachedBlock* block, out bool isLoose)
+    public CachedBlock* Insert(nint* cell, CachedBlock* block, out bool isLoose, bool isMetadata)
     {
         lock (_gate)
         {
@@ -54,16 +57,32 @@ internal sealed unsafe class BlockCacheShard
                 return (CachedBlock*)value;
             }
 
-            isLoose = _closed || block->AllocatedBytes > _budgetBytes || IsLimboFullLocked();
+            long budgetBytes = isMetadata ? Math.Max(_budgetBytes, MetadataBytesMin) : _budgetBytes;
+            isLoose = _closed || block->AllocatedBytes > budgetBytes || IsLimboFullLocked();
             if (isLoose)
                 return block;
             bool wasHere = value != 0 && _evicted - (long)((nuint)value >> 1) < _main.Count + _small.Count;
             block->Cell = cell;
-            LinkLocked(block, wasHere ? BlockQueue.Main : BlockQueue.Small);
+            if (block->Slot != 0)
+                IndexPartition.Of(block)->Pin();
+            LinkLocked(block, wasHere || isMetadata ? BlockQueue.Main : BlockQueue.Small);
             _usedBytes += block->AllocatedBytes;
             Volatile.Write(ref *cell, (nint)block);
-            EvictLocked();
+            EvictLocked(budgetBytes);
             return block;
+        }
+    }
+
+    /// <summary>Pins the block in a cell, outside a read epoch. Returns null if there is none.</summary>
+    public CachedBlock* TryPin(nint* cell)
+    {
+        lock (_gate)
+        {
+            nint value = *cell;
+            if (_closed || value == 0 || (value & 1) != 0)
+                return null;
+            ((CachedBlock*)value)->Pin();
+            return (CachedBlock*)value;
         }
     }
 
@@ -93,7 +112,7 @@ internal sealed unsafe class BlockCacheShard
         lock (_gate)
         {
             _budgetBytes = bytes;
-            EvictLocked();
+            EvictLocked(_budgetBytes > 0 ? _budgetBytes : MetadataBytesMin);
         }
     }
 
@@ -107,8 +126,12 @@ internal sealed unsafe class BlockCacheShard
             CloseBatchLocked();
             foreach (nint head in (ReadOnlySpan<nint>)[(nint)_small.Head, (nint)_main.Head])
             {
-                for (CachedBlock* block = (CachedBlock*)head; clearsCells && block != null; block = block->Next)
-                    Volatile.Write(ref *block->Cell, 0);
+                for (CachedBlock* block = (CachedBlock*)head; block != null; block = block->Next)
+                {
+                    if (clearsCells || block->Slot != 0)
+                        LeaveCellLocked(block, mark: 0);
+                }
+
                 AbandonLocked((CachedBlock*)head);
             }
 
@@ -127,17 +150,20 @@ internal sealed unsafe class BlockCacheShard
         return _limboBytes > BatchesMax * BatchBytesLocked;
     }
 
-    private void EvictLocked()
+    private void EvictLocked(long budgetBytes)
     {
         // Each step uses up a hit, promotes a block or skips a pinned one. After this many steps only pinned blocks are left, and the shard
         // stays over budget.
         long steps = (long)(CachedBlock.UsesMax + 2) * (_small.Count + _main.Count);
-        for (; _usedBytes > _budgetBytes && steps > 0; steps--)
+        for (bool isMainHeld = false; _usedBytes > budgetBytes && steps > 0; steps--)
         {
-            bool fromSmall = _small.Bytes > _budgetBytes / SmallShare || _main.Tail == null;
+            bool fromSmall = _small.Bytes > (isMainHeld ? 0 : _budgetBytes / SmallShare) || _main.Tail == null;
             CachedBlock* block = fromSmall ? _small.Tail : _main.Tail;
             if (block == null)
                 return;
+
+            // An idle index partition is pinned by its data blocks, which may all be in the small queues. So those give way next.
+            isMainHeld = !fromSmall && block->Uses == 0 && block->IsPinned;
             if (block->Uses > 0 || block->IsPinned)
             {
                 MoveLocked(block, fromSmall && block->Uses == 0 ? BlockQueue.Small : BlockQueue.Main);
@@ -163,10 +189,18 @@ internal sealed unsafe class BlockCacheShard
         UnlinkLocked(block, mark: (nint)((_evicted << 1) | 1));
     }
 
-    private void UnlinkLocked(CachedBlock* block, nint mark)
+    private void LeaveCellLocked(CachedBlock* block, nint mark)
     {
+        CachedBlock* partition = block->Slot == 0 ? null : IndexPartition.Of(block);
         Volatile.Write(ref *block->Cell, mark);
         block->Cell = null;
+        if (partition != null && partition->Unpin())
+            _memory.Free(partition);
+    }
+
+    private void UnlinkLocked(CachedBlock* block, nint mark)
+    {
+        LeaveCellLocked(block, mark);
         Of(block->Queue).Remove(block);
         block->Queue = BlockQueue.None;
         _usedBytes -= block->AllocatedBytes;

@@ -64,13 +64,19 @@ internal sealed unsafe class BlockMemory
     public bool IsCrowded => Volatile.Read(ref _isCrowded);
 
     /// <summary>Allocates at least the given number of bytes. The block's header records the actual size.</summary>
-    public CachedBlock* Allocate(int bytes)
+    /// <param name="bytes">The size with the header.</param>
+    /// <param name="staysLong">Whether the block may be pinned for long. It would keep a slab from being freed, so it gets none.</param>
+    public CachedBlock* Allocate(int bytes, bool staysLong = false)
     {
         int rounded = checked(bytes + SizeStep - 1) / SizeStep * SizeStep, size = rounded / SizeStep;
         lock (_gate)
         {
-            if (_usesSlabs && size < SizesMax && _singles[size] >= SinglesMax && (_withRoom[size] != 0 || _closingBytes < ClosingBytesMax))
+            if (_usesSlabs && !staysLong && size < SizesMax && _singles[size] >= SinglesMax
+                && (_withRoom[size] != 0 || _closingBytes < ClosingBytesMax))
+            {
                 return TakeLocked(size);
+            }
+
             CountSingleLocked(rounded, 1);
         }
 

@@ -179,6 +179,24 @@ internal readonly unsafe struct BlockView
         return low;
     }
 
+    /// <summary>
+    /// In an index block, returns the first entry at or after (key, trailer), which is known to lie from <paramref name="low"/> to
+    /// <paramref name="high"/>, inclusive.
+    /// </summary>
+    public int FindSeparator(ReadOnlySpan<byte> key, ulong trailer, int low, int high)
+    {
+        while (low < high)
+        {
+            int middle = (low + high) >>> 1;
+            if (EntryTrailer.Compare(RestartKey(middle), Trailer(middle), key, trailer) < 0)
+                low = middle + 1;
+            else
+                high = middle;
+        }
+
+        return low;
+    }
+
     [DoesNotReturn]
     public static void ThrowMalformed() => throw new InvalidDataException("The block has a valid checksum, but its content is malformed.");
 

@@ -16,7 +16,8 @@ namespace ShardForge.Storage.Lsm.Table;
 /// </remarks>
 internal static unsafe class BloomFilter
 {
-    private const int LineBytes = 64, TailBytes = 8;
+    public const int LineBytes = 64, TailBytes = 8;
+
     private const byte CacheLineKind = 1;
     private const uint Golden = 0x9e3779b9;
 
@@ -25,12 +26,14 @@ internal static unsafe class BloomFilter
     /// <summary>Returns the size of the filter for a number of keys.</summary>
     public static int BytesFor(int keys, int bitsPerKey) => (Lines(keys, bitsPerKey) * LineBytes) + TailBytes;
 
+    public static int Probes(int bitsPerKey) => Math.Clamp((int)(bitsPerKey * 0.6), 1, 16);
+
     /// <param name="hashes">The hashes of the keys.</param>
     /// <param name="bitsPerKey">At least 1.</param>
-    /// <param name="filter">Receives the filter. Its length must be <see cref="BytesFor"/>.</param>
+    /// <param name="filter">Receives the filter. Its length is <see cref="BytesFor"/>, or some lines more.</param>
     public static void Build(ReadOnlySpan<ulong> hashes, int bitsPerKey, Span<byte> filter)
     {
-        int lines = Lines(hashes.Length, bitsPerKey), probes = Math.Clamp((int)(bitsPerKey * 0.6), 1, 16);
+        int lines = filter.Length / LineBytes, probes = Probes(bitsPerKey);
         filter.Clear();
         foreach (ulong hash in hashes)
         {
@@ -74,12 +77,14 @@ internal static unsafe class BloomFilter
     public static byte* LineOf(byte* filter, int bytes, ulong hash) => filter + ((long)Line(hash, bytes / LineBytes) * LineBytes);
 
     /// <summary>Returns false if no key with this hash was added. The filter must be well formed.</summary>
-    public static bool MayContain(byte* filter, int bytes, ulong hash)
+    public static bool MayContain(byte* filter, int bytes, ulong hash) =>
+        LineMayContain(LineOf(filter, bytes, hash), filter[bytes - TailBytes + 4], hash);
+
+    /// <summary>Probes the line of a hash.</summary>
+    public static bool LineMayContain(byte* line, int probes, ulong hash)
     {
-        byte* tail = filter + bytes - TailBytes;
-        byte* line = LineOf(filter, bytes, hash);
         uint bits = (uint)hash;
-        for (int probe = tail[4]; probe > 0; probe--, bits *= Golden)
+        for (int probe = probes; probe > 0; probe--, bits *= Golden)
         {
             if ((line[bits >> 26] & (1 << (int)((bits >> 23) & 7))) == 0)
                 return false;
@@ -88,9 +93,9 @@ internal static unsafe class BloomFilter
         return true;
     }
 
-    private static int Lines(int keys, int bitsPerKey) =>
+    public static int Lines(int keys, int bitsPerKey) =>
         (int)Math.Clamp(((long)keys * bitsPerKey + 511) / 512, 1, (Array.MaxLength - TailBytes) / LineBytes);
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static int Line(ulong hash, int lines) => (int)(((hash >> 32) * (ulong)lines) >> 32);
+    public static int Line(ulong hash, int lines) => (int)(((hash >> 32) * (ulong)lines) >> 32);
 }

@@ -3,13 +3,13 @@ using System.Runtime.InteropServices;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>The header of a data block in native memory. Room for the search index (tags) and then the content follow it.</summary>
+/// <summary>The header of a block in native memory. Room for the search index (tags) and then the content follow it.</summary>
 /// <remarks>
 /// <code>
 /// header 64 | tags 2 × n | offsets 2 × n | words 4 × n | content |        on cache lines; n = tag room
 /// </code>
 /// The header holds the block's decoded tail, so that a search starts from one cache line. <see cref="BlockTags"/> describes tags, offsets
-/// and words.
+/// and words. An <see cref="IndexPartition"/> uses their room in its own way, and one of the <see cref="FilterPages"/> has none.
 /// <para><b>Lifetime.</b> A block is read, inserted into its SSTable's cell (<see cref="BlockCache.Insert"/>), later unlinked, and freed
 /// after a grace period (<see cref="ReadEpoch"/>) or, if pinned, by the last unpin. A reader must be in an epoch or hold a pin. The shard's
 /// latch guards the links, queue and cell. The pin count is atomic. <see cref="Uses"/> is a hint that readers update without
@@ -76,6 +76,10 @@ internal unsafe struct CachedBlock
 
     [FieldOffset(60)]
     public byte TagState;
+
+    /// <summary>One more than the place of the block's cell in its index partition, or 0 if the cell is in no partition.</summary>
+    [FieldOffset(61)]
+    public byte Slot;
 
     /// <summary>The length of the prefix common to all keys. Valid once the tags are built.</summary>
     [FieldOffset(62)]

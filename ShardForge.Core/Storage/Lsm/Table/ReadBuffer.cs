@@ -36,12 +36,16 @@ internal sealed class ReadBuffer : IDisposable
     public StoredBlock Read(IFile file, ulong tableId, BlockHandle handle, long endOffset, TableStore? store = null)
     {
         int storedBytes = handle.Bytes + TableFormat.BlockTrailerBytes;
-        if (file != _file || handle.Offset < _from || handle.Offset + storedBytes > _from + _bytes)
+        if (file != _file || Lacks(handle))
             Fill(file, handle.Offset, storedBytes, endOffset, store);
         _nextOffset = handle.Offset + storedBytes;
         int at = (int)(handle.Offset - _from);
         return BlockReader.Check(file, tableId, handle, _buffer.Reserve(0).Slice(at, Math.Min(storedBytes, _bytes - at)));
     }
+
+    /// <summary>Returns whether a block would be read from the file, and so begin a new window of the read-ahead.</summary>
+    public bool Lacks(BlockHandle handle) =>
+        handle.Offset < _from || handle.Offset + handle.Bytes + TableFormat.BlockTrailerBytes > _from + _bytes;
 
     /// <summary>Reads a stored block if that needs no wait. The bytes are not verified, and are valid until the next call.</summary>
     public bool TryReadNow(IFile file, BlockHandle handle, out ReadOnlySpan<byte> stored)

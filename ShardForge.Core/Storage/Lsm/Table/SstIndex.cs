@@ -5,7 +5,7 @@ namespace ShardForge.Storage.Lsm.Table;
 
 /// <summary>
 /// The in-memory index of an open SSTable, laid out so that finding a block touches few cache lines. Also holds each block's
-/// <see cref="BlockCache"/> cell.
+/// <see cref="BlockCache"/> cell. If the index has two levels, this is the upper one, and its blocks are the partitions.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -78,7 +78,8 @@ internal sealed unsafe class SstIndex : IDisposable
     /// <summary>Returns a block's separator: a key at or above all its keys and below those of the next block.</summary>
     public ReadOnlySpan<byte> Separator(int at) => _view.RestartKey(at);
 
-    public ulong SeparatorTrailer(int at) => _view.Trailer(at);
+    /// <summary>The index block.</summary>
+    public BlockView View => _view;
 
     /// <summary>
     /// Returns the first block whose separator is at or after (key, trailer), which is the only block that can hold that entry, or the
@@ -94,23 +95,6 @@ internal sealed unsafe class SstIndex : IDisposable
         return found == end || _words[found] != word ? found : FindAmongEqual(found, end, word, key, trailer);
     }
 
-    /// <summary>
-    /// Finds the block for (key, trailer) when it is known to lie from <paramref name="low"/> to <paramref name="high"/>, inclusive.
-    /// </summary>
-    public int Find(ReadOnlySpan<byte> key, ulong trailer, int low, int high)
-    {
-        while (low < high)
-        {
-            int middle = (low + high) >>> 1;
-            if (EntryTrailer.Compare(Separator(middle), SeparatorTrailer(middle), key, trailer) < 0)
-                low = middle + 1;
-            else
-                high = middle;
-        }
-
-        return low;
-    }
-
     public void Dispose()
     {
         if (_freed)
@@ -120,7 +104,7 @@ internal sealed unsafe class SstIndex : IDisposable
     }
 
     private int FindAmongEqual(int low, int end, ulong word, ReadOnlySpan<byte> key, ulong trailer) =>
-        Find(key, trailer, low, word == ulong.MaxValue ? end : AbbreviatedKey.LowerBound(_words, low, end, word + 1));
+        _view.FindSeparator(key, trailer, low, word == ulong.MaxValue ? end : AbbreviatedKey.LowerBound(_words, low, end, word + 1));
 
     private void FreeWords()
     {

@@ -1,3 +1,4 @@
+using System.Numerics;
 using K4os.Compression.LZ4;
 using ShardForge.Common;
 
@@ -31,6 +32,18 @@ internal sealed class SstWriter(
     private int _lastKeyBytes;
     private long _offset, _entries, _deletes, _tombstones, _blocks, _keyBytes, _valueBytes;
     private ulong _lastTrailer, _smallestSequence = ulong.MaxValue, _largestSequence;
+    private TimestampBounds _blockTimestamps = TimestampBounds.None, _timestamps = TimestampBounds.None;
+
+    /// <summary>Whether to write format 3, which releases up to 0.5 cannot read. Otherwise the SSTable gets format 2.</summary>
+    public bool IsPartitioned
+    {
+        get;
+        init
+        {
+            field = value;
+            _buffers.Index.Reset(PartitionBlocks);
+        }
+    }
 
     /// <inheritdoc cref="StorageEngineContext.ScannedPrefix"/>
     public ReadOnlyMemory<byte> ScannedPrefix { get; init; }
@@ -47,6 +60,11 @@ internal sealed class SstWriter(
     public long Entries => _entries;
 
     public ReadOnlySpan<byte> LastKey => _lastKey.AsSpan(0, _lastKeyBytes);
+
+    // An index partition and a filter page each have about the size of a data block, up to the default size of that.
+    private int PartitionBlocks => IsPartitioned ? Math.Min(IndexPartition.BlocksMax, PowerOfTwoBelow(options.BlockBytes / 32)) : 0;
+
+    private int FilterPageLines => Math.Min(FilterPages.LinesMax, PowerOfTwoBelow(options.BlockBytes / BloomFilter.LineBytes));
 
     public void Add(ReadOnlySpan<byte> key, ulong trailer, ReadOnlySpan<byte> value)
     {
@@ -65,6 +83,7 @@ internal sealed class SstWriter(
         }
 
         _buffers.Data.Add(key, trailer, value);
+        _blockTimestamps = _blockTimestamps.With(TimestampBounds.Of(key, suffixBytes));
         if (_lastKey.Length < key.Length)
             _lastKey = new byte[Math.Max(key.Length, 2 * _lastKey.Length)];
         key.CopyTo(_lastKey);
@@ -103,9 +122,9 @@ internal sealed class SstWriter(
             FinishDataBlock(default, 0);
         if (_entries > 0)
             _largest = LastKey.ToArray();
-        BlockHandle filter = default, tombstones = default;
-        if (_buffers.Hashes.Count > 0)
-            filter = WriteFilter();
+        long dataEnd = _offset + _buffers.Pending.Count;
+        BlockHandle tombstones = default;
+        FilterPages filter = _buffers.Hashes.Count == 0 ? default : IsPartitioned ? WriteFilterPages() : new(WriteFilter(), 1, Probes: 0);
         if (_tombstones > 0)
         {
             IncludeTombstones();
@@ -113,8 +132,15 @@ internal sealed class SstWriter(
             _buffers.Meta.Reset();
         }
 
+        _buffers.Index.WritePartitions(WriteBlock);
         new TableProperties
         {
+            IndexLevels = IsPartitioned ? 2 : 1,
+            PartitionBlocks = PartitionBlocks,
+            DataEnd = dataEnd,
+            Timestamps = _timestamps,
+            FilterPageCount = filter.Count,
+            FilterProbes = filter.Probes,
             Entries = _entries,
             Deletes = _deletes,
             RangeDeletes = _tombstones,
@@ -124,14 +150,13 @@ internal sealed class SstWriter(
             VersionSuffixBytes = suffixBytes,
             SmallestSequence = _smallestSequence,
             LargestSequence = _largestSequence,
-            Filter = filter,
+            Filter = filter.First,
             Tombstones = tombstones,
         }.Write(_buffers.Meta);
         BlockHandle properties = WriteBlock(_buffers.Meta.Finish(), compress: false);
-        Invariant.Check(_buffers.Index.EntryCount == _blocks);
         BlockHandle index = WriteBlock(_buffers.Index.Finish(), compress: true);
         Span<byte> footer = stackalloc byte[TableFormat.FooterBytes];
-        TableFormat.WriteFooter(footer, new(index, properties, number));
+        TableFormat.WriteFooter(footer, new(index, properties, number, IsPartitioned));
         Append(footer);
         WritePending();
         _buffers.Reset();
@@ -143,6 +168,8 @@ internal sealed class SstWriter(
         return new TableSummary(
             _offset, _smallest, _largest, _largestIsExclusive, _smallestSequence, _largestSequence, _entries, _deletes, _tombstones);
     }
+
+    private static int PowerOfTwoBelow(int number) => 1 << BitOperations.Log2((uint)number);
 
     private bool IsBlockFull(ReadOnlySpan<byte> nextKey, long bytes) => bytes > options.BlockBytes
         && (bytes > (long)ScannedBlockFactor * options.BlockBytes || ScannedPrefix.IsEmpty || !nextKey.StartsWith(ScannedPrefix.Span));
@@ -170,14 +197,14 @@ internal sealed class SstWriter(
         _plainBlocks = handle.Bytes < block.Length ? 0 : _plainBlocks + 1;
         _buffers.Data.Reset();
         _blocks++;
-        Span<byte> value = stackalloc byte[BlockHandle.EncodedBytesMax];
-        int valueBytes = handle.Write(value);
+        TimestampBounds bounds = _blockTimestamps;
+        (_timestamps, _blockTimestamps) = (_timestamps.With(bounds), TimestampBounds.None);
 
         // If one key spans both blocks, only the trailer can separate them. Otherwise use a short separator key.
         if (nextTrailer != 0 && nextKey.SequenceEqual(LastKey))
-            _buffers.Index.Add(LastKey, _lastTrailer, value[..valueBytes]);
+            _buffers.Index.Add(LastKey, _lastTrailer, handle, bounds);
         else
-            _buffers.Index.Add(nextTrailer == 0 ? LastKey : Separator.Between(LastKey, nextKey), EntryTrailer.Oldest, value[..valueBytes]);
+            _buffers.Index.Add(nextTrailer == 0 ? LastKey : Separator.Between(LastKey, nextKey), EntryTrailer.Oldest, handle, bounds);
     }
 
     private BlockHandle WriteBlock(ReadOnlySpan<byte> block, bool compress)
@@ -185,7 +212,7 @@ internal sealed class SstWriter(
         if (!_headerWritten)
         {
             Span<byte> header = stackalloc byte[TableFormat.HeaderBytes];
-            TableFormat.WriteHeader(header);
+            TableFormat.WriteHeader(header, IsPartitioned);
             _headerWritten = true;
             Append(header);
         }
@@ -226,6 +253,20 @@ internal sealed class SstWriter(
         Span<byte> target = _buffers.Pending.Reserve(bytes + TableFormat.BlockTrailerBytes);
         BloomFilter.Build(_buffers.Hashes.Span, options.BloomBitsPerKey, target[..bytes]);
         return Seal(target, bytes, BlockCompression.None);
+    }
+
+    private FilterPages WriteFilterPages()
+    {
+        int lines = BloomFilter.Lines(_buffers.Hashes.Count, options.BloomBitsPerKey), pageLines = Math.Min(lines, FilterPageLines);
+        int count = (lines + pageLines - 1) / pageLines, pageBytes = pageLines * BloomFilter.LineBytes;
+        int bytes = checked((count * pageBytes) + BloomFilter.TailBytes);
+        using NativeList<byte> buffer = new(bytes);
+        Span<byte> filter = buffer.Reserve(bytes)[..bytes];
+        BloomFilter.Build(_buffers.Hashes.Span, options.BloomBitsPerKey, filter);
+        BlockHandle first = WriteBlock(filter[..pageBytes], compress: false);
+        for (int page = 1; page < count; page++)
+            WriteBlock(filter.Slice(page * pageBytes, pageBytes), compress: false);
+        return new(first, count, BloomFilter.Probes(options.BloomBitsPerKey));
     }
 
     /// <summary>Appends the compression type and checksum to a block in the output buffer, and commits the block.</summary>

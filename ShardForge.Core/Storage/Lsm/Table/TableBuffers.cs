@@ -21,7 +21,7 @@ internal sealed class TableBuffers : IDisposable
     /// <summary>The builder for the range-tombstone and property blocks.</summary>
     public BlockBuilder Meta { get; } = new(1);
 
-    public BlockBuilder Index { get; } = new(1);
+    public BlockIndexBuilder Index { get; } = new();
 
     /// <summary>Resets the buffers for a new SSTable.</summary>
     public TableBuffers Begin(int restartInterval)

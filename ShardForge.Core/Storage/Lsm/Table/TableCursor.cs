@@ -8,6 +8,10 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     private readonly ReadBuffer _buffer = new();
     private TableReader? _table;
     private BlockPin _pin;
+    private PartitionPin _partition;
+    private TimestampWindow? _window;
+    private byte[]? _windowEnd;
+    private bool _wasUnused;    // whether the pinned block had no hits before a cursor with a window came to it
     private int _block = -1;    // the pinned block, or -1
     private int _prepared = -1; // the block found by PrepareSeek, or -1
 
@@ -15,11 +19,17 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     public void Open(TableReader table)
     {
         Unpin();
+        _partition.Release();
         (_table, _prepared) = (table, -1);
     }
 
     /// <summary>Sets whether blocks read from now on are added to the block cache.</summary>
     public void FillCache(bool fills) => _fillsCache = fills;
+
+    /// <summary>Lets the cursor, which then moves only forward, skip the blocks without a timestamp of a window.</summary>
+    /// <param name="window">The timestamps, or null to skip nothing.</param>
+    /// <param name="end">The key from which on no entry is wanted, or null.</param>
+    public void SkipOutside(TimestampWindow? window, byte[]? end) => (_window, _windowEnd) = (window, end);
 
     public override void SeekFirst() => ToFirstFrom(0);
 
@@ -27,10 +37,14 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     public override void Seek(ReadOnlySpan<byte> key, ulong trailer)
     {
-        int block = _prepared >= 0 ? _prepared : _table!.FindBlock(key, trailer);
-        Invariant.Check(block == _table!.FindBlock(key, trailer));
+        int block = _prepared >= 0 ? _prepared : FindBlock(key, trailer);
+        Invariant.Check(block == FindBlock(key, trailer));
         _prepared = -1;
-        if (OpenBlock(block))
+        if (NextWanted(block) is var wanted && wanted != block)
+        {
+            block = wanted;
+        }
+        else if (OpenBlock(block))
         {
             if (_table!.TryBuildTags(_pin.Block))
                 _data.Seek(_pin.Block, key, trailer);
@@ -49,13 +63,13 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     }
 
     public override void PrepareSeek(ReadOnlySpan<byte> key, ulong trailer) =>
-        _table!.PrefetchBlock(_prepared = _table.FindBlock(key, trailer));
+        _table!.PrefetchBlock(_prepared = FindBlock(key, trailer), ref _partition);
 
     public override void SeekBefore(ReadOnlySpan<byte> key, ulong trailer)
     {
         // The preceding entry is in the block that could hold (key, trailer), or is the last entry of the block before.
-        int block = _table!.FindBlock(key, trailer);
-        if (block == _table.BlockCount)
+        int block = FindBlock(key, trailer);
+        if (block == _table!.BlockCount)
         {
             ToLastFrom(LastBlock);
             return;
@@ -79,9 +93,10 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     public override bool TryReadAhead(ReadAheadBatch entries, ulong sequence, ReadOnlySpan<byte> end)
     {
-        if (!_data.TryReadAhead(entries, sequence, _table!.EndsBefore(_block, end) ? [] : end))
+        bool endsBefore = _table!.Index.Separator(_block, ref _partition).SequenceCompareTo(end) < 0;
+        if (!_data.TryReadAhead(entries, sequence, endsBefore ? [] : end))
             return false;
-        entries.DistanceOfNext = _table.PrefetchNext(_block, _pin.Block);
+        entries.DistanceOfNext = _table.PrefetchNext(_block, _pin.Block, ref _partition);
         Stand();
         return true;
     }
@@ -101,9 +116,13 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     public override void Dispose()
     {
         Unpin();
+        _partition.Release();
         _buffer.Dispose();
         _table = null;
     }
+
+    /// <summary>Whether a cursor with a window wants no key from the given one on.</summary>
+    protected bool IsBeyondWindow(ReadOnlySpan<byte> key) => _windowEnd is not null && key.SequenceCompareTo(_windowEnd) >= 0;
 
     /// <summary>Opens the next SSTable, if there is one.</summary>
     protected virtual bool TryOpenNextTable() => false;
@@ -113,13 +132,17 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     private int LastBlock => _table!.BlockCount - 1;
 
+    private int FindBlock(ReadOnlySpan<byte> key, ulong trailer) => _table!.Index.Find(key, trailer, ref _partition);
+
+    private int NextWanted(int block) => _window is { } window ? _table!.NextBlockIn(block, window, _windowEnd, ref _partition) : block;
+
     private void Stand() => SetCurrent(_data.KeyAt, _data.KeyBytes, _data.Trailer, _data.ValueAt, _data.ValueBytes);
 
     private void ToFirstFrom(int block)
     {
         do
         {
-            for (; OpenBlock(block); block++)
+            for (; OpenBlock(block = NextWanted(block)); block++)
             {
                 _data.SeekFirst();
                 if (!_data.IsValid)
@@ -135,6 +158,7 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
 
     private void ToLastFrom(int block)
     {
+        Invariant.Check(_window is null);
         do
         {
             for (; OpenBlock(block); block--)
@@ -165,7 +189,8 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
         if (block == _block)
             return true;
         Unpin();
-        _pin = _table.Pin(block, _fillsCache, _buffer);
+        _pin = _table.Pin(block, _fillsCache, _buffer, ref _partition, _window);
+        _wasUnused = _window is not null && _pin.Block->Uses == 0;
         _block = block;
         _data.Open(BlockView.Of(_pin.Block));
         return true;
@@ -175,6 +200,11 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
     {
         Invalidate();
         _data.Close();
+
+        // The point reads of the keys that the cursor has found must not make the block look hot.
+        if (_wasUnused)
+            _pin.Block->Uses = 0;
+        _wasUnused = false;
         _pin.Release();
         _pin = default;
         _block = -1;

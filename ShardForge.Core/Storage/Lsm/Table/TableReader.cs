@@ -1,3 +1,4 @@
+using System.Numerics;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
 using ShardForge.Storage.Lsm.Cold;
@@ -6,7 +7,7 @@ using ShardForge.Storage.Lsm.Reads;
 
 namespace ShardForge.Storage.Lsm.Table;
 
-/// <summary>An open SSTable. The index stays in native memory, and the Bloom filter and data blocks are cached.</summary>
+/// <summary>An open SSTable, which reads its data blocks, index partitions and filter pages through the block cache.</summary>
 /// <remarks>
 /// Thread-safe. Every reader is in an epoch or holds a version that contains the SSTable, so it cannot be disposed during a read.
 /// </remarks>
@@ -21,10 +22,11 @@ internal sealed unsafe class TableReader : IDisposable
     private readonly BlockCache _cache;
     private readonly LsmCounters _counters;
     private readonly ulong _tableId, _sequenceBase;
-    private TableFilter? _filter;
+    private PagedFilter? _pagedFilter;
+    private TableFilter? _filter;       // only in format 2
     private int _tagRoom, _suffixBytes;
     private long _dataEndOffset;
-    private SstIndex? _index;
+    private BlockIndex? _index;
 
     private TableReader(IFile file, long fileBytes, TableFooter footer, ulong ingestedAt, BlockCache cache, LsmCounters counters)
     {
@@ -66,11 +68,24 @@ internal sealed unsafe class TableReader : IDisposable
     /// <summary>The number of data blocks.</summary>
     public int BlockCount => _index!.BlockCount;
 
-    /// <summary>Returns where a data block starts in the file. For <see cref="BlockCount"/>, that is the end of the data.</summary>
-    public long OffsetOf(int block) => block < BlockCount ? _index!.Handle(block).Offset : _dataEndOffset;
+    public BlockIndex Index => _index!;
 
-    /// <summary>Returns a key at or above all keys of a block, and below those of the next.</summary>
-    public ReadOnlySpan<byte> SeparatorOf(int block) => _index!.Separator(block);
+    /// <summary>The bounds of the timestamps of all entries.</summary>
+    public TimestampBounds Timestamps => Properties.Timestamps;
+
+    /// <summary>Returns where a data block starts in the file. For <see cref="BlockCount"/>, that is the end of the data.</summary>
+    public long OffsetOf(int block)
+    {
+        using PinScope scope = new();
+        return block < BlockCount ? _index!.Handle(block, ref scope.Pin).Offset : _dataEndOffset;
+    }
+
+    /// <summary>Returns a copy of a key at or above all keys of a block, and below those of the next.</summary>
+    public ReadOnlySpan<byte> SeparatorOf(int block)
+    {
+        using PinScope scope = new();
+        return _index!.Separator(block, ref scope.Pin).ToArray();
+    }
 
     /// <summary>Opens an SSTable. Takes ownership of <paramref name="file"/>, even on failure.</summary>
     /// <param name="file">The SSTable's file.</param>
@@ -103,12 +118,18 @@ internal sealed unsafe class TableReader : IDisposable
     }
 
     /// <summary>Prefetches the cache line that <see cref="MayContain"/> reads.</summary>
-    public void PrefetchFilter(ulong hash) => _filter?.PrefetchLine(hash);
+    public void PrefetchFilter(ulong hash)
+    {
+        _pagedFilter?.PrefetchLine(hash);
+        _filter?.PrefetchLine(hash);
+    }
 
     /// <summary>Probes the Bloom filter. Returns false if the SSTable has no key with this hash.</summary>
     /// <remarks>The caller is in a read epoch. Like the first read of an SSTable, the call may block to read the filter.</remarks>
     public bool MayContain(ulong hash)
     {
+        if (_pagedFilter is { } pages)
+            return pages.MayContain(hash);
         if (_filter is not { } filter)
             return true;
 
@@ -122,7 +143,7 @@ internal sealed unsafe class TableReader : IDisposable
     /// Finds the first entry of the key's group at or after (key, trailer). The result may belong to another group, which the caller must
     /// check. The caller is in a read epoch, and the hit is valid only within it.
     /// </summary>
-    /// <param name="block">The result of <see cref="FindBlock"/> for the key.</param>
+    /// <param name="block">The result of <see cref="BlockIndex.Peek"/> for the key.</param>
     /// <param name="key">The key to find.</param>
     /// <param name="hash">The Bloom filter hash of the key.</param>
     /// <param name="trailer">See <see cref="EntryTrailer.Visible"/>.</param>
@@ -130,24 +151,34 @@ internal sealed unsafe class TableReader : IDisposable
     /// <param name="hit">Receives the entry. The caller must release it in every case.</param>
     public bool TrySeek(int block, ReadOnlySpan<byte> key, ulong hash, ulong trailer, bool nextBlock, ref TableHit hit)
     {
-        SstIndex index = _index!;
-        int number = block, end = Math.Min(index.BlockCount, nextBlock ? block + 2 : block + 1);
+        PartitionPin partition = default;
         try
         {
-            for (; number < end; number++)
+            if (block == BlockIndex.Unknown)
+                block = _index!.Find(key, trailer, ref partition, mayDefer: true);
+            hit.IsDeferred = block == BlockIndex.Unknown;
+            bool isFound = false;
+            for (int end = Math.Min(BlockCount, nextBlock ? block + 2 : block + 1); block < end && !isFound && !hit.IsDeferred; block++)
             {
-                if (TrySeekBlock(number, key, hash, trailer, ref hit))
-                    return true;
-                hit.Release();
-                if (hit.IsDeferred)
-                    break;
+                isFound = TrySeekBlock(block, key, hash, trailer, ref partition, ref hit);
+                if (!isFound)
+                    hit.Release();
             }
 
-            return false;
+            // The lookup is counted again when it is repeated.
+            if (hit.IsDeferred)
+                _counters.CountReads(-1);
+            else if (_pagedFilter is { IsWanted: false } filter && !(isFound && hit.Found.IsInGroup(key, _suffixBytes)))
+                filter.IsWanted = true;
+            return isFound;
         }
         catch (InvalidDataException error)
         {
-            throw new CorruptionException(_file.Path, index.Handle(number).Offset, error.Message, error);
+            throw new CorruptionException(_file.Path, OffsetOf(Math.Max(block, 0)), error.Message, error);
+        }
+        finally
+        {
+            partition.Release();
         }
     }
 
@@ -155,23 +186,60 @@ internal sealed unsafe class TableReader : IDisposable
     /// <param name="number">The block's index.</param>
     /// <param name="fillCache">Whether to add the block to the cache.</param>
     /// <param name="buffer">The caller's read buffer.</param>
-    public BlockPin Pin(int number, bool fillCache, ReadBuffer buffer)
+    /// <param name="partition">The caller's index partition.</param>
+    /// <param name="window">The timestamps that the caller wants, or null for all. Blocks without them are not read ahead.</param>
+    public BlockPin Pin(int number, bool fillCache, ReadBuffer buffer, ref PartitionPin partition, TimestampWindow? window = null)
     {
-        nint* cell = _index!.Cell(number);
+        nint* cell = _index!.Cell(number, ref partition);
         using ReadEpoch epoch = ReadEpoch.Enter();
         CachedBlock* block = BlockCache.Find(cell);
-        bool isLoose = false;
         if (block != null)
+        {
             _counters.CountHit();
-        else
-            block = Read(number, fillCache, buffer, out isLoose);
-        block->Pin();
+            return Pin(block, isLoose: false);
+        }
 
-        // The block is not in the cache, so releasing this pin frees it.
-        if (isLoose)
-            block->Abandon();
-        return new BlockPin(_cache, block);
+        BlockHandle handle = _index.Handle(number, ref partition);
+        long endOffset = _dataEndOffset;
+        if (window is { } wanted && buffer.Lacks(handle))
+            endOffset = EndOf(_index.Handle(_index.LastIn(number, wanted, ref partition), ref partition));
+        block = Admit(number, handle, Read(handle, buffer, endOffset), fillCache, ref partition, out bool isLoose);
+        return Pin(block, isLoose);
     }
+
+    /// <summary>Pins an index partition or a filter page, reading it on a cache miss. A cold SSTable has both in its stub.</summary>
+    /// <param name="cell">The block's cell.</param>
+    /// <param name="handle">The block's location.</param>
+    /// <param name="partitionBlocks">The number of data blocks that the partition lists, or 0 for a filter page.</param>
+    /// <param name="mayDefer">Whether the read may be deferred (<see cref="DeferredReads"/>). The pin is then empty.</param>
+    public BlockPin PinMetadata(nint* cell, BlockHandle handle, int partitionBlocks, bool mayDefer)
+    {
+        using ReadEpoch epoch = ReadEpoch.Enter();
+        CachedBlock* block = BlockCache.Find(cell);
+        if (block != null)
+            return Pin(block, isLoose: false);
+        ReadBuffer buffer = s_threadBuffer ??= new ReadBuffer();
+        try
+        {
+            StoredBlock stored;
+            if (!mayDefer || Owner is null || DeferredReads.Current is not { } deferred)
+                stored = buffer.Read(_file, _tableId, handle, endOffset: 0);
+            else if (!TryReadOrDefer(deferred, handle, buffer, out stored))
+                return default;
+            block = _cache.Insert(cell, DecodeMetadata(stored, handle, partitionBlocks), out bool isLoose, isMetadata: true);
+            return Pin(block, isLoose);
+        }
+        finally
+        {
+            buffer.Forget();
+        }
+    }
+
+    /// <inheritdoc cref="BlockIndex.NextIn"/>
+    public int NextBlockIn(int block, TimestampWindow window, byte[]? end, ref PartitionPin pin) =>
+        Timestamps.Overlaps(window) ? _index!.NextIn(block, window, end, ref pin) : BlockCount;
+
+    public void CheckHandle(BlockHandle handle) => TableFormat.CheckHandle(Path, _fileBytes, handle);
 
     /// <summary>Returns whether a pinned block can be searched by its tags, building them if the block has been used before.</summary>
     public bool TryBuildTags(CachedBlock* block)
@@ -182,18 +250,17 @@ internal sealed unsafe class TableReader : IDisposable
     }
 
     /// <summary>Prefetches the cache lines at which a search in a block starts.</summary>
-    public void PrefetchBlock(int number)
+    public void PrefetchBlock(int number, ref PartitionPin partition)
     {
-        using ReadEpoch epoch = ReadEpoch.Enter();
-        TryPrefetchTags(number);
+        if (number < BlockCount)
+            PrefetchHead(BlockIn(_index!.Cell(number, ref partition)));
     }
 
     /// <summary>Prefetches a block's header and tags. Returns false if the block is not cached. The caller is in a read epoch.</summary>
     public bool TryPrefetchTags(int number)
     {
         CachedBlock* block = Peek(number);
-        if (block != null)
-            PrefetchHead(block);
+        PrefetchHead(block);
         return block != null;
     }
 
@@ -210,9 +277,12 @@ internal sealed unsafe class TableReader : IDisposable
     /// that block.
     /// </summary>
     /// <returns>The address difference between the two blocks, or 0 if the next one is not cached.</returns>
-    public nint PrefetchNext(int number, CachedBlock* block)
+    public nint PrefetchNext(int number, CachedBlock* block, ref PartitionPin partition)
     {
-        CachedBlock* next = Peek(number + 1);
+        // Without an epoch, only the cells of the pinned partition may be read.
+        if (number + 1 == BlockCount || _index!.SlotOf(number + 1) == 1)
+            return 0;
+        CachedBlock* next = BlockIn(_index.Cell(number + 1, ref partition));
         if (next == null)
             return 0;
         nint distance = (nint)next - (nint)block;
@@ -223,24 +293,30 @@ internal sealed unsafe class TableReader : IDisposable
     }
 
     /// <summary>Returns true if the block's separator shows that all its keys are before the given key.</summary>
-    public bool EndsBefore(int number, ReadOnlySpan<byte> key) => _index!.Separator(number).SequenceCompareTo(key) < 0;
+    public bool EndsBefore(int number, ReadOnlySpan<byte> key)
+    {
+        using PinScope scope = new();
+        return _index!.Separator(number, ref scope.Pin).SequenceCompareTo(key) < 0;
+    }
 
     /// <summary>
     /// Returns the first block that can hold an entry at or after (key, trailer), or <see cref="BlockCount"/> if there is none.
     /// </summary>
-    public int FindBlock(ReadOnlySpan<byte> key, ulong trailer) => _index!.Find(key, trailer);
-
-    /// <summary>Finds the block for (key, trailer) when it is known to lie between two blocks, inclusive.</summary>
-    public int FindBlockAmong(ReadOnlySpan<byte> key, ulong trailer, int first, int last) => _index!.Find(key, trailer, first, last);
+    public int FindBlock(ReadOnlySpan<byte> key, ulong trailer)
+    {
+        using PinScope scope = new();
+        return _index!.Find(key, trailer, ref scope.Pin);
+    }
 
     /// <summary>Verifies the checksum of every data block, without the block cache.</summary>
     public void VerifyChecksums(CancellationToken cancellationToken)
     {
         using ReadBuffer buffer = new();
+        using PinScope scope = new();
         for (int number = 0; number < BlockCount; number++)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            buffer.Read(_file, _tableId, _index!.Handle(number), _dataEndOffset);
+            buffer.Read(_file, _tableId, _index!.Handle(number, ref scope.Pin), _dataEndOffset);
         }
     }
 
@@ -262,10 +338,10 @@ internal sealed unsafe class TableReader : IDisposable
         GC.SuppressFinalize(this);
     }
 
-    private bool TrySeekBlock(int number, ReadOnlySpan<byte> key, ulong hash, ulong trailer, ref TableHit hit)
+    private bool TrySeekBlock(int number, ReadOnlySpan<byte> key, ulong hash, ulong trailer, ref PartitionPin partition, ref TableHit hit)
     {
-        nint* cell = _index!.Cell(number);
-        CachedBlock* block = BlockCache.Find(cell);
+        nint* cell = _index!.PeekCell(number);
+        CachedBlock* block = cell == null ? null : BlockCache.Find(cell);
         BlockView view;
         if (block != null)
         {
@@ -280,7 +356,7 @@ internal sealed unsafe class TableReader : IDisposable
             bool isLoose;
             try
             {
-                block = ReadOrDefer(number, buffer, out isLoose);
+                block = ReadOrDefer(number, buffer, ref partition, out isLoose);
             }
             finally
             {
@@ -301,53 +377,73 @@ internal sealed unsafe class TableReader : IDisposable
     }
 
     /// <summary>Returns a cached block, or null, without counting a hit.</summary>
-    private CachedBlock* Peek(int number) =>
-        number < BlockCount && Volatile.Read(ref *_index!.Cell(number)) is var value && (value & 1) == 0 ? (CachedBlock*)value : null;
+    private CachedBlock* Peek(int number) => BlockIn(_index!.PeekCell(number));
 
-    /// <summary>Prefetches the header, tags and offsets of a typical block.</summary>
-    private static void PrefetchHead(CachedBlock* block) => Prefetch.Lines(block, 384);
+    private static CachedBlock* BlockIn(nint* cell) =>
+        cell != null && Volatile.Read(ref *cell) is var value && (value & 1) == 0 ? (CachedBlock*)value : null;
 
-    /// <summary>Reads a block for a point read. Returns null if that would have to wait, and the thread's reads are deferred.</summary>
-    private CachedBlock* ReadOrDefer(int number, ReadBuffer buffer, out bool isLoose)
+    private static long EndOf(BlockHandle handle) => handle.Offset + handle.Bytes + TableFormat.BlockTrailerBytes;
+
+    private BlockPin Pin(CachedBlock* block, bool isLoose)
     {
-        if (Owner is null || DeferredReads.Current is not { } deferred)
-            return Read(number, fillCache: true, buffer, out isLoose);
-        BlockHandle handle = _index!.Handle(number);
-        IFile file = _file;
-        if ((deferred.Loads is { } loads && loads.TryGet(this, number, out ReadOnlySpan<byte> stored))
-            || buffer.TryReadNow(file, handle, out stored))
-        {
-            _counters.CountMiss();
-            return Admit(number, BlockReader.Check(file, _tableId, handle, stored), fillCache: true, out isLoose);
-        }
+        block->Pin();
 
-        // The lookup is counted again when it is repeated.
-        _counters.CountReads(-1);
-        deferred.Miss()?.Add(this, number, handle);
-        isLoose = false;
-        return null;
+        // The block is not in the cache, so releasing this pin frees it.
+        if (isLoose)
+            block->Abandon();
+        return new BlockPin(_cache, block);
     }
 
-    /// <summary>Reads a block from the file.</summary>
-    /// <param name="number">The block's index.</param>
-    /// <param name="fillCache">Whether to add the block to the cache. If so, the caller must be in a read epoch.</param>
-    /// <param name="buffer">A scratch buffer.</param>
-    /// <param name="isLoose">True if the block is not in the cache, so the caller must free it.</param>
-    private CachedBlock* Read(int number, bool fillCache, ReadBuffer buffer, out bool isLoose)
+    /// <summary>Prefetches the header, tags and offsets of a typical block.</summary>
+    private static void PrefetchHead(CachedBlock* block)
     {
-        _counters.CountMiss();
+        if (block != null)
+            Prefetch.Lines(block, 384);
+    }
+
+    /// <summary>Reads a block for a point read. Returns null if that would have to wait, and the thread's reads are deferred.</summary>
+    private CachedBlock* ReadOrDefer(int number, ReadBuffer buffer, ref PartitionPin partition, out bool isLoose)
+    {
+        isLoose = false;
+        if (!_index!.TryPin(number, ref partition, mayDefer: true))
+            return null;
+        BlockHandle handle = _index.Handle(number, ref partition);
+        StoredBlock stored;
+        if (Owner is null || DeferredReads.Current is not { } deferred)
+            stored = Read(handle, buffer, _dataEndOffset);
+        else if (!TryReadOrDefer(deferred, handle, buffer, out stored))
+            return null;
+        return Admit(number, handle, stored, fillCache: true, ref partition, out isLoose);
+    }
+
+    private bool TryReadOrDefer(DeferredReads deferred, BlockHandle handle, ReadBuffer buffer, out StoredBlock stored)
+    {
         IFile file = _file;
-        BlockHandle handle = _index!.Handle(number);
-        StoredBlock stored = ColdFile.Of(file) is not null ? ReadCold(handle, buffer)
-            : buffer.Read(file, _tableId, handle, _dataEndOffset, Owner?.Store);
-        return Admit(number, stored, fillCache, out isLoose);
+        if ((deferred.Loads is { } loads && loads.TryGet(this, handle.Offset, out ReadOnlySpan<byte> bytes))
+            || buffer.TryReadNow(file, handle, out bytes))
+        {
+            stored = BlockReader.Check(file, _tableId, handle, bytes);
+            return true;
+        }
+
+        deferred.Miss()?.Add(this, handle);
+        stored = default;
+        return false;
+    }
+
+    /// <summary>Reads a data block from the file, and ahead of it at most up to an offset.</summary>
+    private StoredBlock Read(BlockHandle handle, ReadBuffer buffer, long endOffset)
+    {
+        IFile file = _file;
+        return ColdFile.Of(file) is not null ? ReadCold(handle, buffer, endOffset)
+            : buffer.Read(file, _tableId, handle, endOffset, Owner?.Store);
     }
 
     /// <summary>
     /// Reads a block outside the epoch, because a slow object store would keep every engine of the process from freeing memory. Whoever
     /// blocks on a cold SSTable holds its version, and no unpinned block.
     /// </summary>
-    private StoredBlock ReadCold(BlockHandle handle, ReadBuffer buffer)
+    private StoredBlock ReadCold(BlockHandle handle, ReadBuffer buffer, long endOffset)
     {
         using ReadEpoch.Paused paused = ReadEpoch.Pause();
         while (true)
@@ -355,7 +451,7 @@ internal sealed unsafe class TableReader : IDisposable
             IFile file = _file;
             try
             {
-                return buffer.Read(file, _tableId, handle, _dataEndOffset, Owner?.Store);
+                return buffer.Read(file, _tableId, handle, endOffset, Owner?.Store);
             }
             catch (Exception) when (file != _file)
             {
@@ -365,10 +461,17 @@ internal sealed unsafe class TableReader : IDisposable
         }
     }
 
-    private CachedBlock* Admit(int number, StoredBlock stored, bool fillCache, out bool isLoose)
+    /// <summary>
+    /// Decodes a data block and may add it to the cache, for which the caller is in a read epoch. If it is loose, the caller must free it.
+    /// </summary>
+    private CachedBlock* Admit(
+        int number, BlockHandle handle, StoredBlock stored, bool fillCache, ref PartitionPin partition, out bool isLoose)
     {
-        BlockHandle handle = _index!.Handle(number);
-        nint* cell = _index.Cell(number);
+        _counters.CountMiss();
+        nint* cell = _index!.Cell(number, ref partition);
+
+        // Nobody else would find a block in a partition that is not cached.
+        fillCache &= partition.Partition == null || CachedBlock.VolatileCell(partition.Partition) != null;
         CachedBlock* block = Decode(stored, handle, _tagRoom);
 
         // The entry count is known only after decoding. Decode again if the tags need more room.
@@ -379,7 +482,39 @@ internal sealed unsafe class TableReader : IDisposable
         }
 
         isLoose = true;
+        block->Slot = _index.SlotOf(number);
         return fillCache ? _cache.Insert(cell, block, out isLoose) : block;
+    }
+
+    private CachedBlock* DecodeMetadata(StoredBlock stored, BlockHandle handle, int partitionBlocks)
+    {
+        bool isPartition = partitionBlocks > 0, isWhole = false;
+        CachedBlock* block = _cache.Allocate(stored.ContentBytes, isPartition ? IndexPartition.RoomFor(partitionBlocks) : 0, isPartition);
+        try
+        {
+            stored.Decode(new Span<byte>(CachedBlock.Content(block), stored.ContentBytes));
+            if (isPartition)
+            {
+                View(CachedBlock.Content(block), stored.ContentBytes, handle).Describe(block);
+                IndexPartition.Build(block, partitionBlocks);
+            }
+            else if (stored.ContentBytes != handle.Bytes)
+            {
+                BlockView.ThrowMalformed();
+            }
+
+            isWhole = true;
+            return block;
+        }
+        catch (InvalidDataException error)
+        {
+            throw new CorruptionException(Path, handle.Offset, error.Message, error);
+        }
+        finally
+        {
+            if (!isWhole)
+                _cache.Free(block);
+        }
     }
 
     private CachedBlock* Decode(StoredBlock stored, BlockHandle handle, int tagRoom)
@@ -414,14 +549,16 @@ internal sealed unsafe class TableReader : IDisposable
             NativeMemory.Free(block);
         }
 
-        if (Properties.IndexLevels != 1)
+        if (Properties.IndexLevels != (footer.IsPartitioned ? 2 : 1))
             throw new ConfigurationException(
-                "DataDirectory", $"{Path} has an index of {Properties.IndexLevels} levels; this version of the library reads 1.");
+                "DataDirectory", $"{Path} has an index of {Properties.IndexLevels} levels, which this version of the library cannot read.");
 
         // Tags use the Bloom filter's hash, so they need the suffix length that the filter was built with.
         _suffixBytes = Properties.VersionSuffixBytes;
         _tagRoom = BlockTags.RoomFor(Properties.Entries, Properties.DataBlocks, Properties.KeyBytes + Properties.ValueBytes);
-        if (!Properties.Filter.IsNone)
+        if (!Properties.Filter.IsNone && footer.IsPartitioned)
+            _pagedFilter = new PagedFilter(this, Properties.GetFilterPages(Path, _fileBytes), _cache);
+        else if (!Properties.Filter.IsNone)
             LoadFilter(isNeeded: false);
         if (!Properties.Tombstones.IsNone)
             Tombstones = LoadTombstones(Properties.Tombstones);
@@ -445,6 +582,8 @@ internal sealed unsafe class TableReader : IDisposable
         {
             for (int number = 0; number < index.BlockCount; number++)
                 TableFormat.CheckHandle(Path, _fileBytes, index.Handle(number));
+            if (footer.IsPartitioned && !HasPartitions(index.BlockCount))
+                throw new CorruptionException(Path, footer.Index.Offset, "the index does not have the partitions that the properties say.");
         }
         catch
         {
@@ -452,15 +591,13 @@ internal sealed unsafe class TableReader : IDisposable
             throw;
         }
 
-        if (index.BlockCount > 0)
-        {
-            BlockHandle last = index.Handle(index.BlockCount - 1);
-            _dataEndOffset = last.Offset + last.Bytes + TableFormat.BlockTrailerBytes;
-        }
-
-        _index = index;
-        _cache.AddFixed(index.MemoryBytes);
+        _dataEndOffset = footer.IsPartitioned || index.BlockCount == 0 ? Properties.DataEnd : EndOf(index.Handle(index.BlockCount - 1));
+        _index = new BlockIndex(this, index, _cache);
     }
+
+    private bool HasPartitions(int count) =>
+        Properties is { PartitionBlocks: > 0 and <= IndexPartition.BlocksMax and var each, DataBlocks: >= 0 and < int.MaxValue }
+        && BitOperations.IsPow2(each) && (Properties.DataBlocks + each - 1) / each == count;
 
     private void LoadFilter(bool isNeeded)
     {
@@ -510,17 +647,21 @@ internal sealed unsafe class TableReader : IDisposable
 
     private void FreeMemory()
     {
-        if (_index is not null)
-        {
-            _cache.AddFixed(-_index.MemoryBytes);
-            _cache.RemoveAll(_index.Cells, _index.BlockCount);
-            _index.Dispose();
-            _index = null;
-        }
-
+        _index?.Dispose();
+        _index = null;
+        _pagedFilter?.Dispose();
+        _pagedFilter = null;
         if (_filter is not null)
             _cache.Filters.Remove(_filter);
         _filter = null;
+    }
+
+    /// <summary>Holds a partition for one call that is not on a hot path.</summary>
+    private sealed class PinScope : IDisposable
+    {
+        public PartitionPin Pin;
+
+        public void Dispose() => Pin.Release();
     }
 
     private sealed class RetiredFile(IFile file) : IRetired

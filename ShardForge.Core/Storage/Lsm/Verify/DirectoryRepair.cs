@@ -18,8 +18,12 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
     private readonly LsmOptions _options = new();
     private readonly List<StorageDamage> _damage = [];
     private readonly List<(int Level, ulong Number, TableSummary Summary)> _saved = [];
+    private uint? _version;
     private ulong _nextNumber = 1, _lastSequence;
     private long _entries, _operations;
+
+    // The copy can be read by the releases that could read the source.
+    private bool IsPartitioned => (_version ??= EngineMarker.FindVersion(_files, context.Directory!)) >= LsmEngine.FormatVersion;
 
     public StorageRepair Run()
     {
@@ -52,7 +56,7 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
         ulong targetNumber = _nextNumber++;
         string path = Path.Combine(target, LsmFiles.TableName(targetNumber));
         using IFile file = _files.Open(path, FileOpenMode.CreateNew);
-        SstWriter writer = new(file, targetNumber, _options, suffixBytes, static _ => { });
+        SstWriter writer = new(file, targetNumber, _options, suffixBytes, static _ => { }) { IsPartitioned = IsPartitioned };
         TableCheck table = new(_files, source.TablePath(number), number, summary, _damage, cancellationToken)
         {
             Objects = context.Resources?.Cold?.Objects,
@@ -75,8 +79,7 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
     private void MergeSaved(int suffixBytes)
     {
         List<(int, ulong, TableSummary)> merged = new SalvagedTableMerger(_files, target, _options, suffixBytes, _saved, cancellationToken)
-            .Merge(
-            ref _nextNumber);
+            .Merge(ref _nextNumber, IsPartitioned);
         foreach ((_, ulong number, _) in _saved)
             _files.Delete(Path.Combine(target, LsmFiles.TableName(number)));
         _saved.Clear();
@@ -96,7 +99,7 @@ internal sealed class DirectoryRepair(StorageEngineContext context, string targe
         edit.Added.AddRange(_saved);
         ManifestWriter.Create(_files, Path.Combine(target, ManifestFormat.FileName(number)), number, edit).Dispose();
         CurrentFile.Write(_files, target, number);
-        EngineMarker.Write(_files, target, marker, LsmEngine.FormatVersion);
+        EngineMarker.Write(_files, target, marker, IsPartitioned ? LsmEngine.FormatVersion : LsmEngine.FirstFormatVersion);
     }
 
     private void SaveLogs(ClosedDirectory source, int suffixBytes)

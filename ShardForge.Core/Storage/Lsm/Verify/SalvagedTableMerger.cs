@@ -13,7 +13,7 @@ internal sealed class SalvagedTableMerger(
     IFileSystem files, string directory, LsmOptions options, int suffixBytes, List<(int Level, ulong Number, TableSummary Summary)> tables,
     CancellationToken cancellationToken)
 {
-    public List<(int Level, ulong Number, TableSummary Summary)> Merge(ref ulong nextNumber)
+    public List<(int Level, ulong Number, TableSummary Summary)> Merge(ref ulong nextNumber, bool isPartitioned)
     {
         List<(int, ulong, TableSummary)> merged = [];
         using BlockCache cache = new(1024 * 1024);
@@ -39,7 +39,7 @@ internal sealed class SalvagedTableMerger(
             {
                 ulong number = next++;
                 file = files.Open(Path.Combine(directory, LsmFiles.TableName(number)), FileOpenMode.CreateNew);
-                return (number, new SstWriter(file, number, options, suffixBytes, static _ => { }));
+                return (number, new SstWriter(file, number, options, suffixBytes, static _ => { }) { IsPartitioned = isPartitioned });
             }, (number, summary) =>
             {
                 merged.Add((LsmOptions.LevelCount - 1, number, summary));

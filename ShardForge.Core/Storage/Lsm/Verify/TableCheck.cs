@@ -27,6 +27,7 @@ internal sealed unsafe class TableCheck(
     private int _lastKeyBytes;
     private ulong _lastTrailer;
     private bool _hasLast;
+    private TimestampBounds _timestamps;
 
     /// <summary>The store of cold SSTables. Without it, only the blocks in a stub are verified, and no entries can be passed on.</summary>
     public ColdObjects? Objects { get; init; }
@@ -74,7 +75,7 @@ internal sealed unsafe class TableCheck(
             Report(
                 Math.Min(Bytes, summary.Bytes), $"the manifest says that this table has {summary.Bytes:N0} bytes, and it has {Bytes:N0}.");
         if (!Try(() => TableFormat.ReadFooter(file, Bytes), out TableFooter footer)
-            || !TryReadIndex(file, footer, out List<BlockHandle> blocks))
+            || !TryReadIndex(file, footer, out List<(BlockHandle, TimestampBounds)> blocks))
         {
             if (isWhole)
                 Scan(file, sink);
@@ -85,16 +86,20 @@ internal sealed unsafe class TableCheck(
             Report(Bytes - TableFormat.FooterBytes, $"the footer says that this is table {footer.TableId}.");
         if (LsmFiles.IsExternalTableId(footer.TableId) && summary is not null)
             _sequenceBase = EntryTrailer.Of(summary.SmallestSequence, EntryKind.Delete);
-        foreach (BlockHandle handle in blocks)
+        TimestampBounds ofAll = TimestampBounds.None;
+        foreach ((BlockHandle handle, TimestampBounds bounds) in blocks)
         {
+            ofAll = ofAll.With(bounds);
             cancellationToken.ThrowIfCancellationRequested();
             if (!Try(() => TableFormat.CheckHandle(path, Bytes, handle)) || !(isWhole || IsInStub(file, handle)))
                 continue;
             Progress?.Invoke(handle.Bytes);
+            _timestamps = TimestampBounds.None;
             TryReadBlock(file, footer.TableId, handle, (view, _) => Walk(view.WithTrailersAbove(_sequenceBase), handle.Offset, sink));
+            CheckBounds(bounds, _timestamps, handle.Offset);
         }
 
-        CheckProperties(file, footer);
+        CheckProperties(file, footer, ofAll);
         if (summary is not null && IsIntact && !IsObjectUnread && Entries != summary.Entries)
             Report(0, $"the manifest says that this table has {summary.Entries:N0} entries, and it has {Entries:N0}.");
     }
@@ -102,22 +107,44 @@ internal sealed unsafe class TableCheck(
     private static bool IsInStub(IFile file, BlockHandle handle) =>
         ColdFile.Locate(file, handle.Offset) is (true, long end) && handle.Offset + handle.Bytes + TableFormat.BlockTrailerBytes <= end;
 
-    private bool TryReadIndex(IFile file, TableFooter footer, out List<BlockHandle> blocks)
+    private bool TryReadIndex(IFile file, TableFooter footer, out List<(BlockHandle, TimestampBounds)> blocks)
     {
-        List<BlockHandle> found = blocks = [];
-        return TryReadBlock(file, footer.TableId, footer.Index, (view, _) =>
+        List<(BlockHandle Handle, TimestampBounds Bounds)> top = [];
+        blocks = footer.IsPartitioned ? [] : top;
+        if (!TryReadEntries(file, footer, footer.Index, top))
+            return false;
+        foreach ((BlockHandle handle, TimestampBounds bounds) in footer.IsPartitioned ? top : [])
+        {
+            int first = blocks.Count;
+            if (!Try(() => TableFormat.CheckHandle(path, Bytes, handle)) || !TryReadEntries(file, footer, handle, blocks))
+                return false;
+            TimestampBounds found = blocks.Skip(first).Aggregate(TimestampBounds.None, static (all, each) => all.With(each.Item2));
+            CheckBounds(bounds, found, handle.Offset);
+        }
+
+        return true;
+    }
+
+    private bool TryReadEntries(IFile file, TableFooter footer, BlockHandle index, List<(BlockHandle, TimestampBounds)> entries) =>
+        TryReadBlock(file, footer.TableId, index, (view, _) =>
         {
             _cursor.Open(view);
             for (_cursor.SeekFirst(); _cursor.IsValid; _cursor.MoveNext())
             {
                 if (!BlockHandle.TryRead(_cursor.Value, out BlockHandle handle))
                     BlockView.ThrowMalformed();
-                found.Add(handle);
+                entries.Add((handle, footer.IsPartitioned ? TimestampBounds.Read(_cursor.Value) : TimestampBounds.All));
             }
         });
+
+    // Bounds that are too narrow would make feeds and incremental backups miss changes.
+    private void CheckBounds(TimestampBounds stored, TimestampBounds found, long offset)
+    {
+        if (!stored.Contains(found))
+            Report(offset, $"the timestamps are {found}, but the index says {stored}.");
     }
 
-    private void CheckProperties(IFile file, TableFooter footer)
+    private void CheckProperties(IFile file, TableFooter footer, TimestampBounds timestamps)
     {
         TableProperties properties = new();
         if (!TryReadBlock(file, footer.TableId, footer.Properties, (view, _) => properties = TableProperties.Read(view)))
@@ -125,8 +152,12 @@ internal sealed unsafe class TableCheck(
         VersionSuffixBytes = (int)properties.VersionSuffixBytes;
         if (!properties.Tombstones.IsNone && Try(() => TableFormat.CheckHandle(path, Bytes, properties.Tombstones)))
             TryReadBlock(file, footer.TableId, properties.Tombstones, (view, _) => WalkTombstones(view));
-        if (!properties.Filter.IsNone && Try(() => TableFormat.CheckHandle(path, Bytes, properties.Filter)))
-            CheckFilter(file, footer.TableId, properties.Filter);
+        CheckBounds(properties.Timestamps, timestamps, footer.Properties.Offset);
+        FilterPages filter = new(properties.Filter, properties.Filter.IsNone ? 0 : 1, Probes: 0);
+        if (filter.Count > 0 && footer.IsPartitioned)
+            Try(() => properties.GetFilterPages(path, Bytes), out filter);
+        for (int page = 0; page < filter.Count; page++)
+            CheckFilter(file, footer.TableId, filter.Handle(page));
         if (IsIntact && !IsObjectUnread && properties.Entries != Entries)
             Report(footer.Properties.Offset, $"the properties say {properties.Entries:N0} entries, and there are {Entries:N0}.");
     }
@@ -134,7 +165,7 @@ internal sealed unsafe class TableCheck(
     private void CheckFilter(IFile file, ulong tableId, BlockHandle handle)
     {
         byte* block = null;
-        if (!Try(() => block = BlockReader.Read(file, tableId, handle, out _)))
+        if (!Try(() => TableFormat.CheckHandle(path, Bytes, handle)) || !Try(() => block = BlockReader.Read(file, tableId, handle, out _)))
             return;
         NativeMemory.Free(block);
         Blocks++;
@@ -165,6 +196,7 @@ internal sealed unsafe class TableCheck(
             _lastKeyBytes = _cursor.Key.Length;
             _lastTrailer = _cursor.Trailer;
             _hasLast = true;
+            _timestamps = _timestamps.With(TimestampBounds.Of(_cursor.Key, sizeof(ulong)));
             Entries++;
             sink?.Invoke(_cursor.Key, _cursor.Trailer, _cursor.Value);
         }
