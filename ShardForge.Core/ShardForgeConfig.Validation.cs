@@ -46,8 +46,7 @@ public sealed partial record ShardForgeConfig
             $"is {HistoryWindow}; allowed are zero to {s_historyWindowMax}");
         Require(DataDirectoryMode is not { } mode || FilePermissions.IsValid(mode), nameof(DataDirectoryMode),
             $"is 0{Convert.ToString((int)DataDirectoryMode.GetValueOrDefault(), toBase: 8)} in octal; allowed are 0700 to 0777");
-        Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
-            "is blank; give a long random text, or null for none");
+        ValidateSecrets();
         ValidateDisks();
         ValidateBackupStores();
         ValidateColdStorage();
@@ -58,6 +57,19 @@ public sealed partial record ShardForgeConfig
         ValidateAddresses();
         PeerTls?.WithFilesAsFunctions().Validate();
         Postgres?.Validate();
+    }
+
+    private void ValidateSecrets()
+    {
+        const int AdditionalSecretsMax = 8;
+        Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
+            "is blank; give a long random text, or null for none");
+        Require(AdditionalClusterSecrets is { Count: <= AdditionalSecretsMax } && !AdditionalClusterSecrets.Any(string.IsNullOrWhiteSpace),
+            nameof(AdditionalClusterSecrets), $"must be a list of at most {AdditionalSecretsMax} secrets, none of which is blank");
+        Require(ClusterSecret is not null || AdditionalClusterSecrets.Count == 0, nameof(AdditionalClusterSecrets),
+            "is set without a ClusterSecret");
+        Require(!AllowPeersWithoutTls || PeerTls is null || ClusterSecret is not null, nameof(AllowPeersWithoutTls),
+            "is set without a ClusterSecret, so anybody could join the cluster without a certificate");
     }
 
     private void ValidateDisks()

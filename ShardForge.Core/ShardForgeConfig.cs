@@ -115,9 +115,15 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// The certificates for mutual TLS, which encrypts and authenticates connections between nodes. With null, the default, connections are
-    /// not encrypted. Set it on all nodes of a cluster or on none.
+    /// not encrypted. Set it on all nodes of a cluster or on none; a running cluster gets there with <see cref="AllowPeersWithoutTls"/>.
     /// </summary>
     public PeerTlsOptions? PeerTls { get; init; }
+
+    /// <summary>
+    /// Whether this node also connects to peers that have no <see cref="PeerTls"/>, over links that are not encrypted. Set it while you
+    /// turn TLS on or off with a rolling restart. It needs a <see cref="ClusterSecret"/>, which those peers have to know. Default false.
+    /// </summary>
+    public bool AllowPeersWithoutTls { get; init; }
 
     /// <summary>
     /// A long random shared secret that authenticates nodes to each other, so that a stranger cannot join. The secret is never sent, but
@@ -126,8 +132,14 @@ public sealed partial record ShardForgeConfig
     public string? ClusterSecret { get; init; }
 
     /// <summary>
-    /// Whether this node also accepts peers that do not know its <see cref="ClusterSecret"/>. Set it while you introduce or rotate the
-    /// secret with a rolling restart; the secret keeps nobody out meanwhile. Default false.
+    /// Up to eight further secrets with which this node accepts and dials peers, after <see cref="ClusterSecret"/>. Put the old secret
+    /// here while you rotate it with a rolling restart. Empty by default.
+    /// </summary>
+    public IReadOnlyList<string> AdditionalClusterSecrets { get; init; } = [];
+
+    /// <summary>
+    /// Whether this node also accepts peers that do not know its <see cref="ClusterSecret"/>. Set it while you introduce the first secret
+    /// with a rolling restart; the secret keeps nobody out meanwhile. Default false.
     /// </summary>
     public bool AllowPeersWithoutSecret { get; init; }
 
@@ -254,7 +266,7 @@ public sealed partial record ShardForgeConfig
     public override string ToString()
     {
         StringBuilder members = new();
-        (this with { ClusterSecret = ClusterSecret is null ? null : "***" }).PrintMembers(members);
+        (this with { ClusterSecret = ClusterSecret is null ? null : "***", AdditionalClusterSecrets = [] }).PrintMembers(members);
         return $"{nameof(ShardForgeConfig)} {{ {members} }}";
     }
 }

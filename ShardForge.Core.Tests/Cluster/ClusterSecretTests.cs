@@ -1,7 +1,10 @@
 using System.Net;
 using System.Net.Sockets;
+using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
+using ShardForge.Node.Monitoring;
+using ShardForge.Tests.Network;
 
 namespace ShardForge.Tests.Cluster;
 
@@ -93,7 +96,49 @@ public sealed class ClusterSecretTests
         Assert.That(() => ShardForgeCluster.OpenAsync(config with { ClusterSecret = "" }), Throws.InstanceOf<ConfigurationException>());
     }
 
-    private static IPEndPoint[] FreeAddresses(int count)
+    [TestCase("AdditionalClusterSecrets=a, b; c", "a, b; c")]
+    [TestCase("AdditionalClusterSecrets:0=a, b|AdditionalClusterSecrets:1=c", "a, b|c")]
+    [TestCase("AdditionalClusterSecrets=", "")]
+    public void Additional_secrets_are_one_text_or_an_array(string settings, string expected)
+    {
+        ShardForgeConfig config = new ConfigurationBuilder()
+            .AddCommandLine([.. settings.Split('|').Append("ClusterSecret=x").Select(static setting => $"--ShardForge:{setting}")]).Build()
+            .GetShardForgeConfig();
+
+        Assert.That(string.Join('|', config.AdditionalClusterSecrets), Is.EqualTo(expected));
+        Assert.That(config.ToString(), Does.Not.Contain("a, b"));
+    }
+
+    [Test]
+    public void Settings_that_would_admit_a_stranger_are_refused()
+    {
+        using X509Certificate2 own = TestCertificates.SelfSigned("n1");
+        PeerTlsOptions tls = new() { Certificate = () => own, TrustedRoots = () => [own] };
+
+        Assert.That(Refusal(new() { PeerTls = tls, AllowPeersWithoutTls = true }), Is.EqualTo("AllowPeersWithoutTls"));
+        Assert.That(Refusal(new() { AdditionalClusterSecrets = [Secret] }), Is.EqualTo("AdditionalClusterSecrets"));
+        Assert.That(Refusal(new() { ClusterSecret = Secret, AdditionalClusterSecrets = [" "] }), Is.EqualTo("AdditionalClusterSecrets"));
+
+        static string Refusal(ShardForgeConfig config) =>
+            Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(config))!.Setting;
+    }
+
+    [Test]
+    public void Tls_is_recommended_for_a_listener_beyond_loopback([Values("127.0.0.1", "0.0.0.0")] string address, [Values] bool hasTls)
+    {
+        IPEndPoint listener = new(IPAddress.Parse(address), 7400);
+        ShardForgeConfig config = new()
+        {
+            ListenEndPoint = listener,
+            PeerTls = hasTls ? new() : null,
+            Postgres = new() { EndPoint = listener, RequireTls = hasTls },
+        };
+
+        Assert.That(SecurityAdvice.For(config).Select(static advice => advice.Split(' ')[1]),
+            Is.EqualTo(hasTls || address == "127.0.0.1" ? [] : (string[])["PeerTls", "Postgres:RequireTls"]));
+    }
+
+    internal static IPEndPoint[] FreeAddresses(int count)
     {
         Socket[] sockets = [.. Enumerable.Range(0, count)
             .Select(static _ => new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp))];

@@ -113,6 +113,9 @@ internal sealed record NodeReport
 
     /// <summary>The smoothed round-trip times to other nodes in milliseconds, or null from an older build.</summary>
     public Dictionary<string, double>? RoundTrips { get; init; }
+
+    /// <summary>The recommendations about the node's own settings, or null from an older build.</summary>
+    public IReadOnlyList<string>? Recommendations { get; init; }
 }
 
 /// <summary>The part of a node's report that describes one replica.</summary>

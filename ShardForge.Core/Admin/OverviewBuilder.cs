@@ -55,7 +55,8 @@ internal sealed class OverviewBuilder
             Shards = shards,
             Problems = _status.Problems,
             ProblemDetails = _status.ProblemDetails,
-            Recommendations = _status.Recommendations,
+            Recommendations = [.. _status.Recommendations.Union(_reports.OrderBy(static each => each.Key, StringComparer.Ordinal)
+                .SelectMany(static each => each.Value.Recommendations ?? []), StringComparer.Ordinal)],
             Holds = _status.Holds,
         };
     }

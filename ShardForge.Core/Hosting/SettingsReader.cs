@@ -137,6 +137,9 @@ internal static class SettingsReader
             config with { DataDirectoryMode = value.IsNull ? null : value.Parse(FilePermissions.Parse) },
         [nameof(ShardForgeConfig.ClusterSecret)] = static (config, value) =>
             config with { ClusterSecret = value.IsNull ? null : value.Text() },
+        [nameof(ShardForgeConfig.AdditionalClusterSecrets)] = static (config, value) =>
+            config with { AdditionalClusterSecrets = value.Secrets() },
+        [nameof(ShardForgeConfig.AllowPeersWithoutTls)] = static (config, value) => config with { AllowPeersWithoutTls = value.Flag() },
         [nameof(ShardForgeConfig.AllowPeersWithoutSecret)] = static (config, value) =>
             config with { AllowPeersWithoutSecret = value.Flag() },
         [nameof(ShardForgeConfig.ListenEndPoint)] = static (config, value) =>

@@ -14,16 +14,20 @@ namespace ShardForge.Network;
 /// </code>
 /// The dialler proves first, so an unauthenticated client gets no material for offline guessing and learns no cluster ids. Both challenges
 /// are fresh, so a recorded proof cannot be replayed. Later frames are not authenticated; that needs TLS.
+/// <para>During a rotation a node has several secrets. As an acceptor, it answers with the one that the dialler has proved. As a dialler,
+/// it tries them in their order, each on a new connection. So its peer may have only one, and need not know about lists.</para>
 /// </remarks>
-internal sealed class ClusterSecret(string secret, bool isOptional)
+internal sealed class ClusterSecret(IEnumerable<string> secrets, bool isOptional)
 {
     public const int TokenBytes = SHA256.HashSizeInBytes;
 
-    // PBKDF2 iterations, which slow offline guessing against a recorded exchange. The key is derived once, when the node opens.
+    // PBKDF2 iterations, which slow offline guessing against a recorded exchange. The keys are derived once, when the node opens.
     private const int IterationCount = 20_000;
 
-    private readonly byte[] _key = Rfc2898DeriveBytes.Pbkdf2(
-        secret, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes);
+    private readonly byte[][] _keys = [.. secrets.Distinct(StringComparer.Ordinal).Select(static secret =>
+        Rfc2898DeriveBytes.Pbkdf2(secret, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes))];
+
+    public int Count => _keys.Length;
 
     /// <summary>Whether peers with no secret, or a different one, are accepted too.</summary>
     public bool IsOptional => isOptional;
@@ -33,11 +37,21 @@ internal sealed class ClusterSecret(string secret, bool isOptional)
     /// </summary>
     public static byte[] CreateChallenge() => RandomNumberGenerator.GetBytes(TokenBytes);
 
+    /// <param name="secret">The index of a secret.</param>
     /// <param name="direction">The connection's direction as seen by the proving side.</param>
     /// <param name="challenges">The dialler's challenge followed by the acceptor's.</param>
-    public byte[] Prove(LinkDirection direction, byte[] challenges) =>
-        HMACSHA256.HashData(_key, (byte[])[direction == LinkDirection.Outgoing ? (byte)1 : (byte)2, .. challenges]);
+    public byte[] Prove(int secret, LinkDirection direction, byte[] challenges) =>
+        HMACSHA256.HashData(_keys[secret], (byte[])[direction == LinkDirection.Outgoing ? (byte)1 : (byte)2, .. challenges]);
 
-    public bool IsProof(byte[] proof, LinkDirection direction, byte[] challenges) =>
-        CryptographicOperations.FixedTimeEquals(proof, Prove(direction, challenges));
+    /// <returns>The index of the secret with which the proof was made, or null if this node does not have it.</returns>
+    public int? FindProved(byte[] proof, LinkDirection direction, byte[] challenges)
+    {
+        for (int secret = 0; secret < Count; secret++)
+        {
+            if (CryptographicOperations.FixedTimeEquals(proof, Prove(secret, direction, challenges)))
+                return secret;
+        }
+
+        return null;
+    }
 }

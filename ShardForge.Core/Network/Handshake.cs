@@ -74,14 +74,15 @@ internal static class Handshake
     /// <summary>
     /// Runs the connecting side of the <see cref="ClusterSecret"/> authentication, which precedes <see cref="DialAsync"/>.
     /// </summary>
-    public static async ValueTask ProveAsync(ITransportConnection connection, HandshakeSide local, CancellationToken cancellationToken)
+    public static async ValueTask ProveAsync(
+        ITransportConnection connection, HandshakeSide local, int secret, CancellationToken cancellationToken)
     {
         byte[] own = ClusterSecret.CreateChallenge();
         byte[] challenges = [.. own, .. await ExchangeAsync(connection, local, HandshakeKind.Challenge, own, HandshakeKind.Challenge,
             cancellationToken).ConfigureAwait(false)];
-        byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Proof, local.Secret!.Prove(LinkDirection.Outgoing, challenges),
-            HandshakeKind.Proof, cancellationToken).ConfigureAwait(false);
-        if (!local.Secret.IsProof(proof, LinkDirection.Incoming, challenges))
+        byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Proof,
+            local.Secret!.Prove(secret, LinkDirection.Outgoing, challenges), HandshakeKind.Proof, cancellationToken).ConfigureAwait(false);
+        if (local.Secret.FindProved(proof, LinkDirection.Incoming, challenges) != secret)
             throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
     }
 
@@ -99,9 +100,9 @@ internal static class Handshake
         byte[] own = ClusterSecret.CreateChallenge(), challenges = [.. first.Token!, .. own];
         byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Challenge, own, HandshakeKind.Proof, cancellationToken)
             .ConfigureAwait(false);
-        if (!secret.IsProof(proof, LinkDirection.Outgoing, challenges))
+        if (secret.FindProved(proof, LinkDirection.Outgoing, challenges) is not { } proved)
             throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
-        byte[] answer = secret.Prove(LinkDirection.Incoming, challenges);
+        byte[] answer = secret.Prove(proved, LinkDirection.Incoming, challenges);
         HandshakeFormat.WriteToken(connection.Output, local.Protocol, HandshakeKind.Proof, answer);
         await FlushAsync(connection, cancellationToken).ConfigureAwait(false);
         return await ReadAsync(connection, local, HandshakeKind.Hello, nodeId: null, cancellationToken).ConfigureAwait(false);

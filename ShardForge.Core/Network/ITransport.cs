@@ -62,6 +62,9 @@ internal interface ITransportConnection : IAsyncDisposable
     /// <summary>Whether the peer presented an administrator's certificate. Always false without TLS.</summary>
     bool IsAdministrator => false;
 
+    /// <summary>The subject and the thumbprint of the peer's certificate, for the audit log. Null without TLS.</summary>
+    string? CertificateName => null;
+
     /// <summary>Closes both directions at once, discarding undelivered data. May be called more than once.</summary>
     void Abort();
 }
@@ -69,12 +72,16 @@ internal interface ITransportConnection : IAsyncDisposable
 /// <summary>Adds encryption (TLS) to a new connection before its first byte, within the handshake's timeout.</summary>
 internal interface IConnectionSecurity
 {
+    /// <summary>Whether peers without TLS are accepted and dialled too. Only the cluster secret authenticates them.</summary>
+    bool IsOptional => false;
+
     /// <summary>Wraps a connection and takes ownership of it.</summary>
     /// <param name="connection">The connection from the transport.</param>
     /// <param name="direction">Which side connected.</param>
     /// <param name="refuse">Tells the peer why it is refused, and returns the exception to throw.</param>
     /// <param name="cancellationToken">Cancelled when the handshake times out.</param>
     /// <exception cref="PeerRefusedException">One side does not trust the other.</exception>
+    /// <exception cref="PeerWithoutTlsException">The dialled peer has no TLS, which <see cref="IsOptional"/>.</exception>
     ValueTask<ITransportConnection> SecureAsync(
         ITransportConnection connection, LinkDirection direction, ConnectionRefusal refuse, CancellationToken cancellationToken);
 }

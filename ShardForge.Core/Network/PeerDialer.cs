@@ -20,10 +20,10 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     /// <exception cref="OperationCanceledException">The token was cancelled, or the network is stopping.</exception>
     public ValueTask<EstablishedConnection> DialAsync(
         EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken) =>
-        ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: options.Secret is not null, cancellationToken);
+        ConnectAsync(endPoint, expectedNodeId, purpose, new Offer(IsPlain: false, options.Secret is null ? null : 0), cancellationToken);
 
     private async ValueTask<EstablishedConnection> ConnectAsync(
-        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, bool provesSecret, CancellationToken cancellationToken)
+        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, Offer offer, CancellationToken cancellationToken)
     {
         using CancellationTokenSource time = new(options.ConnectTimeout, options.TimeProvider);
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(time.Token, stopping, cancellationToken);
@@ -32,17 +32,17 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         {
             connection = await options.Transport.ConnectAsync(endPoint, limit.Token).ConfigureAwait(false);
             time.CancelAfter(options.ConnectTimeout);
-            connection = await SecureAsync(connection, LinkDirection.Outgoing, limit.Token).ConfigureAwait(false);
-            HandshakeOutcome outcome = await ShakeHandsAsync(connection, expectedNodeId, purpose, provesSecret, limit.Token)
+            if (!offer.IsPlain)
+                connection = await SecureAsync(connection, LinkDirection.Outgoing, limit.Token).ConfigureAwait(false);
+            HandshakeOutcome outcome = await ShakeHandsAsync(connection, expectedNodeId, purpose, offer.Secret, limit.Token)
                 .ConfigureAwait(false);
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, endPoint, isDialled: true);
             return new EstablishedConnection(connection, outcome with { Remote = remote });
         }
-        catch (PeerRefusedException error) when (provesSecret && options.Secret!.IsOptional && error.Code == RefusalCode.NotTrusted)
+        catch (Exception error) when (NextOffer(offer, error) is { } next)
         {
-            // The peer has no secret yet, or a different one. The secret is optional, so retry without it.
             await EndAsync(connection).ConfigureAwait(false);
-            return await ConnectAsync(endPoint, expectedNodeId, purpose, provesSecret: false, cancellationToken).ConfigureAwait(false);
+            return await ConnectAsync(endPoint, expectedNodeId, purpose, next, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception error)
         {
@@ -56,9 +56,18 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         }
     }
 
+    /// <summary>Returns what else to try with a peer whose settings are a step behind or ahead, or null if nothing is left.</summary>
+    private Offer? NextOffer(Offer offer, Exception error) => error switch
+    {
+        PeerWithoutTlsException => offer with { IsPlain = true },
+        PeerRefusedException { Code: RefusalCode.NotTrusted } when offer.Secret is { } tried =>
+            tried + 1 < options.Secret!.Count ? offer with { Secret = tried + 1 }
+            : options.Secret.IsOptional ? offer with { Secret = null } : null,
+        _ => null,
+    };
+
     private async ValueTask<HandshakeOutcome> ShakeHandsAsync(
-        ITransportConnection connection, string expectedNodeId, HandshakePurpose purpose, bool provesSecret,
-        CancellationToken cancellationToken)
+        ITransportConnection connection, string expectedNodeId, HandshakePurpose purpose, int? secret, CancellationToken cancellationToken)
     {
         Interlocked.Increment(ref _hellosUnderWay);
         try
@@ -71,8 +80,8 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
                 Purpose = purpose,
                 Role = options.IsClient ? PeerRole.Client : hello.Role,
             });
-            if (provesSecret)
-                await Handshake.ProveAsync(connection, local, cancellationToken).ConfigureAwait(false);
+            if (secret is not null)
+                await Handshake.ProveAsync(connection, local, secret.Value, cancellationToken).ConfigureAwait(false);
             return await Handshake.DialAsync(connection, local, expectedNodeId, cancellationToken).ConfigureAwait(false);
         }
         finally
@@ -158,6 +167,9 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         ObjectDisposedException => new IOException($"The connection with {endPoint} broke.", error),
         _ => null,
     };
+
+    /// <summary>How one attempt to connect authenticates: whether it leaves out TLS, and the index of the secret that it proves.</summary>
+    private readonly record struct Offer(bool IsPlain, int? Secret);
 }
 
 /// <summary>A connection that has completed its handshake, with the negotiated parameters.</summary>

@@ -95,7 +95,7 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
         if (_listener is null)
             return;
         NetworkLog.Listening(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
-        if (Options is { Security: null, Secret: null or { IsOptional: true } }
+        if (Options is { Security: null or { IsOptional: true }, Secret: null or { IsOptional: true } }
             && _listener.EndPoint is IPEndPoint address && !IPAddress.IsLoopback(address.Address))
             NetworkLog.ListeningBeyondLoopback(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
         _accepting = AcceptAsync(_listener);

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Collections.Concurrent;
 using System.Globalization;
 using System.IO.Pipelines;
 using System.Net;
@@ -17,6 +18,8 @@ namespace ShardForge.Network;
 /// An unauthenticated client costs one of <see cref="PeerNetworkOptions.HandshakesMax"/> slots for at most
 /// <see cref="PeerNetworkOptions.ConnectTimeout"/>, and the buffers of one TLS connection. The client learns this node's certificate and
 /// why its own is not trusted; TLS by itself would tell an operator only that the connection was closed.
+/// <para>While TLS is optional, the first bytes of the other side tell whether it speaks TLS. One that does and has a bad certificate is
+/// refused all the same, so that a mistake shows before TLS is required.</para>
 /// <para>Thread-safe. The options' callbacks are called for each connection.</para>
 /// </remarks>
 internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider timeProvider) : IConnectionSecurity
@@ -24,21 +27,35 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
     private const string TargetName = "shardforge-peer";
     private static readonly List<SslApplicationProtocol> s_protocols = [new("shardforge")];
 
+    private readonly ConcurrentDictionary<TlsConnection, Admission> _open = new();
+
+    public bool IsOptional { get; init; }
+
     public async ValueTask<ITransportConnection> SecureAsync(
         ITransportConnection connection, LinkDirection direction, ConnectionRefusal refuse, CancellationToken cancellationToken)
     {
-        SslStream stream = new(new PipeStream(connection), leaveInnerStreamOpen: false);
+        if (IsOptional && direction == LinkDirection.Incoming
+            && !await BeginsWithTlsAsync(connection, cancellationToken).ConfigureAwait(false))
+            return connection;
+        PipeStream plain = new(connection);
+        SslStream stream = new(plain, leaveInnerStreamOpen: false);
         try
         {
             string? fault = "No certificate was shown";
             bool isAdministrator = false;
+            (byte[] shown, string? name) = ([], null);
+            DateTime now = timeProvider.GetUtcNow().UtcDateTime;
             // Let TLS complete even with a bad certificate, so that the peer can be told why it is refused. Its connection is never
             // returned.
 #pragma warning disable CA5359 // The result is checked below.
             RemoteCertificateValidationCallback check = (_, certificate, _, _) =>
             {
-                fault = FindFault(certificate);
-                isAdministrator = direction == LinkDirection.Incoming && IsAdministrator(certificate);
+                if (certificate is null)
+                    return true;
+                using X509Certificate2 remote = new(certificate);
+                fault = FindFault(remote, now, options.Revocation);
+                isAdministrator = direction == LinkDirection.Incoming && IsAdministrator(remote, now);
+                (shown, name) = (remote.RawData, $"{remote.Subject} (SHA-256 {remote.GetCertHashString(HashAlgorithmName.SHA256)})");
                 return true;
             };
 #pragma warning restore CA5359
@@ -46,8 +63,21 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
                 await stream.AuthenticateAsClientAsync(ClientOptions(check), cancellationToken).ConfigureAwait(false);
             else
                 await stream.AuthenticateAsServerAsync(ServerOptions(check), cancellationToken).ConfigureAwait(false);
-            TlsConnection secured = new(connection, stream) { MayBeNode = fault is null, IsAdministrator = isAdministrator };
-            return fault is null || isAdministrator ? secured : throw await refuse(secured, $"{fault} (PeerTls).").ConfigureAwait(false);
+            TlsConnection secured = new(connection, stream, _open)
+            {
+                MayBeNode = fault is null,
+                IsAdministrator = isAdministrator,
+                CertificateName = name,
+            };
+            if (fault is not null && !isAdministrator)
+                throw await refuse(secured, $"{fault} (PeerTls).").ConfigureAwait(false);
+            _open[secured] = new Admission(shown, now);
+            return secured;
+        }
+        catch (AuthenticationException error) when (IsOptional && direction == LinkDirection.Outgoing && !plain.HasReadTls)
+        {
+            await stream.DisposeAsync().ConfigureAwait(false);
+            throw new PeerWithoutTlsException(error);
         }
         catch (AuthenticationException error)
         {
@@ -66,6 +96,45 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
                 : new IOException($"TLS with {connection.Remote} failed: {error.Message}", error);
         }
     }
+
+    /// <summary>Ends the connections whose certificates have lost their authority or pin, or are no administrator's any more.</summary>
+    /// <remarks>
+    /// A certificate is judged as of its handshake and without revocation, so that neither an expiry nor an authority that is out of reach
+    /// cuts a running cluster apart. This calls the options' functions, and may read files.
+    /// </remarks>
+    public void CloseUntrusted()
+    {
+        foreach ((TlsConnection connection, Admission admission) in _open)
+        {
+            try
+            {
+                using X509Certificate2 remote = X509CertificateLoader.LoadCertificate(admission.Certificate);
+                if ((connection.MayBeNode && FindFault(remote, admission.At, X509RevocationMode.NoCheck) is not null)
+                    || (connection.IsAdministrator && !IsAdministrator(remote, admission.At)))
+                {
+                    connection.Abort();
+                }
+            }
+            catch (Exception)
+            {
+                // A file is being replaced, or the user's function has failed. The next review tries again.
+                return;
+            }
+        }
+    }
+
+    // A TLS record begins with 16 03 01. The third byte of a handshake message is 0, because its length is below 65,536.
+    private static async ValueTask<bool> BeginsWithTlsAsync(ITransportConnection connection, CancellationToken cancellationToken)
+    {
+        const int StartBytes = 3;
+        ReadResult result = await connection.Input.ReadAtLeastAsync(StartBytes, cancellationToken).ConfigureAwait(false);
+        bool isTls = result.Buffer.Length >= StartBytes && IsTlsRecord(result.Buffer.Slice(0, StartBytes).ToArray());
+        connection.Input.AdvanceTo(result.Buffer.Start);
+        return isTls;
+    }
+
+    // The types 0x15 and 0x16 are an alert and a handshake.
+    private static bool IsTlsRecord(ReadOnlySpan<byte> start) => start is [0x15 or 0x16, 0x03, not 0, ..];
 
     private SslClientAuthenticationOptions ClientOptions(RemoteCertificateValidationCallback check)
     {
@@ -92,27 +161,18 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
     };
 
     /// <summary>Returns why the peer's certificate is not trusted, or null if it is trusted.</summary>
-    private string? FindFault(X509Certificate? certificate)
+    private string? FindFault(X509Certificate2 remote, DateTime now, X509RevocationMode revocation)
     {
-        if (certificate is null)
-            return "No certificate was shown";
-        using X509Certificate2 remote = new(certificate);
-        DateTime now = timeProvider.GetUtcNow().UtcDateTime, begin = remote.NotBefore.ToUniversalTime(), end =
-            remote.NotAfter.ToUniversalTime();
+        DateTime begin = remote.NotBefore.ToUniversalTime(), end = remote.NotAfter.ToUniversalTime();
         if (!IsValidAt(remote, now))
             return string.Create(CultureInfo.InvariantCulture, $"The certificate {remote.Subject} is valid from {begin:u} to {end:u} only");
-        return IsAmong(options.PinnedThumbprints, remote) || ChainsToRoot(remote, now)
+        return IsAmong(options.PinnedThumbprints, remote) || ChainsToRoot(remote, now, revocation)
             ? null
             : $"The certificate {remote.Subject} is neither pinned nor of a trusted authority; it was issued by {remote.Issuer}";
     }
 
-    private bool IsAdministrator(X509Certificate? certificate)
-    {
-        if (certificate is null)
-            return false;
-        using X509Certificate2 remote = new(certificate);
-        return IsValidAt(remote, timeProvider.GetUtcNow().UtcDateTime) && IsAmong(options.AdminCertificates, remote);
-    }
+    private bool IsAdministrator(X509Certificate2 remote, DateTime now) =>
+        IsValidAt(remote, now) && IsAmong(options.AdminCertificates, remote);
 
     private static bool IsValidAt(X509Certificate2 remote, DateTime now) =>
         now >= remote.NotBefore.ToUniversalTime() && now <= remote.NotAfter.ToUniversalTime();
@@ -131,14 +191,14 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         return false;
     }
 
-    private bool ChainsToRoot(X509Certificate2 remote, DateTime now)
+    private bool ChainsToRoot(X509Certificate2 remote, DateTime now, X509RevocationMode revocation)
     {
         if (options.TrustedRoots is null)
             return false;
         using X509Chain chain = new();
         chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
         chain.ChainPolicy.CustomTrustStore.AddRange(options.TrustedRoots());
-        chain.ChainPolicy.RevocationMode = options.Revocation;
+        chain.ChainPolicy.RevocationMode = revocation;
         chain.ChainPolicy.DisableCertificateDownloads = true;
         chain.ChainPolicy.VerificationTime = now;
         bool isTrusted = chain.Build(remote);
@@ -147,6 +207,9 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         return isTrusted;
     }
 
+    /// <summary>The certificate with which a connection was accepted, and when.</summary>
+    private sealed record Admission(byte[] Certificate, DateTime At);
+
     /// <summary>A connection whose bytes go through TLS.</summary>
     private sealed class TlsConnection : ITransportConnection
     {
@@ -154,10 +217,12 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
 
         private readonly ITransportConnection _inner;
         private readonly SslStream _stream;
+        private readonly ConcurrentDictionary<TlsConnection, Admission> _open;
         private int _ended;
 
-        public TlsConnection(ITransportConnection inner, SslStream stream)
+        public TlsConnection(ITransportConnection inner, SslStream stream, ConcurrentDictionary<TlsConnection, Admission> open)
         {
+            _open = open;
             _inner = inner;
             _stream = stream;
             Input = PipeReader.Create(stream, new StreamPipeReaderOptions(bufferSize: BufferBytes, minimumReadSize: 4096, leaveOpen: true));
@@ -176,14 +241,18 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
 
         public bool IsAdministrator { get; init; }
 
+        public string? CertificateName { get; init; }
+
         public void Abort()
         {
+            _open.TryRemove(this, out _);
             Interlocked.Exchange(ref _ended, 1);
             _inner.Abort();
         }
 
         public async ValueTask DisposeAsync()
         {
+            _open.TryRemove(this, out _);
             Exception? unsent = Interlocked.Exchange(ref _ended, 1) == 0 ? null : new IOException("The connection was aborted.");
             await Input.CompleteAsync().ConfigureAwait(false);
             try
@@ -203,6 +272,10 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
     private sealed class PipeStream(ITransportConnection connection) : Stream
     {
         private int _disposed;
+        private bool? _hasReadTls;
+
+        /// <summary>Whether the peer's first bytes were those of a TLS record.</summary>
+        public bool HasReadTls => _hasReadTls == true;
 
         public override bool CanRead => true;
 
@@ -221,6 +294,8 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
                 throw new IOException("The connection was ended.");
             int count = (int)Math.Min(buffer.Length, result.Buffer.Length);
             result.Buffer.Slice(0, count).CopyTo(buffer.Span);
+            if (count > 0)
+                _hasReadTls ??= IsTlsRecord(buffer.Span[..count]);
             connection.Input.AdvanceTo(result.Buffer.GetPosition(count));
             return count;
         }

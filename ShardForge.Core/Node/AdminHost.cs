@@ -10,6 +10,7 @@ using ShardForge.Backup.Schedule;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
+using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
 using ShardForge.Replication.Apply;
 using ShardForge.Replication.Locks;
@@ -53,7 +54,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public bool TryCancelTask(long id) => node.Transactions.Tasks.TryCancel(id);
 
-    public NodeReport GetReport() => node.Monitor.GetReport(node.Sql, node.Repair.Scrubber.EndedAt);
+    public NodeReport GetReport() =>
+        node.Monitor.GetReport(node.Sql, node.Repair.Scrubber.EndedAt) with { Recommendations = [.. SecurityAdvice.For(node.Config)] };
 
     public IReadOnlyList<LockOverview> GetLocks(int countMax)
     {

@@ -199,8 +199,10 @@ internal sealed class NodeCore
             ListenEndPoint = Config.ListenEndPoint,
             IsClient = IsClient,
             HeartbeatInterval = defaults.HeartbeatInterval * (IsClient && _environment.SilenceAlarm is null ? 2 : 1),
-            Security = Config.PeerTls is { } tls ? new TlsConnectionSecurity(tls, Config.TimeProvider) : null,
-            Secret = Config.ClusterSecret is { } secret ? new ClusterSecret(secret, Config.AllowPeersWithoutSecret) : null,
+            Security = Config.PeerTls is { } tls
+                ? new TlsConnectionSecurity(tls, Config.TimeProvider) { IsOptional = Config.AllowPeersWithoutTls } : null,
+            Secret = Config.ClusterSecret is { } secret
+                ? new ClusterSecret([secret, .. Config.AdditionalClusterSecrets], Config.AllowPeersWithoutSecret) : null,
             TimeProvider = _environment.Timers,
             Seed = Random.NextSeed(),
             Logger = Loggers.CreateLogger("ShardForge.Network"),

@@ -1,9 +1,15 @@
 # Three storage nodes and any number of client nodes, all with the same image and settings. See docs/deploying.md.
+# No pod starts until the Secret shop-tls has the certificate that encrypts the links between the nodes:
+#   shardforge certificates tls shop
+#   kubectl create secret generic shop-tls --from-file=tls/authority.pem --from-file=tls/shop.pem --from-file=tls/shop.key
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: shop }
 data:
   ShardForge__DataDirectory: /data/shop
+  ShardForge__PeerTls__CertificateFile: /tls/shop.pem
+  ShardForge__PeerTls__KeyFile: /tls/shop.key
+  ShardForge__PeerTls__TrustedRootsFile: /tls/authority.pem
 ---
 apiVersion: v1
 kind: Secret
@@ -117,6 +123,9 @@ spec:
           lifecycle: { preStop: { sleep: { seconds: 5 } } }     # until the service sends no more requests
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: tls, mountPath: /tls, readOnly: true }
+      volumes:
+        - { name: tls, secret: { secretName: shop-tls, defaultMode: 288 } }     # 0440
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
@@ -161,3 +170,7 @@ spec:
           livenessProbe: { httpGet: { path: /live, port: http }, timeoutSeconds: 5 }
           readinessProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
           lifecycle: { preStop: { sleep: { seconds: 5 } } }     # until the service sends no more requests
+          volumeMounts:
+            - { name: tls, mountPath: /tls, readOnly: true }
+      volumes:
+        - { name: tls, secret: { secretName: shop-tls, defaultMode: 288 } }     # 0440

@@ -1,6 +1,10 @@
 using System.Globalization;
 using System.Net;
 using System.Text.Json;
+#if HAS_FEEDS
+using Microsoft.Extensions.Configuration;
+using ShardForge.Hosting;
+#endif
 
 namespace ShardForge.Tests.Compatibility;
 
@@ -43,7 +47,12 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
         IPEndPoint[] join = [.. members.Where(static member => !member.Contains('=', StringComparison.Ordinal)).Select(
             static member => OnLoopback(member))];
         using EventCount events = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        ShardForgeConfig settings = new();
+#if HAS_FEEDS
+        if (File.Exists($"{directory}.json"))
+            settings = new ConfigurationBuilder().AddJsonFile($"{directory}.json").Build().GetShardForgeConfig();
+#endif
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(settings with
         {
             NodeId = nodeId,
             DataDirectory = directory,

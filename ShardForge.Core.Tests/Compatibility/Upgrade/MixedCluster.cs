@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using System.Text.Json;
 using ShardForge.Admin;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
@@ -118,6 +119,10 @@ internal sealed class MixedCluster : IAsyncDisposable
 
     public void Start(string node, Build build) =>
         _nodes.Add(node, DriverProcess.Start(build, DirectoryOf(node), node, _ports[node], _members[node]));
+
+    /// <summary>Gives a node of 0.5 or later these settings from its next start on.</summary>
+    public void Configure(string node, object settings) =>
+        File.WriteAllText($"{DirectoryOf(node)}.json", JsonSerializer.Serialize(new { ShardForge = settings }));
 
     public string DirectoryOf(string node) => Path.Combine(_root, node);
 

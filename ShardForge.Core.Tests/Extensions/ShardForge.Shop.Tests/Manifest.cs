@@ -7,7 +7,11 @@ using YamlDotNet.Serialization;
 namespace ShardForge.Tests.Shop;
 
 /// <summary>What a manifest says about one container. <paramref name="DnsName"/> is null if no other container can address it.</summary>
-internal sealed record Container(string HostName, string? DnsName, string? Volume, Dictionary<string, string> Environment, string[] Probes);
+internal sealed record Container(string HostName, string? DnsName, string? Volume, Dictionary<string, string> Environment, string[] Probes)
+{
+    /// <summary>The mounted files of <see cref="ShopCertificates"/>, with their paths in the container.</summary>
+    public string[] Secrets { get; init; } = [];
+}
 
 /// <summary>Reads the containers from the sample's deployment files.</summary>
 internal static class Manifest
@@ -28,10 +32,16 @@ internal static class Manifest
                from number in Enumerable.Range(0, int.Parse($"{spec["replicas"]}"))
                let name = $"{workload["metadata"]!["name"]}-{number}"
                select new Container(name, spec == set ? $"{name}.{set["serviceName"]}.default.svc.cluster.local." : null,
-                   (string?)container["volumeMounts"]?[0]!["mountPath"],
+                   MountOf(container, "data"),
                    EnvironmentOf(container, "default",
                        (kind, source) => Texts(Find(kind, source)[kind == "Secret" ? "stringData" : "data"])),
-                   [.. new[] { "startup", "liveness", "readiness" }.Select(kind => $"{container[$"{kind}Probe"]!["httpGet"]!["path"]}")]);
+                   [.. new[] { "startup", "liveness", "readiness" }.Select(kind => $"{container[$"{kind}Probe"]!["httpGet"]!["path"]}")])
+               {
+                   Secrets = [.. ShopCertificates.Files.Keys.Select(file => $"{MountOf(container, "tls")}/{file}")],
+               };
+
+        static string? MountOf(JsonNode container, string volume) =>
+            (string?)container["volumeMounts"]!.AsArray().FirstOrDefault(mount => $"{mount!["name"]}" == volume)?["mountPath"];
 
         JsonNode Find(string kind, string name) => all.Single(each => $"{each["kind"]} {each["metadata"]!["name"]}" == $"{kind} {name}");
     }
@@ -40,7 +50,10 @@ internal static class Manifest
         from service in Read("compose.yaml")[0]["services"]!.AsObject()
         from number in Enumerable.Range(0, int.Parse((string?)service.Value["deploy"]?["replicas"] ?? "1"))
         select new Container((string?)service.Value["hostname"] ?? $"container{number}", service.Key,
-            ((string?)service.Value["volumes"]?[0])?.Split(':')[1], Texts(service.Value["environment"]), ["/ready"]);
+            ((string?)service.Value["volumes"]?[0])?.Split(':')[1], Texts(service.Value["environment"]), ["/ready"])
+        {
+            Secrets = [.. service.Value["secrets"]!.AsArray().Select(static name => $"/run/secrets/{name}")],
+        };
 
     /// <summary>Returns the variables of a container, as the kubelet makes them.</summary>
     /// <param name="container">The container in a pod's specification.</param>

@@ -50,9 +50,14 @@ internal sealed class Pod(Container container, string folder, Dictionary<string,
         };
         if (isSecondRelease)
             start.Environment["ASPNETCORE_HOSTINGSTARTUPASSEMBLIES"] = typeof(SecondRelease).Assembly.GetName().Name;
+        string secrets = Directory.CreateDirectory($"{Root}-secrets").FullName;
+        foreach (string file in container.Secrets.Select(Path.GetFileName).OfType<string>())
+            await File.WriteAllTextAsync(Path.Combine(secrets, file), ShopCertificates.Files[file]);
         foreach ((string name, string value) in container.Environment)
         {
-            start.Environment[name] = value is [] or ['$', ..] ? s_secret : value[0] == '/' ? Root + value
+            start.Environment[name] = value is [] or ['$', ..] ? s_secret
+                : container.Secrets.Contains(value) ? Path.Combine(secrets, Path.GetFileName(value))
+                : value[0] == '/' ? Root + value
                 : name == "ShardForge__StorageNodes" ? string.Join(", ", value.Split(", ").Select(entry => addresses[entry.Split(':')[0]]))
                 : value;
         }

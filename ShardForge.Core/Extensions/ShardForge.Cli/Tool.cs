@@ -51,6 +51,7 @@ internal static class Tool
         {
             ServeCommand.Create(host),
             DemoCommand.Create(host),
+            CertificatesCommand.Create(host),
             ClusterCommands.Status(host),
             ClusterCommands.Nodes(host),
             ClusterCommands.Shards(host),

@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Network;
 using ShardForge.Transactions.History;
 
 namespace ShardForge.Node.Monitoring;
@@ -85,7 +86,11 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
     }
 
     /// <summary>Loads the certificates, which may have been renewed. This calls the user's functions or reads files.</summary>
-    public void LoadCertificates() => Array.ForEach(_certificates, static each => each.Load());
+    public void LoadCertificates()
+    {
+        Array.ForEach(_certificates, static each => each.Load());
+        (core.Network.Options.Security as TlsConnectionSecurity)?.CloseUntrusted();
+    }
 
     private IEnumerable<HealthProblem> FindDiverged(ClusterState state)
     {

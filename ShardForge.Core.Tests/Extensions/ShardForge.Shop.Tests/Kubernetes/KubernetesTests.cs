@@ -32,6 +32,9 @@ public sealed class KubernetesTests
         await _cluster.StartAsync();
         await _cluster.KubectlAsync("apply", "-f", Path.Combine(AppContext.BaseDirectory, "kubernetes.yaml"));
         await PatchAsync("secret/shop", ("/stringData", new { ShardForge__ClusterSecret = Guid.NewGuid() }));
+        await _cluster.KubectlAsync(
+            ["create", "secret", "generic", "shop-tls",
+                .. ShopCertificates.Files.Select(static file => $"--from-literal={file.Key}={file.Value}")]);
         await _kubelet.StartAsync();
         await RolledOutAsync();
         _traffic = new Traffic(_kubelet);

@@ -66,6 +66,8 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
 
     private async Task<Sandbox> StartAsync()
     {
+        JsonNode[] maps = await kubelet.Cluster.ListAsync($"{ControlPlane.Core}/configmaps"),
+            secrets = await kubelet.Cluster.ListAsync($"{ControlPlane.Core}/secrets");
         Dictionary<string, string> volumes = [];
         foreach (JsonNode? mount in _container["volumeMounts"]!.AsArray())
         {
@@ -77,10 +79,15 @@ internal sealed class PodWorker(Kubelet kubelet, JsonNode pod, string address)
                 volumes[$"{mount!["mountPath"]}"] =
                     Directory.CreateDirectory(Path.Combine(kubelet.Folder, $"volume-{claim["metadata"]!["uid"]}")).FullName;
             }
+            else if (volume["secret"] is { } secret)
+            {
+                string files = volumes[$"{mount!["mountPath"]}"] =
+                    Directory.CreateDirectory(Path.Combine(kubelet.Folder, $"secret-{pod["metadata"]!["uid"]}")).FullName;
+                foreach ((string file, string bytes) in Read(secrets, $"{secret["secretName"]}"))
+                    await File.WriteAllBytesAsync(Path.Combine(files, file), Convert.FromBase64String(bytes));
+            }
         }
 
-        JsonNode[] maps = await kubelet.Cluster.ListAsync($"{ControlPlane.Core}/configmaps"),
-            secrets = await kubelet.Cluster.ListAsync($"{ControlPlane.Core}/secrets");
         Dictionary<string, string> variables = Manifest.EnvironmentOf(_container, ControlPlane.Namespace, (kind, name) => kind == "Secret"
             ? Read(secrets, name).ToDictionary(
                 static each => each.Key, static each => Encoding.UTF8.GetString(Convert.FromBase64String(each.Value)))
