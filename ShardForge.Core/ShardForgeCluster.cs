@@ -74,6 +74,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
 
     internal NodeRuntime Node => _node;
 
+    private AuditLog Audit => _node.Client.Context.Audit;
+
     /// <summary>
     /// Opens the data directory and starts the node. Blocks the caller until that is done, but does not wait for other nodes.
     /// </summary>
@@ -468,7 +470,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <c>docs/sharding.md</c>.
     /// </remarks>
     public Task<int> SplitShardAsync(int shardId, CancellationToken cancellationToken = default) =>
-        _node.SplitShardAsync(shardId, firstSlot: null, cancellationToken);
+        Audit.RunAsync(new() { Command = AdminCommand.SplitShard, Shard = shardId },
+            () => _node.SplitShardAsync(shardId, firstSlot: null, cancellationToken));
 
     /// <summary>
     /// Splits a shard at a hash slot of your choice. Otherwise the same as <see cref="SplitShardAsync(int, CancellationToken)"/>.
@@ -479,7 +482,8 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <returns>The id of the new shard.</returns>
     /// <exception cref="ArgumentOutOfRangeException">The shard cannot be split there. Nothing was changed.</exception>
     public Task<int> SplitShardAsync(int shardId, int firstSlot, CancellationToken cancellationToken = default) =>
-        _node.SplitShardAsync(shardId, firstSlot, cancellationToken);
+        Audit.RunAsync(new() { Command = AdminCommand.SplitShard, Shard = shardId },
+            () => _node.SplitShardAsync(shardId, firstSlot, cancellationToken));
 
     /// <summary>
     /// Splits the shard to which a key belongs. Otherwise the same as <see cref="SplitShardAsync(int, CancellationToken)"/>.
@@ -488,7 +492,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <param name="cancellationToken">Cancels the wait. A split that has begun by then still completes.</param>
     /// <returns>The id of the new shard.</returns>
     public Task<int> SplitShardAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default) =>
-        _node.SplitShardAsync(key, cancellationToken);
+        Audit.RunAsync(new() { Command = AdminCommand.SplitShard }, () => _node.SplitShardAsync(key, cancellationToken));
 
     /// <summary>Removes (decommissions) a node from the cluster, after its data has been copied to other nodes.</summary>
     /// <param name="nodeId">The node: this one, another one, or one that is down and will not come back. Nothing happens if it was removed
@@ -505,7 +509,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// with <see cref="ConfigurationException"/>. A new node with an empty data directory may use the id again.</para>
     /// </remarks>
     public Task RemoveNodeAsync(string nodeId, CancellationToken cancellationToken = default) =>
-        _node.RemoveNodeAsync(nodeId, cancellationToken);
+        Audit.RunAsync(new() { Command = AdminCommand.RemoveNode, Node = nodeId }, () => _node.RemoveNodeAsync(nodeId, cancellationToken));
 
     /// <summary>Stops the node, and blocks until it has stopped. Safe to call twice.</summary>
     public void Dispose() => Blocking.Run(async () =>

@@ -15,7 +15,8 @@ public sealed class CertificateToolTests
     public async Task Its_files_serve_a_node_a_verifying_client_and_an_administrator()
     {
         using TempFolder folder = new();
-        string output = await ToolRun.ReadAsync("certificates", folder, "n1", "--sql", "127.0.0.1", "--sql", "db.example", "--admin", "ada");
+        string output = await ToolRun.ReadAsync(
+            "certificates", folder, "n1", "--sql", "127.0.0.1", "--sql", "db.example", "--admin", "ada");
         string thumbprint = Regex.Match(output, "[0-9A-F]{64}", RegexOptions.None, Connections.Patience).Value;
         PeerTlsOptions tls = new()
         {

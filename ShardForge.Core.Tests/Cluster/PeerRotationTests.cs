@@ -17,7 +17,8 @@ public sealed class PeerRotationTests
         ShardForgeConfig[] strangers = [new(), new() { ClusterSecret = "a guess", AllowPeersWithoutSecret = true }];
 
         await cluster.RollAsync(static config => config with { ClusterSecret = New, AdditionalClusterSecrets = [Old] }, strangers);
-        Assert.That((await cluster[0].Admin.GetStatusAsync()).Recommendations, Has.Exactly(3).StartsWith("Remove AdditionalClusterSecrets"));
+        Assert.That((await cluster[0].Admin.GetStatusAsync()).Recommendations,
+            Has.Exactly(3).StartsWith("Remove AdditionalClusterSecrets"));
         await cluster.RollAsync(static config => config with { ClusterSecret = New }, strangers);
 
         await cluster.RefusesAsync(new() { ClusterSecret = Old });
@@ -41,7 +42,8 @@ public sealed class PeerRotationTests
         ];
 
         await cluster.RollAsync(
-            config => config with { ClusterSecret = Old, PeerTls = Files(own, config.NodeId, own), AllowPeersWithoutTls = true }, strangers);
+            config => config with { ClusterSecret = Old, PeerTls = Files(own, config.NodeId, own), AllowPeersWithoutTls = true },
+            strangers);
         Assert.That(cluster[0].GetStatus().Recommendations, Has.One.StartsWith("Remove AllowPeersWithoutTls"));
         await cluster.RefusesAsync(new() { ClusterSecret = Old, AllowPeersWithoutTls = true, PeerTls = Files(foreign, "n0", own) });
         await cluster.RollAsync(config => config with { ClusterSecret = Old, PeerTls = Files(own, config.NodeId, own) }, strangers);

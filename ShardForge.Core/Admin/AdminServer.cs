@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
 
 namespace ShardForge.Admin;
 
@@ -6,7 +7,7 @@ namespace ShardForge.Admin;
 /// Serves admin clients that arrive through the local pipe or the peer port. It limits their number and accepts none after shutdown.
 /// </summary>
 /// <remarks>Thread-safe. An idle session uses no thread.</remarks>
-internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, ILogger logger) : IAsyncDisposable
+internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, ILogger logger, AuditLog audit) : IAsyncDisposable
 {
     private const int SessionsMax = 32;
 
@@ -20,8 +21,10 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
     /// <summary>Serves one client until it disconnects. Never throws. The caller keeps ownership of the streams.</summary>
     /// <param name="input">The stream of requests.</param>
     /// <param name="output">The stream for replies, which may be the same stream.</param>
-    public async Task ServeAsync(Stream input, Stream output)
+    /// <param name="administrator">Who the client is.</param>
+    public async Task ServeAsync(Stream input, Stream output, AuditActor administrator)
     {
+        audit.Administrator = administrator;
         TaskCompletionSource ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
         bool hasPlace;
         lock (_gate)
@@ -35,7 +38,7 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
         try
         {
             if (hasPlace)
-                await new AdminSession(input, output, admin, _stores, Note).ServeAsync(_stopping.Token).ConfigureAwait(false);
+                await new AdminSession(input, output, admin, _stores, Note, audit).ServeAsync(_stopping.Token).ConfigureAwait(false);
             else
                 await RefuseAsync(output).ConfigureAwait(false);
         }
@@ -76,7 +79,7 @@ internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, IL
     private void Note(AdminRequest request)
     {
         if (!request.DryRun && request.Command is AdminCommand.MoveLeader or AdminCommand.SplitShard or AdminCommand.RemoveNode)
-            LogAsked(logger, nodeId, request.Command, request.Shard, request.Node);
+            LogAsked(logger, nodeId, request.Command, request.Shard, request.Node is null ? null : LogText.Escape(request.Node));
     }
 
     [LoggerMessage(EventId = 1100, Level = LogLevel.Information,

@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Text;
 using ShardForge.Backup;
+using ShardForge.Common;
 
 namespace ShardForge.Admin;
 
@@ -10,7 +11,8 @@ namespace ShardForge.Admin;
 /// is read while a request runs, so a disconnect is noticed and cancels the request.
 /// </remarks>
 [SuppressMessage("Reliability", "CA2025", Justification = "The read-ahead task ends when its token source is cancelled.")]
-internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin admin, LentStores stores, Action<AdminRequest> note)
+internal sealed class AdminSession(
+    Stream input, Stream output, IClusterAdmin admin, LentStores stores, Action<AdminRequest> note, AuditLog audit)
 {
     private const int PartBytes = 256 * 1024, PartEntriesMax = 2_000;
 
@@ -97,7 +99,8 @@ internal sealed class AdminSession(Stream input, Stream output, IClusterAdmin ad
         AdminFrame answer;
         try
         {
-            answer = await ExecuteAsync(request.Read(AdminJson.Default.AdminRequest), cancellationToken).ConfigureAwait(false);
+            AdminRequest asked = request.Read(AdminJson.Default.AdminRequest);
+            answer = await audit.RunAsync(asked, () => ExecuteAsync(asked, cancellationToken)).ConfigureAwait(false);
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested && error is not AnswerNotReadException)
         {

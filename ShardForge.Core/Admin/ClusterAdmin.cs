@@ -15,7 +15,7 @@ namespace ShardForge.Admin;
 /// nodes by <see cref="AdminPeers"/>. The client is <see cref="AdminConnection"/>.
 /// <para>The class has no state of its own. Thread-safe.</para>
 /// </remarks>
-internal sealed class ClusterAdmin(IAdminHost host) : IClusterAdmin
+internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
 {
     public const int LocksMax = 10_000;
 

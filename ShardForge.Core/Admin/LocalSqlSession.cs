@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
+using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Planner;
@@ -27,14 +28,19 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
     public static async Task<IAdminSqlSession> OpenAsync(
         SqlEngine engine, string? database, string? role, bool isReadOnly, CancellationToken cancellationToken)
     {
+        AuditLog audit = engine.Client.Context.Audit;
+        string client = audit.Administrator is { } remote ? $"{remote.Login} at {remote.Client}" : AuditActor.InProcess;
         try
         {
             SqlSession opened = await DatabaseLogin.OpenAsync(engine, database, role, cancellationToken).ConfigureAwait(false);
             (opened.IsObserver, opened.SkipsAdmission) = (isReadOnly, true);
+            opened.Audit.Connect(client, isOfAdministrator: audit.Administrator is not null);
             return new LocalSqlSession(opened);
         }
         catch (SqlException error)
         {
+            AuditActor actor = new(client) { Login = role ?? Role.Administrator.Name, Database = database ?? engine.DatabaseName };
+            audit.Refuse(AuditLog.Login, error.SqlState, actor, () => error.Message);
             throw new ShardForgeSqlException(error);
         }
     }
@@ -56,7 +62,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
             }
             catch (ShardForgeSqlException error)
             {
-                _session.CountError(error.SqlState);
+                _session.CountError(error.SqlState, error.Message);
                 failure = ExceptionDispatchInfo.Capture(error);
                 break;
             }

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using ShardForge.Common;
 
 namespace ShardForge.Network;
 
@@ -50,6 +51,6 @@ internal sealed partial class PeerNetwork
         if (_refusalsLogged.Count >= RefusedPeersMax)
             _refusalsLogged.Clear();
         _refusalsLogged[key] = now;
-        NetworkLog.Refused(Options.Logger, NodeId, peer, address, error.Code, error.RefusedBy, error.Text);
+        NetworkLog.Refused(Options.Logger, NodeId, LogText.Escape(peer), address, error.Code, error.RefusedBy, LogText.Escape(error.Text));
     }
 }

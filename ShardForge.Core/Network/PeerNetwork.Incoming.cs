@@ -133,6 +133,12 @@ internal sealed partial class PeerNetwork
         }
         catch (PeerRefusedException error)
         {
+            if (error is { RefusedBy: RefusedBy.ThisNode, Code: RefusalCode.NotTrusted or RefusalCode.NotAllowed })
+            {
+                AuditActor peer = new(accepted.Remote?.ToString() ?? "") { Login = error.NodeId ?? "" };
+                Options.Audit.Refuse(AuditLog.Peer, AuditLog.Refused, peer, () => error.Text);
+            }
+
             ReportRefusal(new PeerRefusal(error.NodeId, accepted.Remote, error));
             return null;
         }

@@ -32,6 +32,8 @@ internal sealed record PeerNetworkOptions
 
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
+    public AuditLog Audit { get; init; } = AuditLog.None;
+
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
     public Limits Limits { get; init; } = Limits.Default;

@@ -51,6 +51,8 @@ internal sealed class LiveSettings(ShardForgeConfig config)
             : setting == ClusterSetting.MoveBytesPerSecond ? ClusterSetting.MoveBytesPerSecond.Show(config.MoveBytesPerSecond)
             : setting == ClusterSetting.HoldAge ? ClusterSetting.HoldAge.Show(HoldList.DefaultAge)
             : setting == ClusterSetting.AutoAnalyze ? ClusterSetting.AutoAnalyze.Show(value: true)
+            : setting == ClusterSetting.LogConnections || setting == ClusterSetting.LogDisconnections
+                ? ClusterSetting.LogConnections.Show(value: false)
             : BackupSchedule.DefaultOf(setting) is { } text ? text
             : setting is ClusterSetting<string> or ClusterSetting<TimeSpan?> ? SettingText.None
             : throw new InvalidOperationException($"No default for {setting.Name}.");

@@ -28,15 +28,16 @@ internal sealed class NodeAdministration : IAsyncDisposable
         node.Monitor.Own.Add(() => Archives.FindProblems(config.NodeId));
         if (config.DataDirectory is not null)
             _events = new NotedEventFile(node.Client.Events, node.Location.Files, node.Location.Path, config.TimeProvider);
-        Admin = new ClusterAdmin(host);
-        _server = new AdminServer(Admin, config.NodeId, logger);
+        AuditLog audit = node.Client.Context.Audit;
+        Admin = new InProcessAdmin(host, audit);
+        _server = new AdminServer(new ClusterAdmin(host), config.NodeId, logger, audit);
         node.Network.Register(PeerService.Admin, new AdminPeers(host));
         node.Network.ServeAdministrator = ServeAsync;
 
         // This never throws: a node without the local pipe still works.
         if (hasFolder && config is { DataDirectory: { } directory, LocalAdministration: true })
             _pipe = LocalPipe.TryOpen(
-                pipe => _server.ServeAsync(pipe, pipe), () => PipeAddress.Candidates(directory), config.NodeId, logger);
+                ServeLocalAsync, () => PipeAddress.Candidates(directory), config.NodeId, logger);
     }
 
     public IClusterAdmin Admin { get; }
@@ -56,11 +57,15 @@ internal sealed class NodeAdministration : IAsyncDisposable
         await Archives.DisposeAsync().ConfigureAwait(false);
     }
 
+    // The pipe admits only the user of this process.
+    private Task ServeLocalAsync(Stream pipe) => _server.ServeAsync(pipe, pipe, new("local pipe") { Login = Environment.UserName });
+
     private async Task ServeAsync(ITransportConnection connection)
     {
+        AuditActor administrator = new(connection.Remote?.ToString() ?? "") { Login = connection.CertificateName ?? "" };
         Stream input = connection.Input.AsStream(leaveOpen: true), output = connection.Output.AsStream(leaveOpen: true);
         await using (input.ConfigureAwait(false))
         await using (output.ConfigureAwait(false))
-            await _server.ServeAsync(input, output).ConfigureAwait(false);
+            await _server.ServeAsync(input, output, administrator).ConfigureAwait(false);
     }
 }

@@ -63,6 +63,7 @@ internal sealed class NodeCore
         _environment = environment;
         Loggers = GuardedLoggers.Of(config.LoggerFactory);
         Logger = Loggers.CreateLogger("ShardForge.Node");
+        Audit = new AuditLog(Loggers, config.NodeId, environment.Timers);
         Gateways = environment.Gateways ?? new();
         Services = environment.Services ?? new(environment.Timers);
         Instruments = NodeInstruments.Create(environment.Meters, config.NodeId, config.ClusterName);
@@ -85,6 +86,8 @@ internal sealed class NodeCore
     public bool IsClient => Config.Role.IsClient;
 
     public ILoggerFactory Loggers { get; }
+
+    public AuditLog Audit { get; }
 
     public ILogger Logger { get; }
 
@@ -206,6 +209,7 @@ internal sealed class NodeCore
             TimeProvider = _environment.Timers,
             Seed = Random.NextSeed(),
             Logger = Loggers.CreateLogger("ShardForge.Network"),
+            Audit = Audit,
             Instruments = Instruments,
             Limits = Config.Limits,
             SilenceAlarm = _environment.SilenceAlarm ?? defaults.SilenceAlarm,

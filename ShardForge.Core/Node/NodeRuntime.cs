@@ -341,6 +341,7 @@ internal sealed class NodeRuntime
             Router = Router,
             Instruments = _core.Instruments,
             Tasks = _core.Tasks,
+            Audit = _core.Audit,
             Limits = Config.Limits,
             Memory = new MemoryAccount(_core.Memory.TransactionBytes),
             IndexBuildMemory = new MemoryAccount(_core.Memory.IndexBuildBytes),
@@ -632,6 +633,7 @@ internal sealed class NodeRuntime
             await _core.EndStepAsync("links", network.DisposeAsync).ConfigureAwait(false);
         _core.Resources?.Dispose();
         _core.Admission.Dispose();
+        _core.Audit.Dispose();
         if (_core.Directory is { } home)
             await _core.EndStepAsync("directory", ending == Ending.Killed ? home.KillAsync : home.DisposeAsync).ConfigureAwait(false);
         if (_core.Disks is { } disks)

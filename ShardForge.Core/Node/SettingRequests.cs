@@ -3,6 +3,7 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Metadata.Settings;
+using ShardForge.Transactions;
 
 namespace ShardForge.Node;
 
@@ -45,6 +46,7 @@ internal sealed class SettingRequests(NodeCore core)
             isSent = true;
             if (await core.Metadata.ProposeAsync(command, deadline.Token).ConfigureAwait(false) == MetadataOutcome.Outdated)
                 return null;
+            Audit(AuditLog.Ok, at);
             if (setting.WarnAbout(text) is { } warning)
                 core.Logger.LogDoubtfulSetting(core.NodeId, setting.Name, warning);
             return Show(setting, await core.Metadata.WaitForAsync(
@@ -52,11 +54,16 @@ internal sealed class SettingRequests(NodeCore core)
         }
         catch (OperationCanceledException error)
         {
+            if (isSent)
+                Audit(AuditLog.Unconfirmed, default);
             string what = isSent ? $"{setting.Name} may or may not be changed." : "Nothing was changed.";
             deadline.ThrowUnlessOutOfTime(error, what);
             string message = $"The metadata group did not record a change of {setting.Name} in time: {deadline.WhyEnded}. {what}";
             throw isSent ? new OutcomeUnknownException(message, error) : new ShardUnavailableException(message, error);
         }
+
+        void Audit(string outcome, Timestamp at) => core.Audit.Write(EventHistory.Setting, outcome,
+            core.Audit.Caller with { Role = by ?? "" }, $"{setting.Name} = {value ?? "its default"}", at);
     }
 
     private async Task<ClusterState> GetStateAsync(CancellationToken cancellationToken)

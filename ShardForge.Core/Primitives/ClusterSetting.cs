@@ -140,12 +140,31 @@ public abstract class ClusterSetting
         static time => time is { } some ? SettingText.Show(some) : SettingText.None,
         static time => time is null || (time >= TimeSpan.Zero && time <= s_day));
 
+    /// <summary>
+    /// <c>sql.log-statement</c>: the statements that every session writes to the audit log, whatever its <c>log_statement</c>:
+    /// <c>none</c>, the default, <c>ddl</c>, <c>mod</c> or <c>all</c>.
+    /// </summary>
+    public static ClusterSetting<string> LogStatement { get; } = new("sql.log-statement", "none, ddl, mod or all",
+        "Which SQL statements of every session go to the audit log.", static text => text.Trim().ToLowerInvariant(), static text => text,
+        static text => text is "none" or "ddl" or "mod" or "all");
+
+    /// <summary><c>sql.log-connections</c>: whether the start of every SQL session goes to the audit log. Default off.</summary>
+    public static ClusterSetting<bool> LogConnections { get; } = new("sql.log-connections", "on or off",
+        "Whether the start of every SQL session goes to the audit log.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off",
+        static _ => true);
+
+    /// <summary><c>sql.log-disconnections</c>: whether the end of every new SQL session goes to the audit log. Default off.</summary>
+    public static ClusterSetting<bool> LogDisconnections { get; } = new("sql.log-disconnections", "on or off",
+        "Whether the end of every SQL session goes to the audit log.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off",
+        static _ => true);
+
     /// <summary>All settings that this version knows, sorted by name.</summary>
     public static IReadOnlyList<ClusterSetting> All { get; } =
         [
             BackupArchive, BackupChain, BackupFullInterval, BackupInterval, BackupRetention, BackupStore,
             HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, ReplaceAfter, OperationTimeout, ForbiddenLabels,
-            RequiredLabels, ReplicationFactor, MaxShardBytes, AutoAnalyze, LogMinDuration,
+            RequiredLabels, ReplicationFactor, MaxShardBytes, AutoAnalyze, LogConnections, LogDisconnections, LogMinDuration,
+            LogStatement,
         ];
 
     /// <summary>The setting's name, such as <c>history.window</c>.</summary>

@@ -11,32 +11,37 @@ namespace ShardForge.Transactions;
 /// An event is either stored or noted. A stored event is a key of the system namespace, so it is durable and replicated:
 /// <code>
 /// key     | "events/" | timestamp 8, big-endian | operation id 16 |       in the catalog's slot
+///         | "events/" | ff | timestamp 8 | operation id 16 |              a change of roles or privileges
 /// value   | the ClusterEvent as JSON |
 /// </code>
-/// A noted event stays on this node. That is for what every node sees anyway, such as a lost node, which may be the very reason why nothing
-/// can be stored.
+/// The changes of roles and privileges have their own range and are kept by age, so that other events cannot push them out. Version 0.5
+/// reads both ranges as one. A noted event stays on this node. That is for what every node sees anyway, such as a lost node, which may be
+/// the very reason why nothing can be stored.
 /// </remarks>
 internal sealed class EventHistory(StoreClient client, string nodeId)
 {
     public const string Ddl = "ddl", Node = "node", Setting = "setting", Backup = "backup", Move = "move", Action = "action";
     public const int StoredMax = 2_000, NotedMax = 1_000, TextLengthMax = 2_048;
 
-    private const int WritesBetweenTrims = 100, UserLengthMax = 100;
+    private const int WritesBetweenTrims = 100, UserLengthMax = 100, AccessChangesMax = 20_000;
+    private const byte AccessMark = 0xFF;
 
     // JSON needs at most six bytes for a character, and the fields other than the text fit in the rest.
     private const int BytesPerCharacterMax = 6, OtherFieldsBytes = 512;
 
-    private static readonly TimeSpan s_trimEvery = TimeSpan.FromHours(1);
+    private static readonly TimeSpan s_trimEvery = TimeSpan.FromHours(1), s_accessChangesKept = TimeSpan.FromDays(365);
     private static readonly TransactionOptions s_brief = new() { Timeout = TimeSpan.FromSeconds(5), FailsOnFullDisk = true };
 
     // A DDL statement's event is in the same shard as the catalog, so it adds no shard to the commit.
     private static readonly Slot s_slot = Slot.OfPartitionKey([]);
-    private static readonly PlacedRange s_range =
-        new(NamespaceKey.Prefix(KeyNamespace.System, Prefix), new SlotRange(s_slot.Value, s_slot.Value));
+    private static readonly PlacedRange s_range = Place(NamespaceKey.Prefix(KeyNamespace.System, Prefix)),
+        s_ordinary = Place(NamespaceKey.Between(KeyNamespace.System, Prefix, [.. Prefix, AccessMark])),
+        s_accessChanges = Place(NamespaceKey.Prefix(KeyNamespace.System, [.. Prefix, AccessMark]));
 
     private readonly Queue<NotedEvent> _noted = new();
     private TaskCompletionSource _trimWanted = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private int _writeCount;
+    private int _writeCount, _accessChangesSinceTrim;
+    private DateTimeOffset _accessTrimmedAt;
 
     private static ReadOnlySpan<byte> Prefix => "events/"u8;
 
@@ -49,7 +54,8 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     public async Task RecordAsync(string kind, string text, string? user = null)
     {
         ClusterEvent happened = Create(kind, text, user);
-        byte[] key = NewKey(Context.Timestamps.LastKnown);
+        byte[] key = NewKey(Context.Timestamps.LastKnown, isAboutAccess: false);
+        Context.Audit.Write(kind, AuditLog.Ok, Context.Audit.Caller with { Role = user ?? "" }, text);
         try
         {
             await client.RunInTransactionAsync((transaction, _) =>
@@ -68,8 +74,12 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     }
 
     /// <summary>Adds the event of a DDL statement to its transaction, so that it is stored exactly if the statement commits.</summary>
-    public void WriteDdl(ClientTransaction transaction, Timestamp now, string text, string role) =>
-        Write(transaction, NewKey(now), Create(Ddl, text, role));
+    public void WriteDdl(ClientTransaction transaction, Timestamp now, string text, string role, bool isAboutAccess)
+    {
+        if (isAboutAccess)
+            Interlocked.Increment(ref _accessChangesSinceTrim);
+        Write(transaction, NewKey(now, isAboutAccess), Create(Ddl, text, role));
+    }
 
     /// <summary>Keeps an event in memory. Nodes that notice the same event give it the same <paramref name="key"/>.</summary>
     /// <remarks>The key is null for an event that no other node notices.</remarks>
@@ -119,11 +129,30 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
         return Context.Tasks.RepeatAsync(task, Context.Stopping);
     }
 
+    private static PlacedRange Place(KeyRange keys) => new(keys, new SlotRange(s_slot.Value, s_slot.Value));
+
     private async Task TrimAsync()
     {
-        List<byte[]> keys = await client.ScanAsync(s_range, new ScanOptions(), Context.Stopping).Select(static entry => entry.Key)
+        await TrimAsync(s_ordinary, StoredMax, isExpired: static _ => false).ConfigureAwait(false);
+
+        // This range may be ten times as long, so it is read less often.
+        DateTimeOffset now = Context.TimeProvider.GetUtcNow();
+        if (now - _accessTrimmedAt < s_trimEvery && Volatile.Read(ref _accessChangesSinceTrim) < AccessChangesMax / 20)
+            return;
+        Volatile.Write(ref _accessChangesSinceTrim, 0);
+        await TrimAsync(s_accessChanges, AccessChangesMax, key => now - TimeOfAccessChange(key) > s_accessChangesKept)
+            .ConfigureAwait(false);
+        _accessTrimmedAt = now;
+    }
+
+    private static DateTimeOffset TimeOfAccessChange(byte[] key) =>
+        new Timestamp(BinaryPrimitives.ReadUInt64BigEndian(NamespaceKey.BytesOf(key)[(Prefix.Length + 1)..])).Time;
+
+    private async Task TrimAsync(PlacedRange range, int countMax, Func<byte[], bool> isExpired)
+    {
+        List<byte[]> keys = await client.ScanAsync(range, new ScanOptions(), Context.Stopping).Select(static entry => entry.Key)
             .ToListAsync(Context.Stopping).ConfigureAwait(false);
-        foreach (byte[][] some in keys.SkipLast(StoredMax).Chunk(WritesBetweenTrims))
+        foreach (byte[][] some in keys.Where((key, index) => index < keys.Count - countMax || isExpired(key)).Chunk(WritesBetweenTrims))
         {
             await client.RunInTransactionAsync((transaction, _) =>
             {
@@ -160,12 +189,14 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
         }
     }
 
-    private byte[] NewKey(Timestamp now)
+    private byte[] NewKey(Timestamp now, bool isAboutAccess)
     {
         OperationId id = Context.NextId();
-        Span<byte> bytes = stackalloc byte[Prefix.Length + sizeof(ulong) + OperationId.Bytes];
+        Span<byte> bytes = stackalloc byte[Prefix.Length + (isAboutAccess ? 1 : 0) + sizeof(ulong) + OperationId.Bytes];
         Prefix.CopyTo(bytes);
-        BinaryPrimitives.WriteUInt64BigEndian(bytes[Prefix.Length..], now.Value);
+        if (isAboutAccess)
+            bytes[Prefix.Length] = AccessMark;
+        BinaryPrimitives.WriteUInt64BigEndian(bytes[^(sizeof(ulong) + OperationId.Bytes)..], now.Value);
         BinaryPrimitives.WriteUInt64BigEndian(bytes[^OperationId.Bytes..], id.High);
         BinaryPrimitives.WriteUInt64BigEndian(bytes[^sizeof(ulong)..], id.Low);
         return NamespaceKey.Create(KeyNamespace.System, bytes, s_slot);

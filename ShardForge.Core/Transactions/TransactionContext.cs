@@ -58,6 +58,8 @@ internal sealed class TransactionContext
     /// <summary>The node's metrics.</summary>
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
+    public AuditLog Audit { get; init; } = AuditLog.None;
+
     /// <summary>The registry of the node's background tasks.</summary>
     public BackgroundTasks Tasks { get; init; } = new(TimeProvider.System);
 

@@ -96,6 +96,34 @@ public sealed class EventHistoryTests
         Assert.That((await UntilCompleteAsync(db)).Count(static each => each.Kind == "action"), Is.AtLeast(2_000));
     }
 
+    [Category("Slow")]
+    [Test]
+    public async Task Changes_of_roles_and_privileges_outlast_other_events_and_go_after_a_year()
+    {
+        SkippingTime time = new();
+        await using ShardForgeCluster db = await OpenNodeAsync(config => config with { TimeProvider = time });
+        string[] kept = ["create role ann", "grant select on t to ann", "alter table t owner to ann", "create policy p on t using (true)"];
+        await db.RunAsync($"create table t (n int); {string.Join("; ", kept)}");
+
+        Assert.That(await FloodUntilGoneAsync("create table t (n int)"), Is.EquivalentTo(kept));
+        time.Skip(366 * 24 * 3_600);
+        await TestData.UntilServedAsync(() => db.RunAsync("create role bob"));
+        Assert.That(await FloodUntilGoneAsync(kept[0]), Is.EqualTo((string[])["create role bob"]));
+
+        async Task<string[]> FloodUntilGoneAsync(string text)
+        {
+            string[] ddl = [];
+            await SqlCalls.UntilAsync(async () =>
+            {
+                for (int i = 0; i < 100; i++)
+                    await db.Admin.RecordActionAsync("An action.");
+                ddl = [.. (await UntilCompleteAsync(db)).Where(static each => each.Kind == "ddl").Select(static each => each.Text)];
+                return !ddl.Contains(text);
+            }, $"'{text}' to be deleted");
+            return ddl;
+        }
+    }
+
     private static async Task<IReadOnlyList<ClusterEvent>> UntilCompleteAsync(ShardForgeCluster db)
     {
         ShardForge.Admin.ClusterListing<ClusterEvent> events = new();

@@ -187,7 +187,7 @@ internal sealed class CommandExecution : IDisposable
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (_session.Activity.IsTerminated && translated.SqlState != SqlState.OutcomeUnknown)
             translated = _session.Outcome.Explain(DroppedDatabase.Terminate(_session))!;
-        _session.CountError(translated.SqlState);
+        _session.CountError(translated.SqlState, translated.Message);
         if (translated.SqlState == SqlState.Cancelled && !_isCancelledByCaller && _cancel.IsCancellationRequested
             && !_session.Activity.HasCancelled(_cancel))
             translated = new SqlException(translated.SqlState, "canceling statement due to statement timeout", innerException: error);

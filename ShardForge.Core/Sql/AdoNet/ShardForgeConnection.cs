@@ -187,6 +187,7 @@ public sealed partial class ShardForgeConnection : DbConnection
             System.Data.IsolationLevel.Serializable => SqlIsolationLevel.Serializable,
             _ => throw new NotSupportedException($"There is no isolation level {isolationLevel}."),
         };
+        Session.Audit.Begin(Session.Engine.BeginShape, []);
         Session.NoteTerm(Session.Engine.Ambient.Term);
         Session.Transaction.Begin(new TransactionModes(0, level, IsReadOnly: null, IsDeferrable: null), isImplicit: false);
         try

@@ -1,4 +1,5 @@
 using System.Data.Common;
+using ShardForge.Common;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Databases;
@@ -55,7 +56,9 @@ public sealed partial class ShardForgeDataSource : DbDataSource
     {
         try
         {
-            return DatabaseLogin.TryOpenNow(_engine, _database);
+            SqlSession? session = DatabaseLogin.TryOpenNow(_engine, _database);
+            session?.Audit.Connect(AuditActor.InProcess);
+            return session;
         }
         catch (SqlException error)
         {
@@ -67,7 +70,9 @@ public sealed partial class ShardForgeDataSource : DbDataSource
     {
         try
         {
-            return await DatabaseLogin.OpenAsync(_engine, _database, user: null, cancellationToken).ConfigureAwait(false);
+            SqlSession session = await DatabaseLogin.OpenAsync(_engine, _database, user: null, cancellationToken).ConfigureAwait(false);
+            session.Audit.Connect(AuditActor.InProcess);
+            return session;
         }
         catch (Exception error) when (error is not OperationCanceledException && ErrorTranslation.Translate(error) is { } translated)
         {

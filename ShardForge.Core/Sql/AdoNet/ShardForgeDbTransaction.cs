@@ -61,6 +61,7 @@ public sealed class ShardForgeDbTransaction : DbTransaction
         _hasEnded = true;
         SqlSession session = _connection.Session;
         session.Activity.Command = null;
+        session.Audit.Begin(session.Engine.CommitShape, []);
         StatementMeasure measure = StatementMeasure.Begin(session, session.Engine.CommitShape, []);
         try
         {
@@ -72,7 +73,7 @@ public sealed class ShardForgeDbTransaction : DbTransaction
             measure.End(error);
             if (ErrorTranslation.Translate(error) is not { } translated)
                 throw;
-            session.CountError(translated.SqlState);
+            session.CountError(translated.SqlState, translated.Message);
             throw new ShardForgeSqlException(translated);
         }
     }
@@ -91,6 +92,7 @@ public sealed class ShardForgeDbTransaction : DbTransaction
         if (cancellationToken.IsCancellationRequested)
             return Task.FromCanceled(cancellationToken);
         _hasEnded = true;
+        _session.Audit.Begin(_session.Engine.RollbackShape, []);
         return _connection.Session.RollbackAsync();
     }
 

@@ -26,9 +26,14 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
 
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationTokenSource _aborted = new();
+    private StartupRequest? _request;
+    private bool _hasSession;
 
     /// <summary>The stream of a connection without a socket, as of a relayed session or in the simulation.</summary>
     public Stream? Stream { get; init; }
+
+    /// <summary>The node that relays the session, or null.</summary>
+    public string? RelayedBy { get; init; }
 
     public BusyPoll Poll { get; } = new(() => socket?.Poll(0, SelectMode.SelectRead) ?? true);
 
@@ -39,6 +44,10 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
 
     /// <summary>A token that cancels every wait of the connection.</summary>
     public CancellationToken Aborted => _aborted.Token;
+
+    /// <summary>Where the client is, for the audit log. It is first read at the start, because a closed socket has no address.</summary>
+    private string Origin => field ??= RelayedBy is not null ? $"relayed by {RelayedBy}"
+        : (socket?.RemoteEndPoint as IPEndPoint)?.ToString() ?? "local socket";
 
     public static SqlException Terminated() => new(SqlState.AdminShutdown, "terminating connection due to administrator command");
 
@@ -67,6 +76,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         try
         {
+            _ = Origin;
             using ClientChannel channel = socket is null ? new(Stream!) : new(socket);
             try
             {
@@ -77,7 +87,10 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             }
             catch (Exception error) when (error is SqlException or ShardForgeException)
             {
-                await SendFatalErrorAsync(channel, ErrorTranslation.Translate(error)!).ConfigureAwait(false);
+                SqlException fatal = ErrorTranslation.Translate(error)!;
+                if (!_hasSession && error is SqlException { SqlState: not SqlState.CannotConnectNow })
+                    AuditRefusal(fatal);
+                await SendFatalErrorAsync(channel, fatal).ConfigureAwait(false);
             }
             catch (OperationCanceledException) when (Closing.IsCancellationRequested)
             {
@@ -108,6 +121,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
         if (await ClientHandshake.RunAsync(channel, context.Certificates, context.Cancels, either.Token).ConfigureAwait(false)
             is not { } request)
             return null;
+        _request = request;
         if (context.Options.RequireTls && channel is { Certificate: null, IsUnixSocket: false })
         {
             throw new SqlException(SqlState.InvalidAuthorization, "this server accepts only connections with TLS")
@@ -170,6 +184,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
                 throw new SqlException(SqlState.TooManyConnections, $"too many connections for database \"{session.DatabaseName}\"");
             }
 
+            _hasSession = true;
+            session.Audit.Connect(Origin);
             ReplicationCommands? replication = request.IsForReplication ? new(this, channel, session) : null;
             await new ClientSession(this, channel, session, context) { Replication = replication }.RunAsync().ConfigureAwait(false);
         }
@@ -178,6 +194,22 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             clients.Remove(session.Client);
             context.Leave(role.IsSuperuser);
         }
+    }
+
+    // What is no startup message, such as the request of a port scanner, names nobody and is no login.
+    private void AuditRefusal(SqlException error)
+    {
+        if (_request is null)
+            return;
+        AuditActor actor = new(Origin) { Login = _request.User, Database = _request.Database };
+        context.Engine.Client.Context.Audit.Refuse(AuditLog.Login, error.SqlState, actor, () => error.SqlState switch
+        {
+            SqlState.InvalidPassword => $"{error.Message}: {error.InnerException?.Message}",
+
+            // These messages may quote the value of a setting, or a part of the exchange of passwords.
+            ['2', '2', ..] or SqlState.FeatureNotSupported or SqlState.ProtocolViolation => "invalid startup parameter or message",
+            _ => error.Message,
+        });
     }
 
     // A relay that waits for its session to take more input does not read, and so would not notice the end.

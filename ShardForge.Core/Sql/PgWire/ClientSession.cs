@@ -221,8 +221,8 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             && (translated.SqlState == SqlState.OutcomeUnknown || (_reader.Type == 'Q' && _reader.HasMore)))
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
+        session.CountError(translated.SqlState, translated.Message);
         session.Transaction.Fail();
-        session.CountError(translated.SqlState);
         _writer.WriteError(connection.Running.Explain(translated));
         _skipsToSync = true;
     }

@@ -64,6 +64,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             session.Sequences.EndAttempt(drawsAgain: false);
             if (_job is not null)
                 await _job.EndAsync().ConfigureAwait(false);
+            session.Audit.NoteEnd(_store);
         }
     }
 

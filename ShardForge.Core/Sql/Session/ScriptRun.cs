@@ -181,7 +181,11 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
     private async ValueTask<StatementResult?> GuardAsync(int? index)
     {
         if (IsTopLevel && index is not null)
+        {
+            session.Audit.Begin(Templated?.Shape ?? Text.ShapeOf(index.Value), Templated is null ? Parameters : []);
             _call = session.Refresh.Enter();
+        }
+
         StatementMeasure? measure = IsTopLevel && index is not null
             ? StatementMeasure.Begin(session, Templated?.Shape ?? ShapeOf(index.Value), Templated is null ? Parameters : []) : null;
         try

@@ -282,6 +282,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         {
             session.Outcome.NoteEnd(store?.Transaction);
             Rollback();
+            session.Audit.NoteEnd(store);
         }
     }
 

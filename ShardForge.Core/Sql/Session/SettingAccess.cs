@@ -59,6 +59,8 @@ internal static class SettingAccess
             return;
         }
 
+        if (SessionSettings.IsFixedAtStart(key) && session.Audit.IsConnected)
+            throw new SqlException(SqlState.CannotChangeParameter, $"parameter \"{key}\" cannot be set after connection start");
         if (!IsMode(key))
         {
             session.Settings.Set(name, values, isLocal);

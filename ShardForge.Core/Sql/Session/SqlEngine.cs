@@ -74,6 +74,12 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     /// <summary>The shape under which <c>DbTransaction.Commit</c> is measured, like the statement.</summary>
     public StatementShape CommitShape => field ??= new(SqlParser.Parse("COMMIT")[0], parameterNames: null);
 
+    /// <summary>The shape under which <c>DbConnection.BeginTransaction</c> is audited, like the statement.</summary>
+    public StatementShape BeginShape => field ??= new(SqlParser.Parse("BEGIN")[0], parameterNames: null);
+
+    /// <summary>The shape under which <c>DbTransaction.Rollback</c> is audited, like the statement.</summary>
+    public StatementShape RollbackShape => field ??= new(SqlParser.Parse("ROLLBACK")[0], parameterNames: null);
+
     /// <summary>Returns the engine for the sessions of a database, which has the name that they have used for it.</summary>
     public SqlEngine For(DatabaseEntry entry)
     {

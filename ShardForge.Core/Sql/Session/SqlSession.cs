@@ -18,6 +18,7 @@ using ShardForge.Sql.Session.Copying;
 using ShardForge.Sql.Session.Cursors;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Session.FastPath;
+using ShardForge.Sql.Session.Monitoring;
 using ShardForge.Sql.Session.Notifications;
 using ShardForge.Sql.Session.Slots;
 using ShardForge.Sql.Session.Temporary;
@@ -79,6 +80,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     /// <summary>Whether statements go past the admission queue, because they are an administrator's way to a full node.</summary>
     public bool SkipsAdmission { get; set; }
+
+    public SessionAudit Audit => field ??= new SessionAudit(this);
 
     public UsageTally Tally => field ??= new UsageTally(Engine.Monitor.Usage);
 
@@ -559,8 +562,12 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <inheritdoc cref="SessionContexts.Renew"/>
     public EvaluationContext Renew(EvaluationContext routine, CatalogImage catalog) => Contexts.Renew(routine, catalog);
 
-    /// <summary>Counts an error that is about to reach the client.</summary>
-    public void CountError(string sqlState) => Engine.Client.Context.Instruments.SqlFailed(sqlState);
+    /// <summary>Counts an error that is about to reach the client, and audits it.</summary>
+    public void CountError(string sqlState, string message)
+    {
+        Engine.Client.Context.Instruments.SqlFailed(sqlState);
+        Audit.NoteError(sqlState, message);
+    }
 
     // ---- the end of a transaction
 
@@ -605,6 +612,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         {
             throw ConflictAdvice.OfCommit(this, error, isSerializable, isShared);
         }
+        catch (SqlException error) when (error.SqlState == SqlState.InsufficientPrivilege)
+        {
+            Audit.RefuseCommit(error);
+            throw;
+        }
         finally
         {
             await RollbackAsync().ConfigureAwait(false);
@@ -640,5 +652,6 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         _memory?.Dispose();
         if (_activity is not null)
             Engine.Clients.Remove(_activity);
+        Audit.Disconnect();
     }
 }

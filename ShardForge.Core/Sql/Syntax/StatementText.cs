@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
@@ -13,6 +14,9 @@ namespace ShardForge.Sql.Syntax;
 internal static class StatementText
 {
     private const ulong FnvOffset = 14_695_981_039_346_656_037, FnvPrime = 1_099_511_628_211;
+
+    private static readonly SearchValues<string> s_secretWords =
+        SearchValues.Create(["password", "crypt", "hmac"], StringComparison.OrdinalIgnoreCase);
 
     /// <summary>Returns a hash that is equal on all nodes, and never 0.</summary>
     public static long Fingerprint(ReadOnlySpan<Token> tokens)
@@ -63,9 +67,10 @@ internal static class StatementText
         return result;
     }
 
-    public static bool MentionsPassword(string text) => text.Contains("password", StringComparison.OrdinalIgnoreCase);
+    /// <summary>Whether a text may contain the password or key of a role, <c>crypt</c>, <c>pgp_sym_encrypt</c> or <c>hmac</c>.</summary>
+    public static bool MentionsPassword(ReadOnlySpan<char> text) => text.ContainsAny(s_secretWords);
 
-    /// <summary>Shortens a text, and replaces all its string constants if it mentions a password.</summary>
+    /// <summary>Shortens a text, and replaces all its string constants and its comments if it mentions a password.</summary>
     /// <remarks>That covers CREATE ROLE also inside a DO block, whose whole body is a string.</remarks>
     public static string WithoutPasswords(string whole, int lengthMax)
     {
@@ -76,14 +81,20 @@ internal static class StatementText
         int copied = 0;
         foreach (Token token in Lexer.Read(text, parameterNames: null, out _))
         {
-            // A text that was cut may end inside a string, which is an error token.
-            if (token.Kind is not (TokenKind.String or TokenKind.Error))
+            if (token.Start < copied)
                 continue;
-            redacted.Append(text, copied, Math.Max(token.Start - copied, 0)).Append("'***'");
+            AppendGap(token.Start);
+
+            // A text that was cut may end inside a string, which is an error token.
+            redacted.Append(token.Kind is TokenKind.String or TokenKind.Error ? "'***'" : text.AsSpan(token.Start..token.End));
             copied = token.End;
         }
 
-        return ShortText.Cut(redacted.Append(text, copied, text.Length - copied).ToString(), lengthMax);
+        AppendGap(text.Length);
+        return ShortText.Cut(redacted.ToString(), lengthMax);
+
+        // What lies between two tokens is white space and comments.
+        void AppendGap(int end) => redacted.Append(text.AsSpan(copied..end).IsWhiteSpace() ? text.AsSpan(copied..end) : " /***/ ");
     }
 
     private static string? FindTable(ReadOnlySpan<Token> tokens)

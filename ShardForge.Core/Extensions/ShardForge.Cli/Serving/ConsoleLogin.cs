@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using System.Text;
 using Microsoft.AspNetCore.Authorization;
 using Microsoft.AspNetCore.Http;
+using ShardForge.Common;
 using ShardForge.Sql;
 
 namespace ShardForge.Cli.Serving;
@@ -12,7 +13,7 @@ namespace ShardForge.Cli.Serving;
 /// Admits to the console whom the PostgreSQL listener admits as the administrator: a trusted local client, or one with the password (HTTP
 /// Basic authentication).
 /// </summary>
-internal sealed class ConsoleLogin(PostgresListenerOptions postgres)
+internal sealed class ConsoleLogin(PostgresListenerOptions postgres, AuditLog audit)
 {
     private const string Scheme = "Basic ";
 
@@ -54,6 +55,15 @@ internal sealed class ConsoleLogin(PostgresListenerOptions postgres)
             SHA256.HashData(Encoding.UTF8.GetBytes(given[Scheme.Length..])), SHA256.HashData(Encoding.UTF8.GetBytes(expected)));
     }
 
-    private static Task RefuseAsync(HttpContext context, string why, int status = StatusCodes.Status403Forbidden) =>
-        Results.Text(why, statusCode: status).ExecuteAsync(context);
+    private Task RefuseAsync(HttpContext context, string why, int status = StatusCodes.Status403Forbidden)
+    {
+        // A browser asks without a password first. The name that comes with one is not decoded, because it may be the password.
+        if (context.Request.Headers.Authorization.Count > 0)
+        {
+            AuditActor actor = new($"{context.Connection.RemoteIpAddress}");
+            audit.Refuse(AuditLog.Login, AuditLog.Refused, actor, () => $"The web console has refused a password. {why}");
+        }
+
+        return Results.Text(why, statusCode: status).ExecuteAsync(context);
+    }
 }

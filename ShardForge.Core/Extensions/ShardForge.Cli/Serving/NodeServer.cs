@@ -12,6 +12,7 @@ using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
 using ShardForge.Hosting;
 using ShardForge.Sql;
 using ShardForge.WebConsole;
@@ -44,8 +45,9 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
     public static ILoggerFactory CreateLoggers(IConfiguration settings, LogLevel level) => LoggerFactory.Create(logging => logging
         .SetMinimumLevel(level)
 
-        // Slow statements are logged only on request, and the console's actions are a record of who did what.
+        // Slow statements are logged only on request, and the audit log and the console's actions are a record of who did what.
         .AddFilter("ShardForge.Sql", level == LogLevel.Warning ? LogLevel.Information : level)
+        .AddFilter(AuditLog.Category, level == LogLevel.Warning ? LogLevel.Information : level)
         .AddFilter("ShardForge.Console", level == LogLevel.Warning ? LogLevel.Information : level)
         .AddConfiguration(settings.GetSection("Logging"))
         .AddFilter("Microsoft", LogLevel.Warning)
@@ -65,9 +67,10 @@ internal sealed class NodeServer(WebApplication app) : IAsyncDisposable
         builder.Services.AddSingleton(node).AddSingleton(config.LoggerFactory!).AddSingleton<IHostLifetime, CommandLifetime>()
             .AddSingleton(config.TimeProvider).AddRouting().AddAuthorization()
             .AddHealthChecks().AddShardForgeLiveness(tags: ["live"]).AddShardForge(tags: ["ready"]);
+        builder.Services.AddSingleton(_ => new AuditLog(GuardedLoggers.Of(config.LoggerFactory), config.NodeId, TimeProvider.System));
         WebApplication app = builder.Build();
         app.UseRouting();
-        app.Use(new ConsoleLogin(config.Postgres!).InvokeAsync);
+        app.Use(new ConsoleLogin(config.Postgres!, app.Services.GetRequiredService<AuditLog>()).InvokeAsync);
         app.UseAuthorization();
         app.MapShardForgeConsole(ConsolePath, console with { SqlRole = static _ => Administrator }).RequireAuthorization();
         app.MapGet("/", static () => Results.Redirect(ConsolePath));

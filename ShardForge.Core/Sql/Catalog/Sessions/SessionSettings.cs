@@ -46,6 +46,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["lc_numeric"] = "C",
         ["lc_time"] = "C",
         ["lock_timeout"] = "0",
+        ["log_connections"] = "off",
+        ["log_disconnections"] = "off",
+        ["log_statement"] = "none",
         ["log_min_duration_statement"] = "-1",
         ["log_parameter_max_length"] = "0",
         ["transaction_timeout"] = "0",
@@ -182,7 +185,10 @@ internal sealed class SessionSettings(DatabaseId database = default)
     public static bool IsForSuperusers(string setting) => setting is "deadlock_timeout" or "lc_messages" or "log_duration"
         or "log_min_duration_statement" or "log_min_error_statement" or "log_min_messages" or "log_parameter_max_length" or "log_statement"
         or "max_stack_depth" or "session_replication_role" or "temp_file_limit" or "commit_delay" or "log_error_verbosity"
-        or "log_lock_waits" or "track_io_timing" or "wal_compression" or "log_temp_files" or "track_functions";
+        or "log_lock_waits" or "track_io_timing" or "wal_compression" or "log_temp_files" or "track_functions" || IsFixedAtStart(setting);
+
+    /// <summary>Whether a parameter can be set only for the start of a session. The name is in lower case.</summary>
+    public static bool IsFixedAtStart(string setting) => setting is "log_connections" or "log_disconnections";
 
     /// <exception cref="SqlException">42501: the role may not set or reset the parameter.</exception>
     public static void RequireMaySet(Role role, string name)
@@ -346,7 +352,13 @@ internal sealed record SettingsView(
     /// <summary>The milliseconds from which a statement is logged, or -1 if the cluster's setting applies.</summary>
     public long LogMinDuration { get; private init; }
 
-    /// <summary>How many characters of each parameter are logged with a slow statement, or -1 for all.</summary>
+    public StatementLogLevel LogStatement { get; private init; }
+
+    public bool LogsConnections { get; private init; }
+
+    public bool LogsDisconnections { get; private init; }
+
+    /// <summary>How many characters of each parameter are logged with a statement, or -1 for all.</summary>
     public int LogParameterLengthMax { get; private init; }
 
     private Tuple<CatalogImage, string[]>? _path;
@@ -444,6 +456,9 @@ internal sealed record SettingsView(
             ClientEncoding = values["client_encoding"] is not "UTF8" and var encoding ? ClientEncoding.Find(encoding) : null,
             LockTimeout = ParseTime(values, "lock_timeout"),
             LogMinDuration = SettingParser.ToMilliseconds("log_min_duration_statement", values["log_min_duration_statement"]),
+            LogStatement = Enum.Parse<StatementLogLevel>(values["log_statement"], ignoreCase: true),
+            LogsConnections = values["log_connections"] == "on",
+            LogsDisconnections = values["log_disconnections"] == "on",
             LogParameterLengthMax = (int)SettingParser.ToBytes("log_parameter_max_length", values["log_parameter_max_length"]),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
             Transactions = OptionsFor(ParseTime(values, "transaction_timeout")),

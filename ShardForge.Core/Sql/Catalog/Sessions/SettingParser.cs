@@ -89,6 +89,7 @@ internal static partial class SettingParser
             double.TryParse(value, NumberStyles.Float, CultureInfo.InvariantCulture, out double factor) && factor is >= 1 and <= 1_000
                 ? factor.ToString(CultureInfo.InvariantCulture) : throw Invalid(key, value),
         "default_text_search_config" => TextSearchCatalog.NormalizeDefault(value),
+        "log_statement" => OneOf(key, value, "none", "ddl", "mod", "all"),
         "xmloption" => OneOf(key, value, "content", "document"),
 
         // Every commit is already as durable as the strongest of these levels requires.

@@ -19,7 +19,7 @@ internal static class TuningSettings
         parallel_leader_participation=on default_toast_compression=pglz max_stack_depth=2MB
         maintenance_work_mem=64MB temp_buffers=8MB vacuum_cost_delay=0 gin_pending_list_limit=4MB gin_fuzzy_search_limit=0
         tcp_keepalives_count=0 tcp_keepalives_idle=0 tcp_keepalives_interval=0 tcp_user_timeout=0 client_connection_check_interval=0
-        log_statement=none log_min_messages=warning log_min_error_statement=error log_duration=off
+        log_min_messages=warning log_min_error_statement=error log_duration=off
         default_transaction_deferrable=off transaction_deferrable=off
         commit_delay=0 debug_parallel_query=off log_error_verbosity=default log_lock_waits=off maintenance_io_concurrency=10
         recursive_worktable_factor=10 track_io_timing=off vacuum_freeze_min_age=50000000 wal_compression=off

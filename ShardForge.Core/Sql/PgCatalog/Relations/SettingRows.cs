@@ -22,6 +22,7 @@ internal static class SettingRows
         ["category"] = static _ => Text("Client Connection Defaults"),
         ["short_desc"] = static _ => Text(""),
         ["context"] = static setting => Text(SessionSettings.IsFixed(setting.Key) ? "internal"
+            : SessionSettings.IsFixedAtStart(setting.Key) ? "superuser-backend"
             : SessionSettings.IsForSuperusers(setting.Key) ? "superuser" : "user"),
         ["vartype"] = static setting => Text(TypeOf(setting)),
         ["source"] = static setting => Text(setting.Value == setting.Default ? "default" : "session"),

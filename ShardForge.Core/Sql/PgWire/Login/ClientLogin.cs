@@ -1,3 +1,4 @@
+using System.Security.Authentication;
 using System.Security.Cryptography;
 using System.Text;
 using ShardForge.Sql.Catalog;
@@ -46,7 +47,8 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
 
     private async Task CheckPasswordAsync(string user, Role? role, ClientChannel channel, CancellationToken cancellationToken)
     {
-        ScramExchange exchange = new(FindVerifier(role) ?? CreateVerifierForNobody(user), channel.Certificate);
+        PasswordVerifier? verifier = FindVerifier(role);
+        ScramExchange exchange = new(verifier ?? CreateVerifierForNobody(user), channel.Certificate);
         MessageWriter writer = channel.Writer;
         writer.Begin('R');
         writer.WriteInt32((int)AuthenticationKind.Sasl);
@@ -61,8 +63,12 @@ internal sealed class ClientLogin(PostgresListenerOptions options, SqlEngine eng
         ReadOnlyMemory<byte> final = await ReadAsync(channel, cancellationToken).ConfigureAwait(false);
         if (exchange.AnswerFinal(Encoding.UTF8.GetString(final.Span)) is not { } answer)
         {
-            await Task.Delay(s_failureDelay, TimeProvider, cancellationToken).ConfigureAwait(false);
-            throw new SqlException(SqlState.InvalidPassword, $"password authentication failed for user \"{user}\"");
+            // A guess that comes just before the login's time is up must be audited too. Only the log is told the cause.
+            await Task.Delay(s_failureDelay, TimeProvider, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            string cause = role is null ? "the role does not exist"
+                : verifier is null ? "the role has no password, or an expired one" : "the password does not match";
+            throw new SqlException(SqlState.InvalidPassword, $"password authentication failed for user \"{user}\"",
+                innerException: new AuthenticationException(cause));
         }
 
         Write(writer, AuthenticationKind.SaslFinal, answer);

@@ -54,7 +54,7 @@ internal sealed class RelayHost(Func<ListenerContext> createContext) : IPeerRequ
     private static async ValueTask<PeerReply> AnswerAsync(Task<RelayAnswer> answer) =>
         await Answer(await answer.ConfigureAwait(false)).ConfigureAwait(false);
 
-    private bool TryOpen((string, long) key, ReadOnlySpan<byte> bytes, CancellationToken linkEnded)
+    private bool TryOpen((string Node, long Id) key, ReadOnlySpan<byte> bytes, CancellationToken linkEnded)
     {
         RelayedStream stream = new();
         stream.Add(bytes);
@@ -65,7 +65,8 @@ internal sealed class RelayHost(Func<ListenerContext> createContext) : IPeerRequ
                 return false;
             if (_running is null && createContext() is var context)
                 _running = (context, new PostgresListener(context));
-            _sessions[key] = session = new(stream, new ClientConnection(_running!.Value.Context, socket: null) { Stream = stream });
+            ClientConnection connection = new(_running!.Value.Context, socket: null) { Stream = stream, RelayedBy = key.Node };
+            _sessions[key] = session = new(stream, connection);
             _running.Value.Listener.Serve(session.Connection);
         }
 

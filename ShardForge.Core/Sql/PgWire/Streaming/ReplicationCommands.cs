@@ -122,6 +122,7 @@ internal sealed class ReplicationCommands(ClientConnection connection, ClientCha
                 $"requested starting point {SlotActivity.Show(command.Position)} is ahead of this cluster's clock");
         }
 
+        session.Audit.NoteSlot("stream", $"{command.Slot}, publications {string.Join(", ", options.Publications)}");
         using SlotStream stream = new(connection, channel, session, use, command.Position, options);
         await stream.RunAsync(cancellationToken).ConfigureAwait(false);
         channel.Writer.WriteCompletion(SessionStatements.Done("COPY"), rowCount: 0);

@@ -1,8 +1,10 @@
 using System.Text.Json;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Network;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Monitoring;
@@ -54,6 +56,13 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
     /// <summary>The cluster's setting <c>sql.log-min-duration</c> in milliseconds, or -1 if it is off.</summary>
     public long LogMinDuration { get; private set; } = -1;
 
+    /// <summary>The cluster's setting <c>sql.log-statement</c>, below which no session can go.</summary>
+    public StatementLogLevel LogStatement { get; private set; }
+
+    public bool LogsConnections { get; private set; }
+
+    public bool LogsDisconnections { get; private set; }
+
     /// <summary>Takes over a cluster state. States may arrive out of order; older ones are ignored.</summary>
     public void Apply(ClusterState state)
     {
@@ -63,6 +72,9 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
                 return;
             (_stateVersion, HasPeers) = (state.Version, state.Nodes.Count > 1 || state.FindNode(NodeId) is null);
             LogMinDuration = (long?)state.ChangedSettings.Get(ClusterSetting.LogMinDuration, null)?.TotalMilliseconds ?? -1;
+            LogStatement = Enum.Parse<StatementLogLevel>(state.ChangedSettings.Get(ClusterSetting.LogStatement, "none"), ignoreCase: true);
+            LogsConnections = state.ChangedSettings.Get(ClusterSetting.LogConnections, false);
+            LogsDisconnections = state.ChangedSettings.Get(ClusterSetting.LogDisconnections, false);
         }
     }
 
@@ -77,8 +89,8 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
 
         if (isLogged)
         {
-            LogSlow(Logger, NodeId, Math.Round(slow.Milliseconds, 3), slow.User, slow.ProcessId, slow.SqlState ?? "00000", slow.Query,
-                slow.Parameters is null ? "" : $"; parameters: {slow.Parameters}");
+            LogSlow(Logger, NodeId, Math.Round(slow.Milliseconds, 3), LogText.Escape(slow.User), slow.ProcessId, slow.SqlState ?? "00000",
+                LogText.Escape(slow.Query), slow.Parameters is null ? "" : $"; parameters: {LogText.Escape(slow.Parameters)}");
         }
     }
 

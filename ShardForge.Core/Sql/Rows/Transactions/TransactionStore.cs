@@ -1,4 +1,6 @@
 using System.Buffers.Binary;
+using System.Collections.Immutable;
+using ShardForge.Common;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -416,6 +418,9 @@ internal sealed class TransactionStore : StoreView
         };
     }
 
+    /// <summary>The DDL whose events the transaction stores, newest first. The audit log gets it with the commit.</summary>
+    public ImmutableStack<(AuditActor Actor, string Text)> AuditedDdl { get; set; } = [];
+
     /// <returns>The action that restores the state which follows from the writes, for whoever rolls those back.</returns>
     public Action SaveState()
     {
@@ -423,12 +428,14 @@ internal sealed class TransactionStore : StoreView
         object? schema = Schema?.Mark;
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
+        ImmutableStack<(AuditActor, string)> audited = AuditedDdl;
         TransactionJournal.Progress journal = Journal?.State ?? default;
         Timestamp loadedUpTo = PrivateAt;
         (int droppedCount, int rangeCount, int claimCount) = (DroppedKeys.Count, UnchangedRanges.Count, _claims?.Count ?? 0);
         return () =>
         {
             Rows.Traces = traces;
+            AuditedDdl = audited;
             Journal?.State = journal;
             _claims?.RollBackTo(claimCount);
             Uncommitted?.Writes = catalogRows;

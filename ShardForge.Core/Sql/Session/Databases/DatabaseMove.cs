@@ -94,6 +94,7 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
 
     private async Task RunAsync(SqlSession inner, ParsedStatement step)
     {
+        inner.Audit.Outer = session.Audit;
         using ScriptRun script = new(inner, new PreparedText([step], parameterNames: null), [], context.Cancellation);
         while (await script.NextAsync().ConfigureAwait(false) is not null)
         {

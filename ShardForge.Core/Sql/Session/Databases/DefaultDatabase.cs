@@ -57,6 +57,7 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
     {
         using SqlSession inner = new(session.Engine.For(new DatabaseEntry(default, DatabaseImage.Alias)));
         inner.Settings.Current = session.Settings.Current;
+        inner.Audit.Outer = session.Audit;
         inner.Notices.Receiver = notice => session.Notices.Add(notice.Severity, notice.SqlState, notice.Message);
         using ScriptRun script = new(inner, new PreparedText([statement], parameterNames: null), [], context.Cancellation);
         while (await script.NextAsync().ConfigureAwait(false) is not null)

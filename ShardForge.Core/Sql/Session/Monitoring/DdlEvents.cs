@@ -7,7 +7,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Monitoring;
 
-/// <summary>Writes DDL statements into the cluster's event history.</summary>
+/// <summary>Writes DDL statements into the cluster's event history, and at their commit into the audit log.</summary>
 internal static class DdlEvents
 {
     /// <summary>Records a statement that has succeeded. <paramref name="before"/> is the catalog that it ran on.</summary>
@@ -17,7 +17,9 @@ internal static class DdlEvents
         if (!store.HasChangedCatalog || IsAboutTemporary(parsed.Statement, before, session.Settings.TemporarySchema))
             return;
         store.Client.Events.WriteDdl(store.Transaction, store.CatalogAt,
-            StatementText.WithoutPasswords(parsed.Text, EventHistory.TextLengthMax), session.Settings.Identity.CurrentUser.Name);
+            StatementText.WithoutPasswords(parsed.Text, EventHistory.TextLengthMax), session.Settings.Identity.CurrentUser.Name,
+            StatementClasses.IsAboutAccess(parsed.Statement));
+        session.Audit.NoteDdl(store, parsed.Text);
     }
 
     private static bool IsAboutTemporary(Statement statement, CatalogImage catalog, string? own)

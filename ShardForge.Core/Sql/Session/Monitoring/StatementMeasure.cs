@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Syntax;
@@ -57,17 +58,19 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         return measure;
     }
 
-    /// <summary>Whether the slow log, a metric or a trace needs the duration of every statement.</summary>
+    /// <summary>Whether the slow log, the audit log, a metric or a trace needs to see every statement.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool TimesAll(SqlSession session) =>
         session.Settings.View.LogMinDuration >= 0 || session.Engine.Monitor.LogMinDuration >= 0
+        || session.Settings.View.LogStatement == StatementLogLevel.All || session.Engine.Monitor.LogStatement == StatementLogLevel.All
         || session.Engine.Client.Context.Instruments.Calls.WantsStatements;
 
-    /// <summary>Records a synchronous fast-path call that has just succeeded.</summary>
+    /// <summary>Records a synchronous fast-path call that has just succeeded. Its caller has not seen the rows yet.</summary>
     public static void Record(
         SqlSession session, StatementShape shape, StatementParameter[] parameters, long begun, UsageKey scanned, int rows)
     {
         long ended = session.Engine.Client.Context.TimeProvider.GetTimestamp();
+        session.Audit.Begin(shape, parameters);
         new StatementMeasure(session, shape, parameters, begun) { _rows = rows }.End(error: null, ended, scanned);
     }
 
@@ -154,7 +157,9 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         if (_session.Transaction.Store is null)
             _session.Tally.EndTransaction();
         string? state = error is null ? null : ErrorTranslation.Translate(error)?.SqlState ?? SqlState.InternalError;
-        if (state is null)
+        if (state is not null)
+            _session.Audit.Fail(state, error!, _shape, _user);
+        else
             _shape.GetEntry(monitor.Statements, _user, _session.Engine.Database)
                 .Add(milliseconds, _rows, rowsRead, _roundTrips?.Count ?? 0, retries, scanned);
         if (_span is not null || Meter.WantsStatements)
@@ -163,20 +168,21 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         if (!isLogged && milliseconds < SqlMonitor.SlowMilliseconds)
             return;
         monitor.AddSlow(new SlowExecution(Time.GetUtcNow(), monitor.NodeId, _session.ProcessId, _user.Oid, _user.Name, _shape.QueryId,
-            StatementText.WithoutPasswords(_shape.Text, StatementTable.TextLengthMax), ShowParameters(), milliseconds, _rows, rowsRead,
-            state), isLogged);
+            StatementText.WithoutPasswords(_shape.Text, StatementTable.TextLengthMax), ShowParameters(_session, _shape, _parameters),
+            milliseconds, _rows, rowsRead, state), isLogged);
     }
 
-    private string? ShowParameters()
+    /// <summary>Returns a statement's parameters for a log, or null if they are not to be shown.</summary>
+    public static string? ShowParameters(SqlSession session, StatementShape shape, StatementParameter[] parameters)
     {
-        int lengthMax = _session.Settings.View.LogParameterLengthMax;
-        if (lengthMax == 0 || _parameters.Length == 0 || StatementText.MentionsPassword(_shape.Text))
+        int lengthMax = session.Settings.View.LogParameterLengthMax;
+        if (lengthMax == 0 || parameters.Length == 0 || StatementText.MentionsPassword(shape.Text))
             return null;
         lengthMax = lengthMax < 0 ? StatementTable.TextLengthMax : Math.Min(lengthMax, StatementTable.TextLengthMax);
-        return ShortText.Cut(string.Join(", ", _parameters.Take(StatementTable.TextLengthMax / 8)
+        return ShortText.Cut(string.Join(", ", parameters.Take(StatementTable.TextLengthMax / 8)
             .Select((each, i) => string.Create(CultureInfo.InvariantCulture, $"${i + 1} = {Show(each)}"))), StatementTable.TextLengthMax);
 
-        string Show(StatementParameter parameter) => parameter.Show(_session.Context) is not { } text ? "NULL"
+        string Show(StatementParameter parameter) => parameter.Show(session.Context) is not { } text ? "NULL"
             : $"'{ShortText.Cut(text, lengthMax).Replace("'", "''", StringComparison.Ordinal)}{(text.Length > lengthMax ? "..." : "")}'";
     }
 }

@@ -12,6 +12,8 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
 {
     private StatementEntry? _entry;
 
+    public Statement Statement => parsed.Statement;
+
     /// <summary>The text as it was sent, with the comments around it, in which applications tag their statements.</summary>
     public string Text => field ??=
         parsed.Surrounded.Span.Trim().TrimEnd(';').TrimEnd() is var sent && sent.Length > parsed.Text.Length ? sent.ToString()
@@ -37,7 +39,10 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
 
     public string NormalizedText => Normal.Text;
 
-    private Normalized Normal => field ??= Normalize();
+    /// <summary>The normalized text without a limit on its length. It is not cached.</summary>
+    public string WholeNormalizedText => Normalize(int.MaxValue / 2).Text;
+
+    private Normalized Normal => field ??= Normalize(StatementTable.TextLengthMax);
 
     /// <summary>Returns the role's entry if this text has used it last, or else null.</summary>
     public StatementEntry? FindEntry(Role user, DatabaseId database) =>
@@ -46,10 +51,10 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
     public StatementEntry GetEntry(StatementTable table, Role user, DatabaseId database) =>
         FindEntry(user, database) ?? (_entry = table.Find(user, database, QueryId) ?? table.Add(user, database, QueryId, NormalizedText));
 
-    private Normalized Normalize()
+    private Normalized Normalize(int lengthMax)
     {
         (string text, long fingerprint, string? table) = StatementText.Normalize(
-            parsed.Text, parameterNames?.Keys.ToHashSet(StringComparer.OrdinalIgnoreCase), StatementTable.TextLengthMax);
+            parsed.Text, parameterNames?.Keys.ToHashSet(StringComparer.OrdinalIgnoreCase), lengthMax);
         return new Normalized(text, fingerprint, table);
     }
 

@@ -103,7 +103,11 @@ internal sealed class SessionSlots(SqlSession session)
         if (isTemporary)
             _temporary.Add(slot);
         if ((await ReplicationSlot.ChangeAsync(_client, name, old => old ?? slot, cancellationToken).ConfigureAwait(false))!.Id == slot.Id)
+        {
+            session.Audit.NoteSlot("create", name);
             return slot;
+        }
+
         await holds.DropAsync(slot.HoldName, cancellationToken).ConfigureAwait(false);
         throw Exists(name);
     }
@@ -111,7 +115,7 @@ internal sealed class SessionSlots(SqlSession session)
     public async Task DropAsync(string name, bool waits, CancellationToken cancellationToken)
     {
         using Use use = await TakeAsync(name, waits, cancellationToken).ConfigureAwait(false);
-        await SlotUpkeep.DropAsync(_client, use.Slot, cancellationToken).ConfigureAwait(false);
+        await SlotUpkeep.DropAsync(_client, use.Slot, session.Audit.Actor, cancellationToken).ConfigureAwait(false);
         _temporary.RemoveAll(slot => slot.Name == name);
     }
 
@@ -173,7 +177,7 @@ internal sealed class SessionSlots(SqlSession session)
         try
         {
             foreach (ReplicationSlot slot in _temporary)
-                await SlotUpkeep.DropAsync(_client, slot, _client.Context.Stopping).ConfigureAwait(false);
+                await SlotUpkeep.DropAsync(_client, slot, session.Audit.Actor, _client.Context.Stopping).ConfigureAwait(false);
         }
         catch (Exception error) when (SystemTransactions.IsOutage(error))
         {
@@ -213,7 +217,7 @@ internal sealed class SessionSlots(SqlSession session)
                 throw Exists(name);
             }
 
-            await SlotUpkeep.DropAsync(_client, same, cancellationToken).ConfigureAwait(false);
+            await SlotUpkeep.DropAsync(_client, same, session.Audit.Actor, cancellationToken).ConfigureAwait(false);
         }
         else if (slots.Count >= SlotsMax)
         {
@@ -237,6 +241,7 @@ internal sealed class SessionSlots(SqlSession session)
         }
 
         await ConfirmAsync(use, wanted, wanted, cancellationToken).ConfigureAwait(false);
+        session.Audit.NoteSlot("advance", name);
         return wanted;
     }
 

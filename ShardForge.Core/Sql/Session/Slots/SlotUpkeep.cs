@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Metadata.History;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.PgCatalog;
@@ -34,10 +35,11 @@ internal sealed class SlotUpkeep(SqlEngine engine)
 
     public static string ReasonOf(ReplicationSlot slot) => $"the replication slot {slot.Name}";
 
-    public static async Task DropAsync(StoreClient client, ReplicationSlot slot, CancellationToken cancellationToken)
+    public static async Task DropAsync(StoreClient client, ReplicationSlot slot, AuditActor actor, CancellationToken cancellationToken)
     {
         await ReplicationSlot.ChangeAsync(client, slot.Name, stored => stored?.Id == slot.Id ? null : stored, cancellationToken)
             .ConfigureAwait(false);
+        client.Context.Audit.Write(AuditLog.Slot, AuditLog.Ok, actor, $"drop {slot.Name}");
         await new HistoryHolds(client).DropAsync(slot.HoldName, cancellationToken).ConfigureAwait(false);
     }
 
@@ -72,7 +74,7 @@ internal sealed class SlotUpkeep(SqlEngine engine)
             HistoryHold? hold = _holds.All.FirstOrDefault(each => each.Name == slot.HoldName);
             bool isAbandoned = slot.IsTemporary && !clients.Exists(client => client.Uses(slot));
             if (cluster.Databases.Find(slot.Database) is null || (isAbandoned && Count(slot.HoldName) > SilentRoundsMax))
-                await DropAsync(_client, slot, stopping).ConfigureAwait(false);
+                await DropAsync(_client, slot, AuditActor.Process, stopping).ConfigureAwait(false);
             else if (hold is not null || Count(slot.HoldName) > 1)
                 await FollowAsync(slot, hold, stopping).ConfigureAwait(false);
         }
