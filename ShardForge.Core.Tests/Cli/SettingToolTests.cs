@@ -39,7 +39,8 @@ public sealed class SettingToolTests
             "shardforge: There is no setting 'history' that can be changed while the cluster runs. There are backup.archive, backup.chain, "
             + "backup.full-interval, backup.interval, backup.retention, backup.store, history.hold-age, history.window, "
             + "leader.preference, move.bytes-per-second, node.drained, node.replace-after, operation.timeout, replica.forbid, "
-            + "replica.require, replication.factor, shard.max-bytes, sql.auto-analyze, sql.log-min-duration. Nothing was changed.\n")));
+            + "replica.require, replication.factor, shard.max-bytes, sql.auto-analyze, sql.log-connections, sql.log-disconnections, "
+            + "sql.log-min-duration, sql.log-statement. Nothing was changed.\n")));
         ToolRun value = await ToolRun.CallAsync("settings", "set", "history.window", "25:00:00", "--dry-run", "--data", data);
         Assert.That((value.Code, value.Error), Is.EqualTo((ExitCode.Failed, "shardforge: history.window: '25:00:00' is not a duration. "
             + "Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d. Nothing was changed.\n")));

@@ -23,7 +23,7 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     public const string Ddl = "ddl", Node = "node", Setting = "setting", Backup = "backup", Move = "move", Action = "action";
     public const int StoredMax = 2_000, NotedMax = 1_000, TextLengthMax = 2_048;
 
-    private const int WritesBetweenTrims = 100, UserLengthMax = 100, AccessChangesMax = 20_000;
+    private const int WritesBetweenTrims = 100, UserLengthMax = 100, AccessChangesMax = 20_000, AccessChangesBetweenTrims = 1_000;
     private const byte AccessMark = 0xFF;
 
     // JSON needs at most six bytes for a character, and the fields other than the text fit in the rest.
@@ -137,7 +137,7 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
 
         // This range may be ten times as long, so it is read less often.
         DateTimeOffset now = Context.TimeProvider.GetUtcNow();
-        if (now - _accessTrimmedAt < s_trimEvery && Volatile.Read(ref _accessChangesSinceTrim) < AccessChangesMax / 20)
+        if (now - _accessTrimmedAt < s_trimEvery && Volatile.Read(ref _accessChangesSinceTrim) < AccessChangesBetweenTrims)
             return;
         Volatile.Write(ref _accessChangesSinceTrim, 0);
         await TrimAsync(s_accessChanges, AccessChangesMax, key => now - TimeOfAccessChange(key) > s_accessChangesKept)
