@@ -138,7 +138,7 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.ClusterSecret)] = static (config, value) =>
             config with { ClusterSecret = value.IsNull ? null : value.Text() },
         [nameof(ShardForgeConfig.AdditionalClusterSecrets)] = static (config, value) =>
-            config with { AdditionalClusterSecrets = value.Secrets() },
+            config with { AdditionalClusterSecrets = [.. value.Secrets().Where(static secret => secret.Length > 0)] },
         [nameof(ShardForgeConfig.AllowPeersWithoutTls)] = static (config, value) => config with { AllowPeersWithoutTls = value.Flag() },
         [nameof(ShardForgeConfig.AllowPeersWithoutSecret)] = static (config, value) =>
             config with { AllowPeersWithoutSecret = value.Flag() },
