@@ -77,18 +77,18 @@ public sealed record LsmOptions
     public int UniversalSpaceAmplificationPercent { get; init; } = 200;
 
     /// <summary>
-    /// The compaction trigger: the number of level 0 SSTables (leveled), of sorted runs of similar size (tiered), or of all sorted runs
+    /// The compaction trigger: the number of flushes in level 0 (leveled), of sorted runs of similar size (tiered), or of all sorted runs
     /// (universal). 1 to 100, default 4; at least 2 for tiered and universal.
     /// </summary>
     public int LevelZeroTables { get; init; } = 4;
 
     /// <summary>
-    /// The number of level 0 SSTables at which writes are slowed down. Must exceed <see cref="LevelZeroTables"/>; default 20.
+    /// The number of flushes in level 0 at which writes are slowed down. Must exceed <see cref="LevelZeroTables"/>; default 20.
     /// </summary>
     public int LevelZeroSlowdownTables { get; init; } = 20;
 
     /// <summary>
-    /// The number of level 0 SSTables at which writes stall until a compaction reduces it. Must exceed
+    /// The number of flushes in level 0 at which writes stall until a compaction reduces it. Must exceed
     /// <see cref="LevelZeroSlowdownTables"/>; default 36.
     /// </summary>
     public int LevelZeroStopTables { get; init; } = 36;

@@ -17,7 +17,7 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
     /// <summary>The range tombstones of a <see cref="DeletedRangePurge"/> in progress, which every flush and compaction applies.</summary>
     public RangeTombstoneSet Deleted { get; set; } = RangeTombstoneSet.Empty;
 
-    /// <summary>Writes a memtable to a level 0 SSTable and adds it to the edit. The file is fsynced; the directory is not.</summary>
+    /// <summary>Writes a memtable to level 0 SSTables and adds them to the edit. The files are fsynced; the directory is not.</summary>
     public void WriteMemtable(Memtable memtable, VersionEdit edit)
     {
         MergeTask task = new()
@@ -28,7 +28,9 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
             Yield = environment.Shared.CompactionThrottle.CreateFlushYield(() => contents.CanRotate, environment.Stop.Token),
         };
         using MemtableCursor cursor = memtable.NewCursor();
-        Write(task, cursor, memtable.GetWholeTombstones(), edit, level: 0, environment.Counters.AddDiskBytesOf, environment.Stop.Token);
+        RangeTombstoneSet tombstones = memtable.GetWholeTombstones();
+        foreach (MergeTask part in task.SplitAt(FlushSplitter.Choose(memtable, environment.Options, contents.SuffixBytes)))
+            Write(part, cursor, tombstones, edit, level: 0, environment.Counters.AddDiskBytesOf, environment.Stop.Token);
         Invariant.Require(edit.Added.Count > 0);
     }
 

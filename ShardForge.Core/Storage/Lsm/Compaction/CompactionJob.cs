@@ -42,6 +42,9 @@ internal sealed class CompactionJob : IDisposable
 
     public Subcompaction[] Parts { get; }
 
+    /// <summary>The inputs that join the output as they are, in key order. Set before any part runs.</summary>
+    public TableFile[] Untouched { get; set; } = [];
+
     public CancellationToken Stop => _stop.Token;
 
     /// <summary>The first error of any part, or null.</summary>

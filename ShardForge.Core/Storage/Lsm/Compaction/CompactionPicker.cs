@@ -27,10 +27,10 @@ internal static class CompactionPicker
         : Pick(version, options, [], isCalm: false)?.Bytes ?? 0;
 
     /// <summary>
-    /// The size of level 0 for write stalls: the number of SSTables with leveled compaction, otherwise the number of sorted runs.
+    /// The size of level 0 for write stalls: the number of flushes with leveled compaction, otherwise the number of sorted runs.
     /// </summary>
     public static int LevelZeroLength(LsmVersion version, LsmOptions options) =>
-        options.CompactionStyle == LsmCompactionStyle.Leveled ? version.Levels[0].Length : SortedRun.CountLevelZero(version);
+        options.CompactionStyle == LsmCompactionStyle.Leveled ? SortedRun.CountFlushes(version) : SortedRun.CountLevelZero(version);
 
     public static bool CanRun(CompactionPick pick, IReadOnlyList<CompactionPick> running) => !running.Any(pick.ConflictsWith);
 }

@@ -23,6 +23,17 @@ internal sealed class CompactionRunner(
     /// </summary>
     public void Run(CompactionJob job)
     {
+        try
+        {
+            // A manual compaction promises to rewrite everything.
+            if (job.Manual is null)
+                job.Untouched = UntouchedTables.Find(job.Pick, job.Version, environment.Options);
+        }
+        catch (Exception error)
+        {
+            job.Fail(error);
+        }
+
         for (int index = 1; index < job.Parts.Length; index++)
         {
             Subcompaction part = job.Parts[index];
@@ -105,7 +116,7 @@ internal sealed class CompactionRunner(
         if (job.Pick.IsMove)
             environment.CompactionCounters.AddMove();
         else
-            environment.CompactionCounters.AddMerge(job.Pick.OutputLevel, job.Pick.Bytes, bytes);
+            environment.CompactionCounters.AddMerge(job.Pick.OutputLevel, job.Pick.Bytes - TableRange.Bytes(job.Untouched), bytes);
         environment.Counters.AddCompaction(bytes);
         ended(job);
         outputs.TrimManifest();
@@ -120,8 +131,11 @@ internal sealed class CompactionRunner(
         {
             foreach (TableFile table in input.Tables)
             {
+                bool isKept = job.Pick.IsMove || job.Untouched.Contains(table);
+                if (isKept && input.Level == job.Pick.OutputLevel)
+                    continue;
                 edit.Removed.Add((input.Level, table.Number));
-                if (job.Pick.IsMove)
+                if (isKept)
                     edit.Added.Add((job.Pick.OutputLevel, table.Number, table.Summary));
             }
         }
@@ -152,18 +166,23 @@ internal sealed class CompactionRunner(
         CompactionPick pick = job.Pick;
         List<EntryCursor> cursors = [];
         List<RangeTombstone> tombstones = [];
+        List<TableFile> merged = [];
         foreach (CompactionInput input in pick.Inputs)
         {
             // Level 0 SSTables may overlap, so each needs its own cursor.
-            TableFile[][] levels = input.Level == 0 ? [input.Tables] : [[], input.Tables];
+            TableFile[] tables = [.. input.Tables.Except(job.Untouched)];
+            TableFile[][] levels = input.Level == 0 ? [tables] : [[], tables];
             ReadState.AddTableCursors(cursors, levels, fillCache: false);
-            foreach (TableFile table in input.Tables)
+            merged.AddRange(tables);
+            foreach (TableFile table in tables)
             {
                 if (table.HasTombstones)
                     tombstones.AddRange(table.Reader.Tombstones);
             }
         }
 
+        if (merged.Count == 0)
+            return;
         using MergeCursor entries = new(cursors.ToArray());
 
         // Order matters: choose the inputs, create the filter, then list the snapshots. A snapshot that is opened later sees everything
@@ -185,12 +204,20 @@ internal sealed class CompactionRunner(
             Start = part.Start,
             End = part.End,
         };
-        outputs.Write(task, entries, RangeTombstoneSet.Build(tombstones), part.Edit, pick.OutputLevel, written =>
+        RangeTombstoneSet deleted = RangeTombstoneSet.Build(tombstones);
+        foreach (MergeTask gap in task.SplitAt(job.Untouched.Select(static table => table.GroupStart)))
+        {
+            KeyRange keys = gap.End is null ? KeyRange.From(gap.Start) : KeyRange.Between(gap.Start, gap.End);
+            if (merged.Exists(table => TableRange.IsIn(table, keys)))
+                outputs.Write(gap, entries, deleted, part.Edit, pick.OutputLevel, Count, job.Stop);
+        }
+
+        void Count(int written)
         {
             part.BytesWritten += written;
             environment.Counters.AddDiskBytes(written);
             environment.Shared.RateLimit.Acquire(written, workers.RunUrgent, job.Stop);
-        }, job.Stop);
+        }
     }
 
     /// <summary>Creates the owner's compaction filter, if there is one.</summary>

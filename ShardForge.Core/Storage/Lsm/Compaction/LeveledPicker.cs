@@ -4,7 +4,7 @@ namespace ShardForge.Storage.Lsm.Compaction;
 
 /// <summary>Leveled compaction: each level except level 0 is one sorted run, of a size that <see cref="LevelSizes"/> gives.</summary>
 /// <remarks>
-/// The level that most exceeds its target goes first (level 0 is measured in SSTables, the others in bytes). All of level 0 is compacted
+/// The level that most exceeds its target goes first (level 0 is measured in flushes, the others in bytes). All of level 0 is compacted
 /// together, with the upper levels that it passes, so that no older data stays above newer data. From a deeper level, the SSTable with the
 /// least overlap in the next level, relative to its size, is chosen. Overlap is measured in key groups (<see cref="KeyGroup"/>). A
 /// candidate that conflicts with a running compaction is skipped for the next best.
@@ -101,7 +101,7 @@ internal static class LeveledPicker
 
     /// <summary>A level's size divided by its target. A score of 1 or more calls for a compaction.</summary>
     private static double Score(LsmVersion version, LsmOptions options, LevelSizes sizes, int level) => level == 0
-        ? (double)version.Levels[0].Length / options.LevelZeroTables
+        ? (double)SortedRun.CountFlushes(version) / options.LevelZeroTables
         : version.LevelBytes(level) / sizes.TargetOf(level);
 
     private static int MostOverfull(LsmVersion version, LsmOptions options, LevelSizes sizes, ReadOnlySpan<bool> tried)

@@ -43,4 +43,19 @@ internal sealed record MergeTask
 
     /// <summary>The exclusive end of this subcompaction, between two key groups, or null for no upper bound.</summary>
     public byte[]? End { get; init; }
+
+    /// <summary>Divides this task at those of some ascending keys that lie in its range. No SSTable then spans one of them.</summary>
+    public IEnumerable<MergeTask> SplitAt(IEnumerable<byte[]> cuts)
+    {
+        byte[]? start = Start;
+        foreach (byte[] cut in cuts)
+        {
+            if (cut.AsSpan().SequenceCompareTo(start) <= 0 || (End is not null && cut.AsSpan().SequenceCompareTo(End) >= 0))
+                continue;
+            yield return this with { Start = start, End = cut };
+            start = cut;
+        }
+
+        yield return this with { Start = start };
+    }
 }

@@ -27,6 +27,15 @@ internal sealed record SortedRun(int Level, TableFile[] Tables)
 
     public static int CountLevelZero(LsmVersion version) => OfLevelZero(version).Count;
 
+    /// <summary>Counts the SSTables of level 0, but those of one flush (<see cref="FlushSplitter"/>) only once.</summary>
+    public static int CountFlushes(LsmVersion version)
+    {
+        int count = 0;
+        for (int first = 0; first < version.Levels[0].Length; first = BehindSameAge(version.Levels[0], first))
+            count++;
+        return count;
+    }
+
     /// <summary>
     /// Estimates the size after a full compaction: starting with the oldest run, sums the SSTables that overlap none already counted.
     /// </summary>
@@ -56,11 +65,8 @@ internal sealed record SortedRun(int Level, TableFile[] Tables)
         List<TableFile> open = [];    // in key order
         for (int first = 0, behind; first < tables.Length; first = behind)
         {
-            // The outputs of one compaction may have interleaved sequence numbers. Keep them in one run, so that a compaction of two
-            // SSTables always includes everything between them in age.
-            ulong oldest = tables[first].Summary.SmallestSequence;
-            for (behind = first + 1; behind < tables.Length && tables[behind].Summary.LargestSequence >= oldest; behind++)
-                oldest = Math.Min(oldest, tables[behind].Summary.SmallestSequence);
+            // SSTables of the same age stay in one run, so that a compaction of two always includes everything between them in age.
+            behind = BehindSameAge(tables, first);
             ReadOnlySpan<TableFile> together = tables.AsSpan(first, behind - first);
             if (OverlapsAny(open, together))
             {
@@ -75,6 +81,16 @@ internal sealed record SortedRun(int Level, TableFile[] Tables)
         if (open.Count > 0)
             runs.Add(new(0, open.ToArray()));
         return runs;
+    }
+
+    // The outputs of one flush or compaction may have interleaved sequence numbers.
+    private static int BehindSameAge(TableFile[] levelZero, int first)
+    {
+        int behind = first + 1;
+        ulong oldest = levelZero[first].Summary.SmallestSequence;
+        for (; behind < levelZero.Length && levelZero[behind].Summary.LargestSequence >= oldest; behind++)
+            oldest = Math.Min(oldest, levelZero[behind].Summary.SmallestSequence);
+        return behind;
     }
 
     private static bool OverlapsAny(List<TableFile> run, ReadOnlySpan<TableFile> tables)
