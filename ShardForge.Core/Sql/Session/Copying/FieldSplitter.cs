@@ -40,8 +40,10 @@ internal sealed class FieldSplitter(CopyOptions options)
         int count = 0;
         bool isQuoted = false;
         (byte quote, byte escape) = (options.Quote, options.Escape);
-        for (at = 0; at < rest.Length && (isQuoted || rest[at] != options.Delimiter); at++)
+        for (at = 0; CopyUpTo(quote, isQuoted ? escape : options.Delimiter, rest, ref at, ref count); at++)
         {
+            if (!isQuoted && rest[at] == options.Delimiter)
+                break;
             if (isQuoted && rest[at] == escape && at + 1 < rest.Length && (rest[at + 1] == quote || rest[at + 1] == escape))
                 _value[count++] = rest[++at];
             else if (rest[at] == quote)
@@ -56,16 +58,22 @@ internal sealed class FieldSplitter(CopyOptions options)
     private int Unescape(ReadOnlySpan<byte> rest, out int at)
     {
         int count = 0;
-        for (at = 0; at < rest.Length && rest[at] != options.Delimiter;)
+        for (at = 0; CopyUpTo(Backslash, options.Delimiter, rest, ref at, ref count) && rest[at] != options.Delimiter;)
         {
-            byte current = rest[at++];
-            if (current != Backslash)
-                _value[count++] = current;
-            else if (at < rest.Length)
+            if (++at < rest.Length)
                 _value[count++] = (byte)ReadEscape(rest, ref at);
         }
 
         return count;
+    }
+
+    /// <summary>Copies the bytes before the next of two special ones to the value. Returns false at the end of the row.</summary>
+    private bool CopyUpTo(byte one, byte other, ReadOnlySpan<byte> rest, ref int at, ref int count)
+    {
+        int length = rest[at..].IndexOfAny(one, other) is >= 0 and int found ? found : rest.Length - at;
+        rest.Slice(at, length).CopyTo(_value.AsSpan(count));
+        (at, count) = (at + length, count + length);
+        return at < rest.Length;
     }
 
     private static int ReadEscape(ReadOnlySpan<byte> rest, ref int at)

@@ -121,8 +121,11 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
     private SqlValue Parse(Column column, ReadOnlySpan<byte> bytes)
     {
         if ((column.Type == SqlTypes.Int4 || column.Type == SqlTypes.Int8)
-            && Utf8Parser.TryParse(bytes, out int number, out int length) && length == bytes.Length)
-            return SqlValue.From((long)number);
+            && Utf8Parser.TryParse(bytes, out long number, out int length) && length == bytes.Length
+            && (column.Type == SqlTypes.Int8 || number is >= int.MinValue and <= int.MaxValue))
+            return SqlValue.From(number);
+        if (column.Type == SqlTypes.Bytea && ByteaFormat.TryParseHexadecimal(bytes) is { } decoded)
+            return SqlValue.From(decoded);
         string text = TextFormat.ReadText(bytes);
         try
         {

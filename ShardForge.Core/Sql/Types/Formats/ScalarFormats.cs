@@ -116,8 +116,20 @@ internal sealed class ByteaFormat : TypeFormat
     public override SqlValue Parse(string text, EvaluationContext context) =>
         text.StartsWith("\\x", StringComparison.Ordinal) ? SqlValue.From(ParseHexadecimal(text)) : ParseEscaped(text);
 
+    /// <summary>Parses UTF-8 text that consists of <c>\x</c> and pairs of digits. Returns null for any other.</summary>
+    public static byte[]? TryParseHexadecimal(ReadOnlySpan<byte> text)
+    {
+        if (!text.StartsWith("\\x"u8))
+            return null;
+        byte[] bytes = new byte[(text.Length - 2) / 2];
+        return text.Length % 2 == 0 && Convert.FromHexString(text[2..], bytes, out _, out _) == OperationStatus.Done ? bytes : null;
+    }
+
     private static byte[] ParseHexadecimal(string text)
     {
+        byte[] bytes = new byte[(text.Length - 2) / 2];
+        if (text.Length % 2 == 0 && Convert.FromHexString(text.AsSpan(2), bytes, out _, out _) == OperationStatus.Done)
+            return bytes;
         string digits = text[2..];
         if (digits.AsSpan().ContainsAny(" \t\n\r"))
             digits = string.Concat(digits.Where(c => !char.IsWhiteSpace(c)));
