@@ -87,6 +87,27 @@ public sealed class LargeChangeTests
         Assert.That(await node.RunAsync("alter table t add primary key (b)").StateAsync(), Is.EqualTo("23505"));
     }
 
+    [TestCase("", "3000|4501500|1")]
+    [TestCase("insert into t (id, a) values (null, 0)", "23502")]
+    [TestCase("insert into t (id, a) values (7, 0)", "23505")]
+    public async Task A_primary_key_is_added_to_rows_of_every_stored_shape(string last, string result)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            s_small with { Limits = Limits.Default with { StatementBytesMax = 1024 * 1024 } });
+        await node.RunAsync("""
+            create table t (gone int, id int, a int, b text, twice int generated always as (2 * id) stored); create index on t (a, b);
+            insert into t select 1, i * 7 % 3001, i, repeat('x', 300) from generate_series(1, 3000) i;
+            alter table t drop gone, add late int default 5, add big text
+            """);
+        await node.RunAsync($"update t set big = repeat('y', 17000) where id = 9; {last}");
+
+        string outcome = await node.RunAsync("alter table t add primary key (id)").StateAsync();
+        Assert.That(outcome != "done" ? outcome
+            : await node.RunAsync("select count(*), sum(id), count(big) from t where twice = 2 * id and late = 5"), Is.EqualTo(result));
+        Assert.That(await node.RunAsync("select big = repeat('y', 17000) from t where id = 9"), Is.EqualTo("t"));
+        await node.AssertIndexesAgreeAsync();
+    }
+
     [Category("Slow")]
     [Test]
     public async Task An_index_waits_for_a_slow_shard_as_long_as_other_statements_do()

@@ -175,18 +175,22 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     {
         TransactionContext context = _client.Context;
         long bytes = 0, bytesMax = FindBytesMax();
+        bool isMeasured = false;
         await foreach ((byte[] key, byte[] value) in _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
             .ConfigureAwait(false))
         {
-            if ((bytes += key.Length + value.Length) > bytesMax)
+            bool isBatchFull = keys.Count + 1 >= KeysAtOnce;
+            if ((bytes += key.Length + value.Length) > bytesMax
+                || (isBatchFull && !isMeasured && await IsLargerAsync(prefix, bytesMax, cancellationToken).ConfigureAwait(false)))
             {
                 keys.RemoveWhere(each => NamespaceKey.BytesOf(each).StartsWith(prefix));
                 return false;
             }
 
             keys.Add(key);
-            if (keys.Count < KeysAtOnce)
+            if (!isBatchFull)
                 continue;
+            isMeasured = true;
             await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
             bytesMax = FindBytesMax();
         }
@@ -194,6 +198,14 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         return true;
 
         long FindBytesMax() => context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
+    }
+
+    // Reading ahead costs far less than tombstones for keys that are erased anyway.
+    private ValueTask<bool> IsLargerAsync(byte[] prefix, long bytesMax, CancellationToken cancellationToken)
+    {
+        long bytes = 0;
+        return _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
+            .AnyAsync(entry => (bytes += entry.Key.Length + entry.Value.Length) > bytesMax, cancellationToken);
     }
 
     private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) => KeyOf(TableIndex.PrimaryId, dueMilliseconds, prefix);

@@ -19,7 +19,10 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 internal sealed record RowRewrite(Func<SqlValue[], StatementRun, ValueTask<SqlValue[]>> Convert)
 {
     /// <summary>Copies the rows as they are, without computing generated columns or checking constraints again.</summary>
-    public static RowRewrite Unchanged { get; } = new(static (row, _) => new(row));
+    public static RowRewrite Unchanged { get; } = new(static (row, _) => new(row)) { KeepsValues = true };
+
+    /// <summary>Whether the columns and their values stay, apart from a hidden key at the end that may go.</summary>
+    public bool KeepsValues { get; init; }
 
     /// <summary>
     /// Whether the conversion is deterministic. If it uses random or sequence values, the index entries of a row's earlier version cannot
@@ -47,8 +50,11 @@ internal sealed class RowConversion : IScanPushdown
 
     // A catch-up computes the old chunks of a row again, so this must not change during the copy.
     private readonly int _largeKeyBytesMax;
-    private readonly RowDecoder _indexed;
+    private readonly RowDecoder _scanned;
     private readonly SqlException? _denial;
+
+    // The xmin of rewritten rows, or null if they keep theirs.
+    private readonly uint? _xmin;
 
     /// <summary>Prepares the conversion. <paramref name="rewrite"/> is null if the stored rows stay as they are.</summary>
     public RowConversion(DdlContext context, Table old, Table table, RowRewrite? rewrite)
@@ -72,8 +78,10 @@ internal sealed class RowConversion : IScanPushdown
         _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(context.Store.Client.Context);
         _isRead = rewrite is not null ? null : ordinal => _rules?.HasSlot(ordinal) == true || _rules?.Partition is not null
             || table.Storage.LargeValues.IsKey(ordinal) || Indexes.Any(index => table.Storage.LayoutOf(index).DependsOn(ordinal));
-        _indexed = table.Storage.CreateDecoder([.. table.Columns.Select(
-            (column, i) => Indexes.Any(index => index.DependsOn(column)) ? i : -1)]);
+        RunsInScan = OnlyIndexes || (rewrite is { KeepsValues: true } && checks.Length == 0);
+        _scanned = _old.Storage.CreateDecoder([.. _old.Columns.Select(
+            (column, i) => i < table.Columns.Count && Indexes.Any(index => index.DependsOn(column)) ? i : -1)]);
+        _xmin = rewrite == RowRewrite.Unchanged ? null : _run.TransactionId;
     }
 
     public Table Table { get; }
@@ -81,10 +89,11 @@ internal sealed class RowConversion : IScanPushdown
     /// <summary>The indexes that must be built.</summary>
     public TableIndex[] Indexes { get; }
 
-    /// <summary>
-    /// Whether only index entries are computed. This needs no session state, so it can be pushed down to the shards and run in parallel.
-    /// </summary>
+    /// <summary>Whether only index entries are computed.</summary>
     public bool OnlyIndexes => _rules is null;
+
+    /// <summary>Whether the work needs no session state, so that it can be pushed down to the shards and run in parallel.</summary>
+    public bool RunsInScan { get; }
 
     /// <summary>Whether none of the indexes is unique, so that no two rows can produce the same entry.</summary>
     public bool HasNoUniqueIndex => !Array.Exists(Indexes, static index => index.IsUnique);
@@ -149,7 +158,7 @@ internal sealed class RowConversion : IScanPushdown
             else if (Table.Storage.InvertedOf(index) is { } inverted)
                 inverted.AddEntries(row, Table.Storage.KeyOf(row), target.Add);
             else if (index.IsPrimary)
-                AddRow(row, _rewrite == RowRewrite.Unchanged ? new RowReader(stored).Transaction : _run.TransactionId, target);
+                AddRow(row, _xmin ?? new RowReader(stored).Transaction, target);
             else if (Table.Storage.EntryOf(index, row) is { } entry)
                 target.Add(entry.Key, entry.Value);
         }
@@ -173,7 +182,7 @@ internal sealed class RowConversion : IScanPushdown
 
     public IScanResult Begin() => new Page(this);
 
-    /// <summary>The index entries of one page of a pushed-down scan.</summary>
+    /// <summary>The entries of one page of a pushed-down scan.</summary>
     /// <remarks>An index is built only once, so the per-row methods here and on the way to the shards skip tiered compilation.</remarks>
     internal sealed class Page(RowConversion conversion) : IScanResult
     {
@@ -184,16 +193,23 @@ internal sealed class RowConversion : IScanPushdown
         private const int BytesMax = 1024 * 1024, DeferredRowsMax = 256;
 
         private readonly SqlValue[] _row = new SqlValue[conversion.Table.Columns.Count];
-        private readonly IndexLayout[] _layouts = Array.ConvertAll(conversion.Indexes, conversion.Table.Storage.LayoutOf);
+        private readonly TableStorage _storage = conversion.Table.Storage;
+        private readonly IndexLayout _primary = conversion.Table.Storage.LayoutOf(conversion.Table.PrimaryKey);
+        private readonly IndexLayout[] _layouts =
+            [.. conversion.Indexes.Where(static index => !index.IsPrimary).Select(conversion.Table.Storage.LayoutOf)];
+
+        // The buffer for a row of a rewrite. A longer row may have a value that is to be stored apart.
+        private readonly byte[]? _moved = conversion.OnlyIndexes ? null : new byte[LargeValue.InlineBytesMax];
+        private long _deferredBytes;
 
         public bool IsFull =>
-            Entries.Count >= EntriesMax || Entries.Bytes >= BytesMax || Deferred.Count >= DeferredRowsMax
+            Entries.Count >= EntriesMax || Entries.Bytes + _deferredBytes >= BytesMax || Deferred.Count >= DeferredRowsMax
             || conversion._run.Cancellation.IsCancellationRequested;
 
         /// <summary>The computed entries, which are sorted if no index is unique.</summary>
         public EntryBuffer Entries { get; } = new(EntriesMax);
 
-        /// <summary>The rows whose entries depend on large values, which cannot be read during the scan.</summary>
+        /// <summary>The rows that need large values, which cannot be read during the scan, or whose new key is NULL.</summary>
         public List<KeyValuePair<byte[], byte[]>> Deferred { get; } = [];
 
         public int RowCount { get; private set; }
@@ -209,16 +225,28 @@ internal sealed class RowConversion : IScanPushdown
             if ((Error ??= conversion._denial) is not null)
                 return;
             RowCount++;
-            if (conversion._indexed.NeedsLargeValues(value))
+            if (_moved is null ? conversion._scanned.NeedsLargeValues(value)
+                : value.Length > _moved.Length || RowEncoding.HasLargeValues(value))
             {
-                Deferred.Add(new(key.ToArray(), value.ToArray()));
+                Defer(key, value);
                 return;
             }
 
             try
             {
                 using Interrupts.Scope interrupts = Interrupts.Watch(conversion._run.Cancellation);
-                conversion._indexed.Read(key, value, _row);
+                conversion._scanned.Read(key, value, _row);
+                if (_moved is not null)
+                {
+                    if (TryMove(value, _moved) is not { } newKey)
+                    {
+                        Defer(key, value);
+                        return;
+                    }
+
+                    key = newKey;
+                }
+
                 foreach (IndexLayout layout in _layouts)
                 {
                     if (layout.Vectors is { } vectors)
@@ -243,6 +271,28 @@ internal sealed class RowConversion : IScanPushdown
         {
             if (conversion.HasNoUniqueIndex)
                 Invariant.Require(Entries.Sort() is null);
+        }
+
+        /// <summary>Adds the row under its new key and returns that key, or returns null if it takes a conversion.</summary>
+        [MethodImpl(MethodImplOptions.AggressiveInlining)]
+        private byte[]? TryMove(ReadOnlySpan<byte> value, byte[] buffer)
+        {
+            foreach (int ordinal in _primary.Ordinals)
+            {
+                if (_row[ordinal].IsNull)
+                    return null;
+            }
+
+            RowReader stored = new(value);
+            byte[] key = _primary.KeyOfRow(_row);
+            Entries.Add(key, buffer.AsSpan(0, stored.CopyTo(_storage.StoredIds, conversion._xmin ?? stored.Transaction, buffer)));
+            return key;
+        }
+
+        private void Defer(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            Deferred.Add(new(key.ToArray(), value.ToArray()));
+            _deferredBytes += value.Length;
         }
     }
 }

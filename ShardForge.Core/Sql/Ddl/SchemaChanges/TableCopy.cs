@@ -29,13 +29,16 @@ internal sealed class TableCopy(
     private TimeSlice _turn;
     private bool _mayHaveEntries;
 
+    // All keys in the ranges, or null if they are not known or not needed.
+    private WrittenKeys? _written;
+
     public void Dispose() => _memory.Dispose();
 
     /// <summary>Processes all rows of the snapshot. The last entries stay buffered until <see cref="FlushAsync"/>.</summary>
     public async ValueTask ScanAsync(RowSnapshot snapshot, RebuildProgress progress)
     {
         PlacedRange range = RowSnapshot.RowsOf(old);
-        if (isBulk && conversion.OnlyIndexes && references.Count == 0 && !snapshot.Own.HasAny(range.Keys))
+        if (isBulk && conversion.RunsInScan && references.Count == 0 && !snapshot.Own.HasAny(range.Keys))
         {
             await AddPagesAsync(ComputePagesAsync(snapshot, progress), snapshot).ConfigureAwait(false);
         }
@@ -57,7 +60,7 @@ internal sealed class TableCopy(
     public async ValueTask<long> CatchUpAsync(ChangedRows changes, RowSnapshot upTo)
     {
         long count = 0;
-        _mayHaveEntries = true;
+        (_mayHaveEntries, _written) = (true, null);
         while (changes.Position < upTo.At)
         {
             RowSnapshot before = upTo with { At = changes.Position };
@@ -106,10 +109,19 @@ internal sealed class TableCopy(
             context.Store.Put(entries.KeyAt(i).ToArray(), entries.ValueAt(i).ToArray());
     }
 
+    /// <summary>Writes the buffered entries although more will follow.</summary>
+    private ValueTask FlushEarlyAsync(RowSnapshot snapshot)
+    {
+        if (!_mayHaveEntries && !conversion.HasNoUniqueIndex)
+            _written = new WrittenKeys(_entries.Count);
+        return FlushAsync(snapshot);
+    }
+
     /// <summary>Counts the buffered entries as memory of index builds. Returns false if they must be written now.</summary>
     private bool TryKeepEntries()
     {
-        bool fits = _memory.Resize(_entries.Bytes + ((long)EntryOverheadBytes * _entries.Count)) || _entries.Bytes < SortedBytesMin;
+        bool fits = _memory.Resize(_entries.Bytes + ((long)EntryOverheadBytes * _entries.Count) + (_written?.Bytes ?? 0))
+            || _entries.Bytes < SortedBytesMin;
         return !isBulk || (fits && _entries.Bytes < Math.Min(SortedBytesMax, _client.Context.Limits.StatementBytesMax));
     }
 
@@ -173,7 +185,7 @@ internal sealed class TableCopy(
         {
             _entries.Add(page);
             if (!TryKeepEntries())
-                await FlushAsync(snapshot).ConfigureAwait(false);
+                await FlushEarlyAsync(snapshot).ConfigureAwait(false);
         }
     }
 
@@ -191,17 +203,18 @@ internal sealed class TableCopy(
         foreach (ForeignKeyValidation reference in references)
             await reference.CheckAsync(rows, snapshot).ConfigureAwait(false);
         if (!TryKeepEntries() || (!isBulk && _entries.Bytes > _client.Context.Limits.TransactionBytesMax))
-            await FlushAsync(snapshot).ConfigureAwait(false);
+            await FlushEarlyAsync(snapshot).ConfigureAwait(false);
     }
 
     /// <returns>A unique key that an earlier batch has already written, or null.</returns>
     private async ValueTask<byte[]?> FindWrittenAsync(EntryBuffer entries, RowSnapshot snapshot)
     {
-        if (!_mayHaveEntries || entries.Count == 0 || conversion.HasNoUniqueIndex)
+        List<int>? suspects = _written?.Add(entries);
+        if (!_mayHaveEntries || (suspects?.Count ?? entries.Count) == 0 || conversion.HasNoUniqueIndex)
             return null;
         Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
         RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.View);
-        foreach (ReadOnlyMemory<byte>[] keys in Enumerable.Range(0, entries.Count).Select(entries.KeyAt)
+        foreach (ReadOnlyMemory<byte>[] keys in (suspects ?? Enumerable.Range(0, entries.Count)).Select(entries.KeyAt)
             .Where(key => !conversion.Table.Storage.LargeValues.IsChunk(key.Span))
             .Where(key => conversion.IndexOf(key.Span) is { IsUnique: true, IsHidden: false }).Chunk(RowsAtOnce))
         {

@@ -90,7 +90,8 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
         // The primary key replaces the hidden key, so all rows and all index entries are rewritten.
         Table changed = table with { Columns = columns[..^1], Indexes = [index, .. table.Indexes.Skip(1)] };
         changed = StorageOptions.Place(changed, context.Change.GetCurrent);
-        return await change.RebuildAsync(table, changed, new RowRewrite(static (row, _) => new(row[..^1]))).ConfigureAwait(false);
+        RowRewrite withoutHiddenKey = new(static (row, _) => new(row[..^1])) { KeepsValues = true };
+        return await change.RebuildAsync(table, changed, withoutHiddenKey).ConfigureAwait(false);
     }
 
     /// <summary>Checks that an index name is free. The name of an index that this statement has dropped counts as free.</summary>

@@ -112,7 +112,8 @@ internal static class RowEncoding
         return moved[^1].Pointer;
     }
 
-    private static void Put(Span<byte> row, ref int at, int width, int number)
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    internal static void Put(Span<byte> row, ref int at, int width, int number)
     {
         for (int i = 0; i < width; i++, number >>= 8)
             row[at++] = (byte)number;
@@ -136,6 +137,8 @@ internal enum StoredColumn
 /// <summary>Reads individual columns of a stored row without decoding the others.</summary>
 internal readonly ref struct RowReader
 {
+    private const int StackColumnsMax = 128;
+
     private readonly ReadOnlySpan<byte> _row;
     private readonly int _width;
     private readonly int _valueCount;
@@ -209,8 +212,49 @@ internal readonly ref struct RowReader
         return false;
     }
 
+    /// <summary>Copies a row without large values, with only the given columns and another <c>xmin</c>. No value is decoded.</summary>
+    /// <param name="columnIds">The columns to keep, in ascending order. One that the row does not mention stays missing.</param>
+    /// <param name="transaction">The new <c>xmin</c>.</param>
+    /// <param name="target">A buffer of at least the row's size.</param>
+    /// <returns>Bytes written.</returns>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public int CopyTo(ReadOnlySpan<int> columnIds, uint transaction, Span<byte> target)
+    {
+        Invariant.Check(!RowEncoding.HasLargeValues(_row));
+        Span<int> kept = _valueCount + _nullCount <= StackColumnsMax ? stackalloc int[_valueCount + _nullCount]
+            : new int[_valueCount + _nullCount];
+        int count = 0, valueCount = 0;
+        for (int index = 0, wanted = 0; index < kept.Length; index++)
+        {
+            int id = Number(2 + index);
+            for (wanted = index == _valueCount ? 0 : wanted; wanted < columnIds.Length && columnIds[wanted] < id;)
+                wanted++;
+            if (wanted == columnIds.Length || columnIds[wanted] != id)
+                continue;
+            kept[count++] = index;
+            valueCount += index < _valueCount ? 1 : 0;
+        }
+
+        target[0] = _row[0];
+        BinaryPrimitives.WriteUInt32LittleEndian(target[1..], transaction);
+        int at = RowEncoding.HeaderBytes, valuesAt = at + (_width * (2 + count + valueCount)), end = 0;
+        RowEncoding.Put(target, ref at, _width, valueCount);
+        RowEncoding.Put(target, ref at, _width, count - valueCount);
+        foreach (int index in kept[..count])
+            RowEncoding.Put(target, ref at, _width, Number(2 + index));
+        foreach (int index in kept[..valueCount])
+        {
+            ReadOnlySpan<byte> value = BytesAt(index);
+            value.CopyTo(target[(valuesAt + end)..]);
+            RowEncoding.Put(target, ref at, _width, end += value.Length);
+        }
+
+        return valuesAt + end;
+    }
+
     private bool IsPointer(int index) => RowEncoding.IsPointer(_row, _valueCount, index);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private ReadOnlySpan<byte> BytesAt(int index)
     {
         int start = index == 0 ? 0 : Number(EndsAt + index - 1);
@@ -238,6 +282,7 @@ internal readonly ref struct RowReader
     }
 
     /// <summary>Reads the count, id or offset at a zero-based index after the header.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private int Number(int index)
     {
         ReadOnlySpan<byte> bytes = _row[(RowEncoding.HeaderBytes + (index * _width))..];

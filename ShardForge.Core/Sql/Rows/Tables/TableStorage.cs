@@ -59,6 +59,9 @@ internal sealed class TableStorage
 
     public Table Table { get; }
 
+    /// <summary>The ids of the columns that are in a row's value, in ascending order.</summary>
+    public ReadOnlySpan<int> StoredIds => _storedIds;
+
     /// <summary>The unique indexes other than the primary key.</summary>
     public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
 
