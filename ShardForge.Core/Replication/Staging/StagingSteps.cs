@@ -15,6 +15,9 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
 {
     private const int DiscardKeysMax = 2_000, DiscardBytesMax = 1024 * 1024;
 
+    // Published writes are deleted as the work goes on, so that a load does not need the space of its rows twice.
+    private const int UndeletedStepsMax = 64;
+
     /// <summary>Returns null if the request was queued for proposal, and otherwise its response.</summary>
     public ShardResponse? Evaluate(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
@@ -152,8 +155,11 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
             if (write.Leader.Recent.Bound(write.KeyHashes[i]) > known.Commit && StagedKey.IsPublished(engine, known, keys[i].Key.Span))
                 (write.Skipped ??= new bool[keys.Length])[i] = true;
         }
-        if (!HasRangeTombstones(engine) && told is { Phase: StagedPhase.Committed, Ranges: [var rest, ..] })
+        if ((!HasRangeTombstones(engine) || told.Round % UndeletedStepsMax == 0)
+            && told is { Phase: StagedPhase.Committed, Ranges: [var rest, ..] })
+        {
             write.StagedEnd = StagedKey.Before(told.Id, rest.Start.Span);
+        }
         write.Staged = told;
         return null;
     }

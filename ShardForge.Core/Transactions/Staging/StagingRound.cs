@@ -40,7 +40,9 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
         List<Task> sent = [];
         foreach ((int i, List<int> share) in shares.Index())
         {
-            int parts = Math.Clamp(share.Count / PartKeysMin, 1, (PartsMin + shares.Length - 1) / shares.Length);
+            // Wide rows cost little to validate. They go in key order, so that the engine need not sort them again by compactions.
+            int parts = share.Sum(at => (long)keys[at].Write.Value!.Value.Length) > RequestBytesMax ? 1
+                : Math.Clamp(share.Count / PartKeysMin, 1, (PartsMin + shares.Length - 1) / shares.Length);
             for (int part = 0; part < parts; part++)
             {
                 List<int> range = share[(share.Count * part / parts)..(share.Count * (part + 1) / parts)];
