@@ -17,6 +17,8 @@ public sealed partial class ShardForgeCluster
 
     internal ServiceBoard Services => _database?.Services ?? _node.Services;
 
+    internal string? LentDatabase => _database?.Name;
+
     internal ShardForgeCluster Lend() => _isLent ? this : new(this, database: null);
 
     /// <summary>Returns an instance whose SQL runs in another database, and whose leaders are elected apart from all others.</summary>

@@ -36,7 +36,7 @@ public sealed partial class ShardForgeCluster
     /// <remarks>
     /// The first use opens a Unix socket in a directory that only the user of this process can enter, and disposal
     /// removes it. It needs no <see cref="ShardForgeConfig.Postgres"/> listener. A connection waits up to 50 seconds until the node
-    /// serves.
+    /// serves. The string differs between the copies of an application, so store the one of <c>builder.AddShardForge(name)</c> instead.
     /// </remarks>
     /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
     /// <exception cref="PlatformNotSupportedException">The operating system has no Unix sockets.</exception>

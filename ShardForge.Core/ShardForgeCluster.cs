@@ -44,7 +44,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
         _ambient = node.Sql.Ambient = new AmbientState(node.Sql, node.Config.Enlist);
-        Listeners = new NodeListeners(node.Config, node.Sql, token => _node.WaitUntilStartedAsync(token), environment.PrivateSocket);
+        Listeners = new NodeListeners(node.Config, node.Sql, token => _node.WaitUntilStartedAsync(token), environment);
         node.Services.NodeId = node.Config.NodeId;
     }
 

@@ -50,6 +50,13 @@ public sealed partial record ShardForgeConfig
     public bool ShareDirectory { get; init; }
 
     /// <summary>
+    /// The directory of the socket in the connection strings that <c>builder.AddShardForge(name)</c> sets, which reads it only from the
+    /// host's configuration. It is created for the process's user alone, and has to be the same on every copy. With null, the default, it
+    /// is <c>/tmp/shardforge.{application name}</c>, or that name in <c>%ProgramData%</c> on Windows.
+    /// </summary>
+    public string? SocketDirectory { get; init; }
+
+    /// <summary>
     /// The directory for the node's write-ahead log, which is best on a fast disk of its own. With null, the default, the log is in
     /// <see cref="DataDirectory"/>. If the setting changes, the next open moves the log. See <c>docs/disks.md</c>.
     /// </summary>

@@ -1,3 +1,4 @@
+using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
@@ -9,10 +10,12 @@ namespace ShardForge.Tests.Admin;
 /// <summary>A new cluster has the newest feature level, and an upgraded one gets it when the user says so (R42).</summary>
 public sealed class UpgradeFinishTests
 {
+    private static ShardForgeConfig Logging => new() { LoggerFactory = NullLoggerFactory.Instance };
+
     [Test]
     public async Task A_new_cluster_has_nothing_to_finish()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(Logging);
         Assert.That(node.GetStatus().FeatureLevel, Is.EqualTo(FeatureLevels.Supported));
         Assert.That(node.GetStatus().Recommendations, Is.Empty);
         Assert.That((await node.Admin.FinishUpgradeAsync()).Text, Does.Contain("already"));
@@ -21,7 +24,7 @@ public sealed class UpgradeFinishTests
     [Test]
     public async Task An_unfinished_upgrade_has_level_6_is_healthy_and_recommends_finishing([Range(1, 6)] int level)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { InitialFeatureLevel = level });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(Logging with { InitialFeatureLevel = level });
         Assert.That((await node.Admin.FinishUpgradeAsync(dryRun: true)).IsDone, Is.False);
         ClusterOverview before = await node.Admin.GetStatusAsync();
         Assert.That((before.Health, before.FeatureLevel), Is.EqualTo((ClusterHealth.Healthy, FeatureLevels.MinSupported)));
@@ -39,7 +42,7 @@ public sealed class UpgradeFinishTests
     {
         JumpingTime time = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { InitialFeatureLevel = FeatureLevels.Release05, TimeProvider = time, ReplicationFactor = 1 });
+            Logging with { InitialFeatureLevel = FeatureLevels.Release05, TimeProvider = time, ReplicationFactor = 1 });
         await node.Node.Metadata.ProposeAsync(
             new RegisterNodeCommand("old", "", Guid.NewGuid(), OpenCounter: 1, FeatureLevels.Release05), CancellationToken.None);
         await node.Node.Metadata.WaitForAsync(static state => state.FindNode("old") is not null, CancellationToken.None);

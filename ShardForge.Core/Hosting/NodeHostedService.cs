@@ -3,6 +3,7 @@ using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 using ShardForge.Common;
+using ShardForge.Hosting.Connections;
 
 namespace ShardForge.Hosting;
 
@@ -17,6 +18,7 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     private readonly IServiceProvider _provider = provider;
     private readonly ShardForgeHostingOptions _options = options;
     private ShardForgeCluster? _cluster, _own;
+    private HostedDatabase? _hosted;
     private volatile bool _wasStoppedDirectly;
     private CancellationToken _applicationStopping;
 
@@ -40,6 +42,8 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     // The token is ignored. The node's stop has limits of its own, and an exception here would abort the process in the middle of it.
     public async Task StoppedAsync(CancellationToken cancellationToken)
     {
+        if (_hosted is not null)
+            await _hosted.CloseAsync().ConfigureAwait(false);
         if (_own is not { } node)
             return;
         try
@@ -57,8 +61,12 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     {
         if (_cluster is not null)
             return;
+        _hosted = _provider.GetService<HostedDatabase>();
+        _hosted?.Attach(_provider);
+
         // Resolving the service opens the node, unless a constructor has already asked for it.
         _cluster = _provider.GetRequiredService<ShardForgeCluster>();
+        _cluster.Listeners.WaitLongForCluster(false);
         _own = _cluster == _provider.GetRequiredService<OpenedNode>().Node ? _cluster : null;
         IHostApplicationLifetime? lifetime = _provider.GetService<IHostApplicationLifetime>();
         if (_own is { } own && lifetime is not null && !IgnoresExceptions())

@@ -161,6 +161,8 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.Enlist)] = static (config, value) => config with { Enlist = value.IsNull ? null : value.Flag() },
         [nameof(ShardForgeConfig.LocalAdministration)] = static (config, value) => config with { LocalAdministration = value.Flag() },
         [nameof(ShardForgeConfig.ShareDirectory)] = static (config, value) => config with { ShareDirectory = value.Flag() },
+        [nameof(ShardForgeConfig.SocketDirectory)] = static (config, value) =>
+            config with { SocketDirectory = value.IsNull ? null : value.Text() },
         [nameof(ShardForgeConfig.Postgres)] = static (config, value) =>
             config with { Postgres = value.IsNull ? null : value.Read(Postgres, new PostgresListenerOptions()) },
         [nameof(ShardForgeConfig.ShardCount)] = static (config, value) => config with { ShardCount = value.Count() },

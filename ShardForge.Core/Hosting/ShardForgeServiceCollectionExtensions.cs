@@ -77,10 +77,18 @@ public static class ShardForgeServiceCollectionExtensions
                     "A ShardForge node is registered already; a process shares one. Open further ones with ShardForgeCluster.Open.");
         }
 
+        return services.AddNode(provider => provider.OpenNode(configure(provider)), options);
+    }
+
+    internal static ShardForgeCluster OpenNode(this IServiceProvider provider, ShardForgeConfig config) => ShardForgeCluster.Open(
+        WithDefaults(config, provider), NodeEnvironment.Default with { Meters = provider.GetService<IMeterFactory>() });
+
+    internal static IServiceCollection AddNode(
+        this IServiceCollection services, Func<IServiceProvider, ShardForgeCluster> open, ShardForgeHostingOptions? options)
+    {
         services.AddSingleton(provider =>
         {
-            NodeEnvironment environment = NodeEnvironment.Default with { Meters = provider.GetService<IMeterFactory>() };
-            ShardForgeCluster node = ShardForgeCluster.Open(WithDefaults(configure(provider), provider), environment);
+            ShardForgeCluster node = open(provider);
             node.Ambient.MayEnlist = provider.GetServices<LeaderConsumerName>().Any();
             return provider.GetRequiredService<OpenedNode>().Node = node;
         });

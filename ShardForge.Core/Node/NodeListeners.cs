@@ -17,14 +17,15 @@ internal sealed class NodeListeners
     private RelayHost _relayed;
 
     public NodeListeners(
-        ShardForgeConfig config, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, (PrivateSocketDirectory, int)? socket)
+        ShardForgeConfig config, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, NodeEnvironment environment)
     {
         ILogger logger = GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Sql");
         _context = config.Postgres is { } options ? new ListenerContext(options, engine, waitUntilReady, logger) : null;
         Private = new PrivateListener(config.Postgres, engine, waitUntilReady, logger)
         {
             HasPeers = config.ListenEndPoint is not null || config.Members.Count > 1 || config.Role.IsClient || config.ShareDirectory,
-            Given = socket,
+            Given = environment.PrivateSocket,
+            DataDirectory = environment.FileSystem is null && config.DataDirectory is { } path ? Path.GetFullPath(path) : null,
         };
         ServeRelayed(engine);
     }
@@ -42,6 +43,13 @@ internal sealed class NodeListeners
         using (ExecutionContext.SuppressFlow())
             _configured = PostgresListener.Start(_context);
     }
+
+    /// <summary>
+    /// Lets logins at the configured listener wait for the cluster as those at the private one do, for an application that migrates before
+    /// its host starts. Otherwise they are refused soon, so that a client tries another node.
+    /// </summary>
+    public void WaitLongForCluster(bool waits) =>
+        _context?.ReadyLimit = waits ? PrivateListener.ReadyLimit : ListenerContext.DefaultReadyLimit;
 
     /// <summary>Lets other nodes relay sessions to an engine. A client node's engine gets none, because it leads nothing.</summary>
     [System.Diagnostics.CodeAnalysis.MemberNotNull(nameof(_relayed))]

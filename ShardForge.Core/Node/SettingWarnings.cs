@@ -45,6 +45,7 @@ internal static class SettingWarnings
     [
         (nameof(config.DataDirectory), config.DataDirectory),
         (nameof(config.LogDirectory), config.LogDirectory),
+        (nameof(config.SocketDirectory), config.SocketDirectory),
         .. config.ShardDirectories?.Select(static path => (nameof(config.ShardDirectories), (string?)path)) ?? [],
         ("ColdStorage:Folder", config.ColdStorage?.Folder),
         ("Postgres:UnixSocketDirectory", config.Postgres?.UnixSocketDirectory),

@@ -152,8 +152,14 @@ internal sealed class StatusReport(
         });
     }
 
-    private static ClusterStatus With(List<HealthProblem> problems, ClusterStatus status) => status with
+    private ClusterStatus With(List<HealthProblem> problems, ClusterStatus status) => status with
     {
+        Recommendations = core.Config.LoggerFactory is not null ? status.Recommendations :
+        [
+            .. status.Recommendations,
+            $"Node {core.NodeId} was opened without a logger, so its warnings and errors are written nowhere. Set "
+                + "ShardForgeConfig.LoggerFactory, or open the node with the host's AddShardForge.",
+        ],
         Health = problems.Select(static problem => problem.Severity).DefaultIfEmpty(ClusterHealth.Healthy).Max(),
         Problems = problems.ConvertAll(static problem => problem.ToString()),
         ProblemDetails = problems,

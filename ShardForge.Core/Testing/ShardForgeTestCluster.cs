@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Net;
+using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Node;
@@ -351,7 +352,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             OperationTimeout = _options.OperationTimeout,
             MaxShardBytes = _options.MaxShardBytes,
             StorageEngine = _options.StorageEngine,
-            LoggerFactory = _options.LoggerFactory,
+            LoggerFactory = _options.LoggerFactory ?? NullLoggerFactory.Instance,
             TimeProvider = _options.TimeProviderOf?.Invoke(index) ?? _options.TimeProvider,
             Limits = _options.Limits,
             Postgres = _options.Postgres,

@@ -1,8 +1,10 @@
 // snippet: ef-program
 using Microsoft.EntityFrameworkCore;
 // end
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Npgsql;
 // snippet: ef-program
 using ShardForge;
 // end
@@ -29,10 +31,28 @@ public static class LibraryProgram
     public static void Register(HostApplicationBuilder builder)
     {
         // snippet: ef-host
-        builder.Services.AddShardForge(builder.Configuration);
-        builder.Services.AddDbContext<Shop>((services, options) =>
-            options.UseNpgsql(services.GetRequiredService<ShardForgeCluster>().ConnectionString));
+        builder.AddShardForge("Shop");
+        builder.Services.AddDbContext<Shop>(options => options.UseNpgsql(builder.Configuration.GetConnectionString("Shop")));
         // end
+    }
+
+    public static async Task SeedAsync(string connectionString)
+    {
+        // snippet: seed-lock
+        await using (NpgsqlConnection turn = new(connectionString + ";Pooling=false;Command Timeout=0"))
+        {
+            await turn.OpenAsync();
+            await using NpgsqlCommand wait = new("select pg_advisory_lock(1)", turn);
+            await wait.ExecuteNonQueryAsync();
+            await MigrateAndSeedAsync();
+        }
+        // end
+
+        async Task MigrateAndSeedAsync()
+        {
+            await using Library library = new(connectionString);
+            await library.Database.MigrateAsync();
+        }
     }
 
     private sealed class Shop(DbContextOptions<Shop> options) : DbContext(options);

@@ -62,6 +62,9 @@ internal sealed class PostgresPeer : IDisposable
 
     public void Dump(string database, params string[] options) => Run("pg_dump", [.. _client, .. options, "-Fc", "-f", DumpFile, database]);
 
+    public void DumpAsText(string database, string file, params string[] options) =>
+        Run("pg_dump", [.. _client, .. options, "-f", file, database]);
+
     public void Restore(string database) => Run("pg_restore", [.. _client, "-d", database, DumpFile]);
 
     public void Dispose()

@@ -130,6 +130,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             };
         }
 
+        request.Database = context.Redirect?.Invoke(request.Database) ?? request.Database;
+
         // Logins take turns with long statements, so that a flood of them leaves the open sessions their threads.
         await ThreadPoolYield.AsLongWork(LongWork.Logins);
         if (LongWork.OfProcess.HasBacklog && !channel.Reader.HasMore && channel.HasEnded())

@@ -12,16 +12,21 @@ internal sealed partial class ListenerContext(
     private volatile bool _isReady;
     private int _count, _superuserCount;
 
+    public static TimeSpan DefaultReadyLimit => TimeSpan.FromSeconds(1);
+
     public PostgresListenerOptions Options { get; } = options;
 
     /// <summary>How long a login waits for the cluster to become ready. A single node is ready sooner than the default.</summary>
-    public TimeSpan ReadyLimit { get; init; } = TimeSpan.FromSeconds(1);
+    public TimeSpan ReadyLimit { get; set; } = DefaultReadyLimit;
 
     /// <summary>Null unless this is the private listener.</summary>
     public NpgsqlCallers? Callers { get; init; }
 
     /// <summary>Whether a session runs on its database's leader. Only for a listener whose clients are trusted.</summary>
     public bool RelaysToLeader { get; init; }
+
+    /// <summary>Returns the database that a client gets in place of the one that it names, or is null.</summary>
+    public Func<string, string>? Redirect { get; init; }
 
     public SqlEngine Engine { get; } = engine;
 
@@ -31,6 +36,7 @@ internal sealed partial class ListenerContext(
         {
             ReadyLimit = ReadyLimit,
             Callers = Callers,
+            Redirect = Redirect,
             RelaysToLeader = RelaysToLeader,
         }
         : this;

@@ -29,7 +29,10 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
     /// <summary>The directory of the listener's socket, once it listens.</summary>
     public string? Host { get; set; }
 
-    private bool IsNeeded => Host is not null && (engine.Ambient.IsInUse || CallTracing.Source.HasListeners());
+    /// <summary>The directory of the socket in the host's connection strings, once a client has come through that.</summary>
+    public string? SharedHost { get; set; }
+
+    private bool IsNeeded => (Host ?? SharedHost) is not null && (engine.Ambient.IsInUse || CallTracing.Source.HasListeners());
 
     public void ListenIfNeeded()
     {
@@ -82,7 +85,8 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
     }
 
     // The second tag is that of Npgsql before version 10.
-    private int? ProcessIdOf(Activity command) => command.GetTagItem("server.address") is string host && host != Host ? null
+    private int? ProcessIdOf(Activity command) =>
+        command.GetTagItem("server.address") is string host && host != Host && host != SharedHost ? null
         : (command.GetTagItem("db.npgsql.connection_id") ?? command.GetTagItem("db.connection_id")) as int?;
 
     private void OnStarted(Activity command) => _running[command] = new NpgsqlCaller(command, FindScope(), engine.Ambient.Term);

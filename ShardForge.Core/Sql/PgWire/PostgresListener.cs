@@ -70,12 +70,8 @@ internal sealed class PostgresListener : IAsyncDisposable
         EndPoint = socket.LocalEndPoint!;
 
         string? path = _context.Options.FindUnixPath(((IPEndPoint)EndPoint).Port);
-        if (path is null)
-            return;
-
-        if (IsAbandoned(path))
-            File.Delete(path);
-        BindUnix(path);
+        if (path is not null)
+            BindUnix(path);
     }
 
     /// <summary>Whether a socket file was left by a server that was killed. One on another IP address may have the same port.</summary>
@@ -99,6 +95,8 @@ internal sealed class PostgresListener : IAsyncDisposable
 
     private void BindUnix(string path)
     {
+        if (IsAbandoned(path))
+            File.Delete(path);
         Socket local = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
         _sockets.Add(local);
         Bind(local, new UnixDomainSocketEndPoint(path), nameof(PostgresListenerOptions.UnixSocketDirectory));
@@ -130,7 +128,7 @@ internal sealed class PostgresListener : IAsyncDisposable
             try
             {
                 accepted = await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false);
-                Serve(new ClientConnection(_context.Current, accepted));
+                ServeSocket(accepted);
             }
             catch (OutOfMemoryException)
             {
@@ -149,6 +147,8 @@ internal sealed class PostgresListener : IAsyncDisposable
             }
         }
     }
+
+    public void ServeSocket(Socket client) => Serve(new ClientConnection(_context.Current, client));
 
     public void Serve(ClientConnection client)
     {

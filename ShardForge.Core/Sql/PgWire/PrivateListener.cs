@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Data.Common;
 using System.Security.Cryptography;
 using System.Text;
@@ -13,6 +14,7 @@ namespace ShardForge.Sql.PgWire;
 /// <remarks>
 /// Libraries such as Wolverine identify a database by the host in its connection string, and expect all replicas of an application to
 /// agree. So the nodes of a cluster use directories of the same name, and differ in the port number that names the socket.
+/// <para>The address is derived from the data directory, so that a string which an application has stored works after a restart.</para>
 /// </remarks>
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Design", "CA1001", Justification = "StopAsync disposes everything.")]
 internal sealed class PrivateListener(
@@ -28,12 +30,23 @@ internal sealed class PrivateListener(
     // The socket for sessions at the leader has a number this far from the first one. A pool follows the leader within their lifetime.
     private const int LeaderPortOffset = 20_000, LeaderLifetimeSeconds = 60;
 
+    private const int PortMin = 1_024, NameBytes = 10;
+
+    // A pool may still hold connections to an earlier node of this process, so a directory has its own address only the first time.
+    private static readonly ConcurrentDictionary<string, bool> s_usedDirectories = new(StringComparer.Ordinal);
+
     private readonly Lock _gate = new();
+    private readonly List<PostgresListener> _shared = [];
     private PrivateSocketDirectory? _own;
     private PostgresListener? _listener, _leaderListener;
-    private string? _connectionString, _leaderConnectionString, _inHome;
+    private string? _connectionString, _leaderConnectionString, _named;
     private int _port;
     private bool _isStopped;
+
+    public static TimeSpan ReadyLimit => TimeSpan.FromSeconds(ReadySeconds);
+
+    /// <summary>The full path of the node's directory on a real disk, or null.</summary>
+    public string? DataDirectory { get; init; }
 
     /// <summary>Whether the node can be one of several.</summary>
     public bool HasPeers { get; init; }
@@ -66,13 +79,11 @@ internal sealed class PrivateListener(
             ListenerContext context = CreateContext(engine, Callers);
             if (Given is var (directory, port))
                 return Listen(context, directory.GetOrCreate(), port);
-            for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common;
-                attempt++)
+            foreach ((string named, int number) in ProposeAddresses())
             {
                 try
                 {
-                    // A client's pool may still hold connections for an earlier node, so the number is not reused.
-                    return Listen(context, _inHome = common, RandomNumberGenerator.GetInt32(1_024, ushort.MaxValue));
+                    return Listen(context, _named = named, number);
                 }
                 catch (ConfigurationException)
                 {
@@ -81,6 +92,48 @@ internal sealed class PrivateListener(
             }
 
             return Listen(context, (_own ??= new PrivateSocketDirectory()).GetOrCreate(), DefaultPort);
+        }
+    }
+
+    private IEnumerable<(string Directory, int Port)> ProposeAddresses()
+    {
+        byte[]? hash = DataDirectory is { } data && s_usedDirectories.TryAdd(data, value: true)
+            ? SHA256.HashData(Encoding.UTF8.GetBytes($"{Environment.UserName}\n{data}")) : null;
+        for (int attempt = 0; HasPeers && attempt < PortAttemptsMax && PrivateSocketDirectory.TryCreateInHome() is { } common; attempt++)
+        {
+            yield return (common, attempt == 0 && hash is not null
+                ? PortMin + (int)(BitConverter.ToUInt32(hash) % (ushort.MaxValue - PortMin))
+                : RandomNumberGenerator.GetInt32(PortMin, ushort.MaxValue));
+        }
+
+        if (hash is not null && PrivateSocketDirectory.TryClaimTemporary(Convert.ToHexStringLower(hash, 0, NameBytes)) is { } own)
+            yield return (own, DefaultPort);
+    }
+
+    /// <summary>Creates a listener without a socket, for the clients of a host's connection strings. It stops with the node.</summary>
+    /// <param name="host">The directory in those strings.</param>
+    /// <param name="prepare">What the first logins wait for, after the cluster.</param>
+    /// <param name="redirect">See <see cref="ListenerContext.Redirect"/>.</param>
+    public PostgresListener Share(string host, Func<CancellationToken, Task> prepare, Func<string, string>? redirect)
+    {
+        lock (_gate)
+        {
+            if (_isStopped)
+                throw new ObjectDisposedException("ShardForgeCluster");
+            Callers.SharedHost = host;
+            _shared.Add(new PostgresListener(new ListenerContext(CreateOptions(), engine, WaitAsync, logger)
+            {
+                ReadyLimit = ReadyLimit,
+                Callers = Callers,
+                Redirect = redirect,
+            }));
+            return _shared[^1];
+        }
+
+        async Task WaitAsync(CancellationToken cancellationToken)
+        {
+            await waitUntilReady(cancellationToken).ConfigureAwait(false);
+            await prepare(cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -116,21 +169,18 @@ internal sealed class PrivateListener(
     }
 
     /// <summary>Creates the context for clients that need no password, with the limits of the configured listener.</summary>
-    public ListenerContext CreateContext(SqlEngine sql, NpgsqlCallers? callers = null, bool relaysToLeader = false)
+    public ListenerContext CreateContext(SqlEngine sql, NpgsqlCallers? callers = null, bool relaysToLeader = false) =>
+        new(CreateOptions(), sql, waitUntilReady, logger) { ReadyLimit = ReadyLimit, Callers = callers, RelaysToLeader = relaysToLeader };
+
+    private PostgresListenerOptions CreateOptions()
     {
         PostgresListenerOptions limits = configured ?? new PostgresListenerOptions();
-        PostgresListenerOptions options = new()
+        return new()
         {
             TrustLocal = true,
             ConnectionsMax = limits.ConnectionsMax,
             SuperuserReservedConnections = limits.SuperuserReservedConnections,
             StopTimeout = limits.StopTimeout,
-        };
-        return new(options, sql, waitUntilReady, logger)
-        {
-            ReadyLimit = TimeSpan.FromSeconds(ReadySeconds),
-            Callers = callers,
-            RelaysToLeader = relaysToLeader,
         };
     }
 
@@ -149,10 +199,10 @@ internal sealed class PrivateListener(
     {
         lock (_gate)
             _isStopped = true;
-        await Task.WhenAll(new[] { _listener, _leaderListener }.OfType<PostgresListener>().Select(each => each.StopAsync(isKill)))
-            .ConfigureAwait(false);
+        await Task.WhenAll(new[] { _listener, _leaderListener }.OfType<PostgresListener>().Concat(_shared)
+            .Select(each => each.StopAsync(isKill))).ConfigureAwait(false);
         Callers.Dispose();
         _own?.Dispose();
-        PrivateSocketDirectory.TryDelete(Interlocked.Exchange(ref _inHome, null), recursive: false);
+        PrivateSocketDirectory.TryDelete(Interlocked.Exchange(ref _named, null), recursive: false);
     }
 }

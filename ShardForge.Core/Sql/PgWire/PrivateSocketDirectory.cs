@@ -1,4 +1,5 @@
 using System.Net.Sockets;
+using System.Runtime.InteropServices;
 using System.Security.AccessControl;
 using System.Security.Cryptography;
 using System.Security.Principal;
@@ -9,7 +10,7 @@ namespace ShardForge.Sql.PgWire;
 /// <summary>
 /// The directory of a private Unix socket. It is created on first use, and only the process's user may enter it. Thread-safe.
 /// </summary>
-internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposable
+internal sealed partial class PrivateSocketDirectory(params string[] parents) : IDisposable
 {
     // The limit of macOS, which is the lowest.
     private const int PathBytesMax = 103;
@@ -22,11 +23,13 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
 
     /// <summary>Uses the temporary directory, unless its path is too long or it is read-only, as in some containers.</summary>
     public PrivateSocketDirectory()
-        : this(OperatingSystem.IsWindows()
-            ? [Path.GetTempPath(), Environment.GetFolderPath(Environment.SpecialFolder.CommonApplicationData)]
-            : [Path.GetTempPath(), "/tmp", "/dev/shm"])
+        : this(TemporaryParents)
     {
     }
+
+    private static string[] TemporaryParents => OperatingSystem.IsWindows()
+        ? [Path.GetTempPath(), Environment.GetFolderPath(Environment.SpecialFolder.CommonApplicationData)]
+        : [Path.GetTempPath(), "/tmp", "/dev/shm"];
 
     /// <summary>Whether the directory will be named, with a port, in a connection string's list of hosts.</summary>
     public bool IsForHostList { get; init; }
@@ -65,6 +68,60 @@ internal sealed class PrivateSocketDirectory(params string[] parents) : IDisposa
             return null;
         }
     }
+
+    /// <summary>Returns a private temporary directory with a known name, or null if there can be none.</summary>
+    public static string? TryClaimTemporary(string name)
+    {
+        foreach (string parent in TemporaryParents.Where(Directory.Exists))
+        {
+            try
+            {
+                return Claim(Path.GetFullPath(Path.Combine(parent, $"shardforge-{name}")));
+            }
+            catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+            {
+                // The next parent may do.
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>Creates a private directory with a known name, or checks the one that exists, which anybody may have created.</summary>
+    /// <exception cref="IOException">The path is too long, or another user could enter the directory.</exception>
+    public static string Claim(string path)
+    {
+        if (!Fits(path))
+            throw new IOException($"The path {path} has a comma, or is too long for a socket of at most {PathBytesMax} bytes in it.");
+        CreatePrivate(path);
+        return new DirectoryInfo(path).LinkTarget is null && IsPrivate(path) ? path
+            : throw new IOException($"{path} is a link, belongs to another user, or is open to other users.");
+    }
+
+    private static bool IsPrivate(string path)
+    {
+        if (OperatingSystem.IsWindows())
+        {
+            using WindowsIdentity identity = WindowsIdentity.GetCurrent();
+            DirectorySecurity security = new DirectoryInfo(path).GetAccessControl();
+            IdentityReference? owner = security.GetOwner(typeof(SecurityIdentifier));
+            bool isPrivate = owner == identity.User || owner == identity.Owner;
+            foreach (AuthorizationRule rule in security.GetAccessRules(true, true, typeof(SecurityIdentifier)))
+                isPrivate &= rule.IdentityReference == identity.User;
+            return isPrivate;
+        }
+
+        Span<uint> status = stackalloc uint[64];
+        return GetStatus(path, status) == 0 && status[2] == GetUserId()
+            && (File.GetUnixFileMode(path) & ~UnixFileMode.SetGroup) == OwnerOnly;
+    }
+
+    // .NET does not tell a file's owner. Unlike struct stat, the runtime's own struct begins alike everywhere: flags, mode, user id.
+    [LibraryImport("libSystem.Native", EntryPoint = "SystemNative_LStat", StringMarshalling = StringMarshalling.Utf8)]
+    private static partial int GetStatus(string path, Span<uint> status);
+
+    [LibraryImport("libc", EntryPoint = "geteuid")]
+    private static partial uint GetUserId();
 
     /// <summary>Deletes a directory if that is possible. A failure must not keep the node from stopping.</summary>
     public static void TryDelete(string? path, bool recursive)

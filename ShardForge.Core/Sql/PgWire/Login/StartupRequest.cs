@@ -12,7 +12,7 @@ internal sealed class StartupRequest
 
     public string User { get; private set; } = "";
 
-    public string Database { get; private set; } = "";
+    public string Database { get; set; } = "";
 
     /// <summary>Whether the connection takes the commands of logical replication beside SQL.</summary>
     public bool IsForReplication { get; private set; }

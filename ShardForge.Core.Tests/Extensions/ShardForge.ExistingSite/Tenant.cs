@@ -1,0 +1,3 @@
+namespace ShardForge.Tests.ExistingSite;
+
+public sealed record Tenant(string Id, string ConnectionString);
