@@ -68,22 +68,22 @@ internal sealed record SecurityImage
     // ---- membership and privilege queries
 
     /// <summary>Whether any chain of grants leads from the role to the group, whatever their options.</summary>
-    public bool IsMember(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.None).Contains(group.Oid);
+    public bool IsMember(Role role, Role group) => role.IsSuperuser || Reach(role.Oid, MembershipOptions.None).Contains(group.Oid);
 
-    public bool CanSetRole(Role role, Role group) => role.IsSuperuser || GroupsOf(role.Oid, MembershipOptions.Set).Contains(group.Oid);
+    public bool CanSetRole(Role role, Role group) => role.IsSuperuser || Reach(role.Oid, MembershipOptions.Set).Contains(group.Oid);
 
     public bool HasPrivilegesOf(Role role, uint group) => role.IsSuperuser || IdentitiesOf(role).Contains(group);
 
     /// <summary>Whether the role has the admin option on the group. No role has it on itself.</summary>
     public bool IsAdminOf(Role role, Role group) =>
-        role.IsSuperuser || (role.Oid != group.Oid && FindAdmin(role, group, MembershipOptions.None) is not null);
+        role.IsSuperuser || (role.Oid != group.Oid && Graph.Admins[group.Oid].Any(Reach(role.Oid, MembershipOptions.None).Contains));
 
     /// <summary>
     /// Returns the nearest role that has the admin option on the group, or null. The candidates are the role itself and the roles that it
     /// belongs to through grants with the given options.
     /// </summary>
-    public uint? FindAdmin(Role role, Role group, MembershipOptions through) => GroupsOf(role.Oid, through).Cast<uint?>().FirstOrDefault(
-        oid => Members.Any(each => each.Role == group.Oid && each.Member == oid && each.Has(MembershipOptions.Admin)));
+    public uint? FindAdmin(Role role, Role group, MembershipOptions through) =>
+        GroupsOf(role.Oid, through).Intersect(Graph.Admins[group.Oid]).Cast<uint?>().FirstOrDefault();
 
     /// <summary>Whether the role has the privileges of the object's owner, as a superuser always does.</summary>
     public bool Owns(Role role, uint oid) => HasPrivilegesOf(role, OwnerOf(oid));
@@ -134,15 +134,19 @@ internal sealed record SecurityImage
         {
             if (found[i] == Graph.DatabaseOwner && seen.Add(Role.DatabaseOwner.Oid))
                 found.Add(Role.DatabaseOwner.Oid);
-            foreach (Membership membership in Members)
+            foreach (Membership membership in Graph.ByMember[found[i]])
             {
-                if (membership.Member == found[i] && membership.Has(through) && seen.Add(membership.Role))
+                if (membership.Has(through) && seen.Add(membership.Role))
                     found.Add(membership.Role);
             }
         }
 
         return found;
     }
+
+    /// <summary>Returns <see cref="GroupsOf"/> as a set, which is computed once for each version of the roles.</summary>
+    private HashSet<uint> Reach(uint role, MembershipOptions through) => Find(role) is null ? [role]
+        : Graph.Reached.GetOrAdd((role, through), static (key, image) => [.. image.GroupsOf(key.Role, key.Through)], this);
 
     public bool HasRolesOf(SecurityImage other) => Graph == other.Graph;
 
@@ -198,6 +202,14 @@ internal sealed record SecurityImage
 
         public uint DatabaseOwner { get; }
 
+        public ILookup<uint, Membership> ByMember => field ??= Members.ToLookup(static each => each.Member);
+
+        /// <summary>The members that have the admin option on each role.</summary>
+        public ILookup<uint, uint> Admins => field ??=
+            Members.Where(static each => each.Has(MembershipOptions.Admin)).ToLookup(static each => each.Role, static each => each.Member);
+
         public ConcurrentDictionary<uint, HashSet<uint>> Identities { get; } = new();
+
+        public ConcurrentDictionary<(uint Role, MembershipOptions Through), HashSet<uint>> Reached { get; } = new();
     }
 }

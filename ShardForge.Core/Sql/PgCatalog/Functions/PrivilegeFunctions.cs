@@ -40,15 +40,23 @@ internal static class PrivilegeFunctions
         }
     }
 
-    private static bool HasRole(Role role, Role group, string modes, SecurityImage security) =>
-        System.Array.ConvertAll(modes.Split(','), mode => mode.Trim().ToLowerInvariant().Split(' ') switch
+    // A policy calls this for each row.
+    private static bool HasRole(Role role, Role group, string modes, SecurityImage security)
+    {
+        bool has = false;
+        foreach (Range part in modes.AsSpan().Split(','))
         {
-            ["usage"] => security.HasPrivilegesOf(role, group.Oid),
-            ["member"] => security.IsMember(role, group),
-            ["set"] => security.CanSetRole(role, group),
-            ["usage" or "member" or "set", "with", "admin" or "grant", "option"] => security.IsAdminOf(role, group),
-            _ => throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized privilege type: \"{mode.Trim()}\""),
-        }).Contains(true);
+            ReadOnlySpan<char> mode = modes.AsSpan(part).Trim();
+            has |= mode.Equals("member", StringComparison.OrdinalIgnoreCase) ? security.IsMember(role, group)
+                : mode.Equals("usage", StringComparison.OrdinalIgnoreCase) ? security.HasPrivilegesOf(role, group.Oid)
+                : mode.Equals("set", StringComparison.OrdinalIgnoreCase) ? security.CanSetRole(role, group)
+                : mode.ToString().ToLowerInvariant().Split(' ') is ["usage" or "member" or "set", "with", "admin" or "grant", "option"]
+                    ? security.IsAdminOf(role, group)
+                : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized privilege type: \"{mode}\"");
+        }
+
+        return has;
+    }
 
     private static void AddCheck(FunctionCatalog catalog, string kind, string role, string thing, string column) =>
         Add(catalog, $"has_{kind}_privilege({role}{thing}, {column}text) bool", (arguments, server, context) =>
