@@ -54,6 +54,8 @@ if (args is ["consumer"])
     return await ConsumerBenchmark.RunAsync();
 if (args is ["follow", .. string[] followArgs])
     return await new FollowBenchmark(followArgs).RunAsync();
+if (args is ["tenants", .. string[] tenantArgs])
+    return await TenantBenchmark.RunAsync(tenantArgs);
 if (args is ["routines", .. string[] routineArgs])
     return await RoutineBenchmark.RunAsync(routineArgs);
 if (args is ["oltp", .. string[] oltpArgs])

@@ -53,6 +53,12 @@ internal static class FeatureLevels
     /// <summary>SSTables of format 3, with a partitioned index and the bounds of their timestamps. Snapshots carry them.</summary>
     public const int PartitionedTables = Release06;
 
+    /// <summary>The type macaddr8.</summary>
+    public const int MacAddress8Type = Release06;
+
+    /// <summary>Hash indexes whose keys have a digest in place of a long value.</summary>
+    public const int HashDigests = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

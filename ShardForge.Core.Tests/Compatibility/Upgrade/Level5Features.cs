@@ -89,7 +89,7 @@ internal static class Level5Features
         Assert.That(await connection.RunAsync("select n_distinct from pg_stats where attname = 'url'"), Is.EqualTo("10"));
 
         // This estimate comes from the statistics of the index's expression.
-        Assert.That(await connection.RunAsync("explain select * from click where lower(url) = 'page 3'"), Does.Contain("rows=300)"));
+        Assert.That(await connection.RunAsync("explain select * from click where lower(url) = 'page 3'"), Does.Match(@"rows=300\b"));
     }
 
     public static async Task UseAsync(int port)

@@ -16,14 +16,14 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
         Source = Database.Of(postgres);
         await Source.RunAsync("""
             create role app; create table fine (id int primary key); alter table fine owner to app; create table keyless (a int);
-            create table late (id int primary key deferrable); create table cards (id int primary key, address macaddr8);
-            create index on cards (address); create table computed (a int, b int generated always as (a) virtual);
+            create table late (id int primary key deferrable); create table cards (id int primary key, address gtsvector);
+            create index on cards ((address is null)); create table computed (a int, b int generated always as (a) virtual);
             alter table computed replica identity full; select lo_create(0)
             """);
         string before = await Target.RunAsync(Objects) + await Source.RunAsync(Objects);
         await using ToolProcess tool = ToolProcess.Follow(Source, Target);
         Assert.That(await tool.WaitForExitAsync(), Is.EqualTo(1), tool.Output);
-        foreach (string problem in (string[])["wal_level = replica", "max_replication_slots", "public.keyless would fail", "macaddr8",
+        foreach (string problem in (string[])["wal_level = replica", "max_replication_slots", "public.keyless would fail", "gtsvector",
             "public.late would fail", "public.computed would fail", "lacks the role app", "large objects", "nothing was changed"])
         {
             Assert.That(tool.Output, Does.Contain(problem), tool.Output);

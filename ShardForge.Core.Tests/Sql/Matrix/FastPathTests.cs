@@ -22,6 +22,7 @@ public sealed class FastPathTests
     [TestCase("single_row_write", "insert into log values (1, 'a')")]
     [TestCase("optimistic_autocommit", "update t set a = 1 where id < 4")]
     [TestCase("literal_rows", $"insert into log values {Rows}, {Rows}, {Rows}, {Rows}")]
+    [TestCase("catalog_result", "select typname from pg_type t join pg_class c on c.oid = typrelid where relkind = 'r' order by 1")]
     [TestCase("pushdown", "select sum(a) from t")]
     [TestCase("pushdown", "insert into t values (1, 1) on conflict (id) do update set a = (select max(a) from t) returning a")]
     public async Task A_fast_path_is_explained_counted_and_can_be_switched_off(string name, string statement)

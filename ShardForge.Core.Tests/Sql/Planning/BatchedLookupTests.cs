@@ -79,6 +79,6 @@ public sealed partial class BatchedLookupTests
         static int CostOf(string plan) => int.Parse(Cost().Match(plan).Value, CultureInfo.InvariantCulture);
     }
 
-    [GeneratedRegex(@"(?<=cost=)\d+")]
+    [GeneratedRegex(@"(?<=cost=[\d.]+\.\.)\d+")]
     private static partial Regex Cost();
 }

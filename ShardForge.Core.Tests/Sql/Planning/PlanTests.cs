@@ -106,7 +106,7 @@ public sealed partial class PlanTests
     [TestCase("select s from (select * from a) v where s > 's998'", "Index Only Scan", 1)]
     [TestCase("select from b where id = 1 and exists (select * from a where s > b.n::text)", "Index Only Scan", 1)]
     [TestCase("select rank() over w, lag(s) over w, count(*) over (partition by k) from a window w as (partition by k order by s)",
-        "Sort", 1)]
+        "Sort  ", 1)]
     [TestCase("select count(*) from a join b on b.k = a.k where a.id = 7", "Hash Join", 1)]
     [TestCase("select * from a where exists (select * from b where b.k = a.k and b.id <> a.id)", "Semi Join", 1)]
     [TestCase("select * from a where id < 99 and exists (select * from b where b.k = a.k and b.id <> a.id)", "Hash Right Semi Join", 1)]

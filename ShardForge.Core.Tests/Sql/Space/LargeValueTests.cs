@@ -72,6 +72,13 @@ public sealed class LargeValueTests(int nodes, int replicas)
         "create trigger a before update or delete on t for each row execute function note(); "
             + "create trigger b after update or delete on t for each row execute function note()",
         "update t set n = 5 where id = 1500; delete from t where id = 1501; select sum(length(line)) from log",
+        "create table u (id int primary key, n int, body varchar(200000) check (body <> '')); insert into u select id, 0, big(id) from t "
+            + "where id between 1 and 9; create function touch() returns trigger language plpgsql as $$ begin if new.n = 1 then "
+            + "new.id := -old.id; elsif new.n = 2 then return old; end if; new.n := new.n + 10; return coalesce(new, old); end $$",
+        "create trigger a before update on u for each row execute function touch(); alter table u drop constraint u_body_check; "
+            + "create trigger b after update or delete on u for each row when (old.n >= 0) execute function touch()",
+        "update u set n = id % 3; update u set n = 2, body = 'x' where id = 3 returning md5(body)", "delete from u where id = 6",
+        "insert into u values (8) on conflict (id) do update set n = 1", "select id, n, md5(body) from u order by id",
         "drop function note cascade", "alter table t add check (length(body) < 100)", "alter table t add check (body <> '')",
         "create table child (id int references t on delete cascade, j jsonb, a int[], b bytea)",
         "insert into child select 1800, to_jsonb(big(1)), array_fill(7, array[9000]), big(2)::bytea; select md5(child::text) from child",
@@ -105,6 +112,31 @@ public sealed class LargeValueTests(int nodes, int replicas)
 
         static async Task<string> AnswerAsync(ShardForgeCluster db, string text) =>
             db.RunAsync(text) is var running && await running.StateAsync() is not "done" and var state ? $"error {state}" : await running;
+    }
+
+    [Test]
+    public async Task A_trigger_reads_only_the_large_values_that_it_uses()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync();
+        ShardForgeCluster db = cluster[0];
+        await db.RunAsync("""
+            insert into t values (1, 0, big(1));
+            create function touch() returns trigger language plpgsql as $$ begin new.n := old.n + 1; return coalesce(new, old); end $$;
+            create trigger a before update on t for each row execute function touch();
+            create trigger b after update or delete on t for each row when (old.n >= 0) execute function touch()
+            """);
+
+        // Without its chunks, any read of the value fails.
+        byte[] chunk = (await ChunksAsync(db))[0];
+        await db.Node.Client.RunInTransactionAsync((transaction, _) =>
+        {
+            transaction.PutOwned(chunk, null);
+            return Task.FromResult(0);
+        }, options: null, CancellationToken.None);
+        Assert.That(await db.RunAsync("update t set n = 7 returning n"), Is.EqualTo("1"));
+        await db.RunAsync("begin; delete from t; rollback");
+        await db.RunAsync("create or replace function touch() returns trigger language plpgsql as 'begin perform new; return new; end'");
+        Assert.That(await db.RunAsync("update t set n = 7").StateAsync(), Is.EqualTo("XX001"));
     }
 
     [Test]

@@ -28,16 +28,6 @@ internal static class PolymorphicDomains
         BindContext plan, ResolvedFunction resolved, BoundExpression[] arguments) =>
         HasDomain(arguments) ? ApplyToDomains(plan, resolved, arguments) : (resolved, arguments);
 
-    /// <summary>Converts an untyped argument. A parameter gets the domain itself, so that a later plan finds the same types.</summary>
-    public static BoundExpression Convert(BindContext plan, BoundExpression untyped, SqlType domain)
-    {
-        bool isOpen = plan.Types.WithInferredType(untyped) == untyped;
-        BoundExpression converted = plan.Types.CastImplicitly(untyped, domain);
-        if (isOpen && untyped is ParameterValue parameter)
-            plan.Parameters.SetInferredType(parameter.Index, domain.Plain);
-        return converted;
-    }
-
     private static bool HasDomain(BoundExpression[] values) => Array.Exists(values, static each => each.DeclaredType.Parent is not null);
 
     private static (ResolvedFunction, BoundExpression[]) ApplyToDomains(
@@ -59,7 +49,7 @@ internal static class PolymorphicDomains
     private static BoundExpression ConvertUntyped(BindContext plan, BoundExpression untyped, SqlType domain, bool needsDomain)
     {
         if (untyped is not ConstantValue)
-            return Convert(plan, untyped, domain is { ParentModifier: >= 0, IsCollatable: false } ? domain : domain.Base);
+            return plan.Types.CastImplicitly(untyped, domain is { ParentModifier: >= 0, IsCollatable: false } ? domain : domain.Base);
         BoundExpression value = plan.Types.CastImplicitly(untyped, domain.Base);
         BoundExpression rounded = plan.Types.Assign(value, domain.Base, domain.ParentModifier, 0);
         if (!Succeeds(rounded))

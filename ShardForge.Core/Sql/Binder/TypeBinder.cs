@@ -126,7 +126,10 @@ internal sealed class TypeBinder(BindContext plan)
         if (operand.DeclaredType.IsCheckedAs(type)
             && (operand is DomainValue || (type.Parent is not null && operand is not ConstantValue)))
             return operand;
+        bool isUntyped = operand.Type == SqlTypes.Unknown && WithInferredType(operand) == operand;
         BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
+        if (isUntyped && operand is ParameterValue parameter)
+            plan.Parameters.SetInferredType(parameter.Index, type.Plain);
 
         // The fields of a row have been converted one by one, or have their domains already. A cast from another type may parse them.
         if (type is { IsRow: true, Parent: null } && operand is { Type.Fields: not null } and not ConstantValue && !HasUncheckedRows

@@ -71,7 +71,7 @@ internal sealed class CatalogTypes(CatalogImage catalog)
 
     /// <summary>Whether a released build lacked this built-in type, so that a program may mean its own by that name.</summary>
     public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml"
-        or "lseg" or "path" or "box" or "polygon" or "line" or "circle";
+        or "lseg" or "path" or "box" or "polygon" or "line" or "circle" or "macaddr8";
 
     public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)
         ?? ((catalog.IsTaken(schema, name) || SystemRelation.TryGet(schema, name, out _))

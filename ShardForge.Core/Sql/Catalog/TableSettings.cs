@@ -33,6 +33,9 @@ internal enum IndexMarks
     /// so a row that it cannot hold is refused with 0A000.
     /// </summary>
     NotReady = 16,
+
+    /// <summary>The keys of a hash index have a digest in place of a long value. Those that version 0.5 has built do not.</summary>
+    Digests = 32,
 }
 
 /// <summary>

@@ -111,6 +111,9 @@ internal abstract class PlanNode
     /// </summary>
     public virtual IEnumerable<(int Slot, SqlType Type)> Outputs => [];
 
+    /// <summary>The aggregate calls that the operator computes.</summary>
+    public virtual IReadOnlyList<AggregateCall> Aggregates => [];
+
     /// <summary>The order that the operator itself gives to its rows, or an empty list if it has no order of its own.</summary>
     public virtual IReadOnlyList<SortKey> Order => [];
 

@@ -43,6 +43,9 @@ internal abstract class SystemRows
     /// <summary>The rows of the relation's built-in part by their OID, or null if it has no such part.</summary>
     public Dictionary<uint, object>? BuiltIn { get; private init; }
 
+    /// <summary>The columns whose cells may depend on the session.</summary>
+    protected HashSet<string> SessionColumns { get; } = new(StringComparer.Ordinal);
+
     private SystemRows[] Parts { get; init; } = [];
 
     /// <summary>Reads the rows that are not in <see cref="BuiltIn"/>.</summary>
@@ -50,6 +53,9 @@ internal abstract class SystemRows
 
     private static IEnumerable<PartRow> ReadAll(IEnumerable<SystemRows> parts, ServerView server) =>
         parts.SelectMany(part => part.Read(server), static (part, row) => new PartRow(part, row));
+
+    public bool DependsOnSession(string column) =>
+        SessionColumns.Contains(column) || Array.Exists(Parts, part => part.DependsOnSession(column));
 
     public abstract IEnumerable<object> Read(ServerView server);
 
@@ -120,6 +126,7 @@ internal sealed class SystemRows<T>(Func<ServerView, IEnumerable<T>> read) : Sys
     public SystemRows<T> With(string column, Func<T, EvaluationContext, SqlValue> cell)
     {
         _columns.Add(column, (row, context) => cell((T)row, context));
+        SessionColumns.Add(column);
         return this;
     }
 
@@ -127,7 +134,7 @@ internal sealed class SystemRows<T>(Func<ServerView, IEnumerable<T>> read) : Sys
     public SystemRows<T> InDatabase(params IReadOnlyList<string> columns)
     {
         foreach (string column in columns)
-            _columns.Add(column, static (_, context) => Cell.Text(context.DatabaseName));
+            With(column, static (_, context) => Cell.Text(context.DatabaseName));
         return this;
     }
 

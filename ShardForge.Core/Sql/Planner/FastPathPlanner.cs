@@ -37,6 +37,8 @@ internal static class FastPathPlanner
             paths |= FastPaths.BatchedInsert;
         if (HasPushdown(plan.Rows.Node))
             paths |= FastPaths.Pushdown;
+        if (plan.CatalogResult is not null)
+            paths |= FastPaths.CatalogResult;
         return paths & ~context.Evaluation.DisabledFastPaths;
     }
 

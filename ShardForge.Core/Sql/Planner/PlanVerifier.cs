@@ -112,6 +112,8 @@ internal sealed class PlanVerifier
             case TableScanNode scan:
                 Read(node, scan.RangeReads, seed);
                 return Read(node, node.Reads, Fill(node, node.Outputs, seed));
+            case ICatalogScan:
+                return Read(node, node.Reads, Fill(node, node.Outputs, seed));
             case InvertedScanNode search:
                 if (search.Alternatives?.Ordered is { } ordered)
                     Visit(ordered.Node, seed);

@@ -30,7 +30,11 @@ internal static class ResultRows
         return shown;
     }
 
-    public static async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementPlan plan, StatementRun run)
+    public static IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementPlan plan, StatementRun run) =>
+        plan.FastPaths.HasAny(FastPaths.CatalogResult) && run.Profile is null
+            ? plan.CatalogResult!.ReadAsync(ComputeAsync(plan, run), run) : ComputeAsync(plan, run);
+
+    private static async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(StatementPlan plan, StatementRun run)
     {
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
         await foreach (List<SqlValue[]> rows in plan.Rows.Node.ReadAsync(run, new SqlValue[run.Width]).ConfigureAwait(false))

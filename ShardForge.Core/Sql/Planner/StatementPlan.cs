@@ -89,6 +89,9 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
     /// <summary>What the statement needs of large values, or null if it reads them all.</summary>
     public LargeValueUse? LargeValues { get; private set; }
 
+    /// <summary>The rows that a query on the catalog has last returned, or null for any other statement.</summary>
+    public CatalogResult? CatalogResult { get; private set; }
+
     public SlotRange? Slots { get; private init; }
 
     /// <summary>What the statement reads at its snapshot, or null if it reads no table there.</summary>
@@ -239,6 +242,7 @@ internal sealed record StatementPlan(string Tag, QueryPlan Rows, int Width, SqlT
         };
         planned.LargeValues = new(query, onlyReads: planned is { Writes: false, ReadsWhileWriting: false });
         plan.Layout.LargeValues = planned.LargeValues;
+        planned.CatalogResult = CatalogResult.For(planned, plan);
         planned.FastPaths = FastPathPlanner.Choose(planned, plan);
         if (planned.FastPaths.HasAny(FastPaths.TableLease))
         {

@@ -10,6 +10,7 @@ using ShardForge.Sql.Executor.Joins;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Costs;
+using ShardForge.Sql.Planner.Printing;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Syntax;
@@ -19,7 +20,7 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Session;
 
 /// <summary>
-/// Runs EXPLAIN, which shows a plan's operators as text or JSON. With ANALYZE the statement is executed and its rows are discarded.
+/// Runs EXPLAIN, which shows a plan's operators as text or as a document. With ANALYZE the statement runs, and its rows are discarded.
 /// </summary>
 internal sealed class ExplainRunner
 {
@@ -30,11 +31,14 @@ internal sealed class ExplainRunner
     private readonly bool _isAnalyze;
     private readonly bool _hasTiming;
     private readonly bool _hasSummary;
-    private readonly bool _isJson;
+    private readonly bool _isVerbose;
+    private readonly (Func<JsonObject, string> Write, SqlType Type)? _document;
     private readonly bool _hasCosts;
     private readonly HashSet<PlanNode> _expanded = [];
     private int _shownCount;
     private StatementProfile? _profile;
+    private PlanEstimates? _estimates;
+    private SortKeyPrinter? _sortKeys;
 
     public ExplainRunner(Explain explain)
     {
@@ -44,11 +48,12 @@ internal sealed class ExplainRunner
             switch (option.Name)
             {
                 case "format":
-                    _isJson = option.Value?.ToLowerInvariant() switch
+                    _document = option.Value?.ToLowerInvariant() switch
                     {
-                        "text" => false,
-                        "json" => true,
-                        "xml" or "yaml" => throw SqlException.NotSupported($"EXPLAIN with format {option.Value}", option.Position),
+                        "text" => null,
+                        "json" => (ExplainFormats.ToJson, SqlTypes.Json),
+                        "xml" => (ExplainFormats.ToXml, SqlTypes.Xml),
+                        "yaml" => (ExplainFormats.ToYaml, SqlTypes.Text),
                         _ => throw Wrong(option),
                     };
                     break;
@@ -71,6 +76,7 @@ internal sealed class ExplainRunner
         if (!_isAnalyze && (flags.GetValueOrDefault("timing") || flags.GetValueOrDefault("wal")))
             throw new SqlException(SqlState.InvalidParameterValue, "EXPLAIN option TIMING requires ANALYZE");
         _hasCosts = flags.GetValueOrDefault("costs", defaultValue: true);
+        _isVerbose = flags.GetValueOrDefault("verbose");
         _hasTiming = flags.GetValueOrDefault("timing", _isAnalyze);
         _hasSummary = flags.GetValueOrDefault("summary", _isAnalyze);
         _statement = TableFromQuery.Rewrite(explain.Statement) switch
@@ -112,6 +118,7 @@ internal sealed class ExplainRunner
         if (roundTrips > 0 && session.Transaction.Status == TransactionStatus.Idle)
             roundTrips = await FastPathRunner.CountTripsAsync(session, script, plan).ConfigureAwait(false) ?? roundTrips;
         using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
+        (_estimates, _sortKeys) = (_hasCosts ? new(plan) : null, new(plan, evaluation, _isVerbose));
         return Show(plan, planning, execution, roundTrips);
     }
 
@@ -119,7 +126,7 @@ internal sealed class ExplainRunner
     {
         string[] fastPaths = [.. FastPathNames.NamesOf(plan.FastPaths & ~FastPathNames.Unexplained)];
         List<string> lines = [];
-        if (_isJson)
+        if (_document is var (write, _))
         {
             JsonObject root = new() { ["Plan"] = ToJson(plan.Rows.Node, depth: 0) };
             if (fastPaths.Length > 0)
@@ -130,7 +137,7 @@ internal sealed class ExplainRunner
                 root["Planning Time"] = Math.Round(planning.TotalMilliseconds, 3);
             if (_hasSummary && _isAnalyze)
                 root["Execution Time"] = Math.Round(execution.TotalMilliseconds, 3);
-            lines.Add(new JsonArray(root).ToString());
+            lines.Add(write(root));
         }
         else
         {
@@ -150,7 +157,7 @@ internal sealed class ExplainRunner
         return new StatementResult
         {
             Tag = "EXPLAIN",
-            Columns = [new ResultColumn("QUERY PLAN", _isJson ? SqlTypes.Json : SqlTypes.Text, TypeModifier.None)],
+            Columns = [new ResultColumn("QUERY PLAN", _document?.Type ?? SqlTypes.Text, TypeModifier.None)],
             HasRows = true,
             Rows = rows.ToBatches(),
         };
@@ -165,9 +172,11 @@ internal sealed class ExplainRunner
     {
         StackGuard.Check();
         string indent = depth == 0 ? "" : $"{new string(' ', (depth * 6) - 4)}->  ";
-        string estimate = _hasCosts && node.Estimate is var (rows, cost)
-            ? string.Create(CultureInfo.InvariantCulture, $"  (cost={cost:0.00} rows={rows:0})") : "";
+        string estimate = _estimates?.CostsOf(node) is var (startup, total, rows) ? string.Create(CultureInfo.InvariantCulture,
+            $"  (cost={startup:0.00}..{total:0.00} rows={rows:0} width={_estimates.WidthOf(node)})") : "";
         lines.Add($"{indent}{node.Describe()}{estimate}{Describe(node)}");
+        if (_sortKeys!.KeysOf(node) is [_, ..] keys)
+            lines.Add($"{new string(' ', indent.Length)}  Sort Key: {string.Join(", ", keys)}");
         foreach (PlanNode input in InputsOf(node, depth))
             AddLines(input, depth + 1, lines);
     }
@@ -181,7 +190,7 @@ internal sealed class ExplainRunner
     /// </remarks>
     private IEnumerable<PlanNode> InputsOf(PlanNode node, int depth)
     {
-        if (depth > (_isJson ? JsonDepthMax : DepthMax))
+        if (depth > (_document is null ? DepthMax : JsonDepthMax))
             throw StackGuard.TooDeep();
         _shownCount++;
         return !_expanded.Add(node) && _shownCount > RepeatedStepsMax ? []
@@ -209,8 +218,12 @@ internal sealed class ExplainRunner
         JsonObject json = [];
         foreach ((string key, string? value) in node.DescribeParts().Where(static part => part.Value is not null))
             json[key] = value;
-        if (_hasCosts && node.Estimate is var (rows, cost))
-            (json["Total Cost"], json["Plan Rows"]) = (Math.Round(cost, 2), Math.Round(rows));
+        if (_estimates?.CostsOf(node) is var (startup, total, rows))
+        {
+            (json["Startup Cost"], json["Total Cost"]) = (Math.Round(startup, 2), Math.Round(total, 2));
+            (json["Plan Rows"], json["Plan Width"]) = (Math.Round(rows), _estimates.WidthOf(node));
+        }
+
         if (_profile is not null)
         {
             StatementProfile.Step step = _profile.Find(node) ?? new StatementProfile.Step();
@@ -224,6 +237,8 @@ internal sealed class ExplainRunner
             json["Actual Loops"] = step.Loops;
         }
 
+        if (_sortKeys!.KeysOf(node) is [_, ..] keys)
+            json["Sort Key"] = new JsonArray([.. keys.Select(static key => JsonValue.Create(key))]);
         if (node.Inputs.Count > 0)
             json["Plans"] = new JsonArray([.. InputsOf(node, depth).Select(input => ToJson(input, depth + 1))]);
         return json;

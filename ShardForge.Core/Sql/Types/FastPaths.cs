@@ -19,6 +19,7 @@ internal enum FastPaths
     LocalLookups = 1_024,
     EarlyRelease = 2_048,
     EventLoop = 8_192,
+    CatalogResult = 16_384,
 }
 
 /// <summary>The names by which users know the fast paths: in <c>EXPLAIN</c>, in the counter's tag and in the session settings.</summary>
@@ -45,6 +46,7 @@ internal static class FastPathNames
         FastPaths.LocalLookups => "local_lookups",
         FastPaths.EarlyRelease => Common.NodeInstruments.EarlyRelease,
         FastPaths.EventLoop => "event_loop",
+        FastPaths.CatalogResult => "catalog_result",
         _ => throw new ArgumentOutOfRangeException(nameof(path), path, "The value is not exactly one fast path."),
     };
 

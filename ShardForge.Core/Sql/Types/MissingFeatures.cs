@@ -11,7 +11,6 @@ internal static class MissingFeatures
 {
     private static readonly HashSet<string> s_types =
     [
-        "macaddr8",
         "anycompatiblemultirange", "internal",
     ];
 
@@ -20,7 +19,7 @@ internal static class MissingFeatures
         "area", "bound_box", "center", "diagonal", "diameter", "isclosed", "isopen", "npoints", "pclose", "popen", "radius", "slope",
         "query_to_xml", "table_to_xml", "lo_create", "lo_creat", "lo_open", "lo_get", "lo_from_bytea", "lo_import", "lo_unlink",
         "lo_close", "lo_export", "lo_lseek", "lo_lseek64", "lo_put", "lo_tell", "lo_tell64", "lo_truncate", "lo_truncate64", "loread",
-        "lowrite", "height", "width", "ishorizontal", "isparallel", "isperp", "isvertical", "macaddr8_set7bit", "pg_config",
+        "lowrite", "height", "width", "ishorizontal", "isparallel", "isperp", "isvertical", "pg_config",
         "pg_database_collation_actual_version", "pg_encoding_max_length", "pg_extension_config_dump", "pg_extension_update_paths",
         "pg_get_catalog_foreign_keys", "pg_import_system_collations",
         "pg_rotate_logfile", "pg_safe_snapshot_blocking_pids", "pg_settings_get_flags", "pg_stat_force_next_flush",

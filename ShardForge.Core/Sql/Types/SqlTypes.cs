@@ -153,6 +153,8 @@ internal static class SqlTypes
     public static readonly SqlType Cidr = Of("cidr", 650, 651, TypeCategory.Network, new NetworkFormat(isNetwork: true));
     public static readonly SqlType MacAddress =
         Of("macaddr", 829, 1040, TypeCategory.User, new MacAddressFormat(), length: 6, since: Release03);
+    public static readonly SqlType MacAddress8 =
+        Of("macaddr8", 774, 775, TypeCategory.User, new MacAddress8Format(), length: 8, since: MacAddress8Type);
     public static readonly SqlType Money = Of("money", 790, 791, TypeCategory.Numeric, new MoneyFormat(), length: 8, since: Release03);
     public static readonly SqlType Numeric = Of("numeric", 1700, 1231, TypeCategory.Numeric, new NumericFormat());
     public static readonly SqlType RefCursor = Of("refcursor", 1790, 2201, TypeCategory.User, new TextFormat(), since: Release03);
@@ -232,7 +234,7 @@ internal static class SqlTypes
         Timestamp, TimestampTz, Interval, TimeTz, Bit, VarBit, Numeric, RegClass, RegType, Uuid, Jsonb, JsonPath, RegNamespace, RegRole,
         RegProcedure, RegCollation, Int2Vector, OidVector, NodeTree, AclItem, Xid8, Snapshot, TxidSnapshot, Tid,
         TsVector, TsQuery, RegConfig, RegDictionary, RegOper, RegOperator,
-        Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, Money,
+        Int4Range, NumRange, TsRange, TstzRange, DateRange, Int8Range, Inet, Cidr, MacAddress, MacAddress8, Money,
         RefCursor, Record, Void, Trigger, Any, AnyElement, AnyArray, AnyRange, AnyNonArray, AnyEnum, AnyCompatible, AnyCompatibleArray,
         AnyCompatibleNonArray, AnyCompatibleRange, Cid, Lsn, Xml, Point, CString, AnyMultirange, EventTrigger, DdlCommand, .. Multiranges,
         .. Shapes,

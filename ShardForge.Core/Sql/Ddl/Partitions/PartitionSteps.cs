@@ -181,7 +181,7 @@ internal sealed class PartitionSteps(DdlContext context)
                     ForeignKeyBuilder.NamesOf(table)),
             Oid = 0,
             StorageId = 0,
-            Marks = IndexMarks.None,
+            Marks = index.Marks & IndexMarks.Digests,
             Parent = index.Oid,
         });
         return await change.RebuildAsync(table, table with { Indexes = [.. table.Indexes, own], NextPartId = own.Id + 1 })

@@ -58,7 +58,8 @@ internal sealed class ReindexRunner(DdlContext context)
             if (old.Length == 0)
                 continue;
             TableIndex[] indexes = [.. table.Indexes.Select(
-                index => old.Contains(index) ? WithSettings(table, index) with { StorageId = NoRangeYet } : index)];
+                index => old.Contains(index)
+                    ? new IndexBuilder(context).WithDigests(WithSettings(table, index)) with { StorageId = NoRangeYet } : index)];
             await new TableChange(context).RebuildAsync(table, table with { Indexes = indexes }).ConfigureAwait(false);
             context.Store.DroppedKeys.AddRange(old.Select(table.Storage.PrefixOf));
         }

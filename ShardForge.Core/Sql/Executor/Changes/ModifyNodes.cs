@@ -187,6 +187,9 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
 
     public TriggerSet? Triggers { get; init; }
 
+    private Func<int, bool> NeedsOld =>
+        field ??= ordinal => Table.Storage.LargeValues.IsIndexed(ordinal) || Triggers?.Uses(ordinal) == true;
+
     /// <summary>For MERGE, the policies that a row must satisfy.</summary>
     public PolicyCheck? Policies { get; init; }
 
@@ -230,12 +233,11 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
         if (Triggers?.HasBeforeRow == true)
             return await DeleteEachAsync(shown, Triggers, run).ConfigureAwait(false);
         found.RequireUnchangedInMerge(shown, run);
-        Func<int, bool>? isWanted = Triggers is null ? Table.Storage.LargeValues.IsIndexed : null;
         List<(byte[] Key, byte[] Stored, SqlValue[] Row)> rows = new(shown.Count);
         long largeBytes = 0;
         foreach (SqlValue[] row in shown)
         {
-            rows.Add((found.KeyOf(row), found.StoredOf(row), await found.ColumnsOfAsync(row, isWanted, run).ConfigureAwait(false)));
+            rows.Add((found.KeyOf(row), found.StoredOf(row), await found.ColumnsOfAsync(row, NeedsOld, run).ConfigureAwait(false)));
             if (!RowEncoding.HasLargeValues(rows[^1].Stored) || (largeBytes += StatementMemory.SizeOf(rows[^1].Row)) < BatchBytesMax)
                 continue;
             await WriteAsync(rows, run).ConfigureAwait(false);
@@ -253,7 +255,7 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
         {
             await run.YieldIfDue();
             found.RequireUnchanged(shown, run);
-            SqlValue[] columns = await found.ColumnsOfAsync(shown, isWanted: null, run).ConfigureAwait(false);
+            SqlValue[] columns = await found.ColumnsOfAsync(shown, NeedsOld, run).ConfigureAwait(false);
             if (await triggers.BeforeRowAsync(columns, row: null, run).ConfigureAwait(false) is not { } old)
             {
                 run.Transaction.Rows.KeepLockOnly(found.KeyOf(shown));

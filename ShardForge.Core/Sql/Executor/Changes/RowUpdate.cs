@@ -3,6 +3,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.Triggers;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Types;
@@ -51,8 +52,9 @@ internal sealed record RowUpdate(
         Table.Indexes.Any(index => index.IsKey && !index.Columns.All(column => KeepsColumn(column.ColumnId)));
 
     /// <summary>Whether the update must read a column's old value if that is stored apart. Under a new key it is stored anew.</summary>
-    public bool NeedsOld(int ordinal) => Triggers is not null || Table.Storage.LargeValues.IsIndexed(ordinal)
-        || (Values[ordinal] is null && (Rules.HasSlot(ordinal) || !(_keepsPrimaryKey ??= Keeps(Table.PrimaryKey))));
+    public bool NeedsOld(int ordinal) => Triggers?.Uses(ordinal) == true || Table.Storage.LargeValues.IsIndexed(ordinal)
+        || ((Values[ordinal] is null || Triggers?.HasBeforeRow == true)
+            && (Rules.HasSlot(ordinal) || !(_keepsPrimaryKey ??= Keeps(Table.PrimaryKey))));
 
     /// <summary>Computes the row of ON CONFLICT DO UPDATE, or null if its condition does not hold.</summary>
     public async ValueTask<SqlValue[]?> ComputeIfQualifiesAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)
@@ -83,8 +85,17 @@ internal sealed record RowUpdate(
                 row[i] = value.Evaluate(shown, run);
         }
 
-        if (Triggers?.HasBeforeRow == true && await Triggers.BeforeRowAsync(old, row, run).ConfigureAwait(false) is null)
-            return null;
+        if (Triggers?.HasBeforeRow == true)
+        {
+            if (await Triggers.BeforeRowAsync(old, row, run).ConfigureAwait(false) is null)
+                return null;
+
+            // Under a key that a trigger has changed, the large values are stored anew.
+            if (Table.Storage.LayoutOf(Table.PrimaryKey).Ordinals is var key && Array.Exists(row, UnreadValue.Is)
+                && !Array.TrueForAll(key, ordinal => row[ordinal].IsIdentical(old[ordinal])))
+                await run.LargeValues.LoadAsync(row).ConfigureAwait(false);
+        }
+
         Rules.Generate(row, shown, run);
         Rules.CopyToSlots(row, shown);
         if (Policies is not null)

@@ -32,6 +32,8 @@ internal sealed class AggregateNode(PlanNode input, IReadOnlyList<BoundExpressio
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => calls.Select(static call => (call.Slot, SqlTypes.Unknown));
 
+    public override IReadOnlyList<AggregateCall> Aggregates => calls;
+
     public override string Describe() => keys is null ? "Aggregate" : "HashAggregate";
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>

@@ -23,6 +23,8 @@ internal sealed class GroupingSetsNode(PlanNode input, GroupList groups, IReadOn
     public override IEnumerable<(int Slot, SqlType Type)> Outputs =>
         calls.Select(static call => call.Slot).Concat(groups.Slots).Append(groups.SetSlot).Select(static slot => (slot, SqlTypes.Unknown));
 
+    public override IReadOnlyList<AggregateCall> Aggregates => calls;
+
     public override string Describe() => "MixedAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -22,6 +22,8 @@ internal sealed class OrderedAggregateNode(PlanNode input, IReadOnlyList<BoundEx
 
     public IReadOnlyList<BoundExpression> Keys => keys;
 
+    public override IReadOnlyList<AggregateCall> Aggregates => calls;
+
     public override string Describe() => "GroupAggregate";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)

@@ -16,14 +16,21 @@ namespace ShardForge.Sql.PgCatalog.Planning;
 /// -1, all rows are.
 /// </remarks>
 internal sealed class SystemScanNode(
-    SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter) : PlanNode
+    SystemRelation relation, ScopeTable names, int keyColumn, BoundExpression? key, IReadOnlyList<BoundExpression> filter)
+    : PlanNode, ICatalogScan
 {
     private bool? _usesSizes, _usesStatistics, _isLookupByOid;
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(names);
 
+    public override IEnumerable<BoundExpression?> Reads => [key, .. filter];
+
+    public bool DependsOnlyOnCatalog =>
+        relation is { Schema: SystemRelation.PgCatalog, IsView: false, Rows: { IsCached: true, Load: null } }
+        && !relation.Columns.Where((column, i) => names.Columns[i].UsedSlot >= 0 && relation.Rows.DependsOnSession(column.Name)).Any();
+
     private (int Column, int Slot)[] Used =>
-        field ??= [.. names.Columns.Select(static (column, i) => (i, column.UsedSlot)).Where(static each => each.UsedSlot >= 0)];
+        field ??= [.. names.Columns.Select(static (column, i) => (i, column.FilledSlot)).Where(static each => each.FilledSlot >= 0)];
 
     private bool UsesStatistics => _usesStatistics ??= Uses("reltuples", "relpages", "last_analyze");
 
@@ -95,6 +102,8 @@ internal sealed class SystemScanNode(
 
         return true;
     }
+
+    public CatalogImage CatalogOf(StatementRun run) => AtSnapshot(run).Context.Server!.Catalog;
 
     private void Fill(SqlValue[] row, object entry, EvaluationContext context)
     {

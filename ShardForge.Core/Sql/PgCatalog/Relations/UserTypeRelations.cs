@@ -68,6 +68,7 @@ internal static class UserTypeRelations
             .Concat(server.Objects.Types.Select(type => server.Catalog.Types.Get(type.Oid)))
             .Where(static type => type.RangeElement is not null))
         {
+            IsCached = true,
             ["rngtypid"] = static range => Number(range.Oid),
             ["rngsubtype"] = static range => Number(range.RangeElement!.Oid),
             ["rngmultitypid"] = static range => SqlTypes.MultirangeOf(range) is { } type ? Number(type.Oid) : SqlValue.Null,

@@ -34,6 +34,8 @@ internal sealed class TriggerPlanner(PlanContext plan)
             })];
         foreach (BoundTrigger trigger in triggers)
         {
+            trigger.UsedColumns = trigger.IsBuiltIn ? BuiltInTriggers.ColumnsOf(trigger.Call)
+                : trigger.Call.Function.IsProcedural ? RoutineCall.Language.ListFields(trigger.Call.Function) : null;
             trigger.IsSelfContained = trigger.IsBuiltIn || SelfContainedRoutines.Include(trigger.Call.Function, plan);
             trigger.IsSilent = trigger.IsBuiltIn || (trigger.IsSelfContained && !RevealingRoutines.Include(trigger.Call.Function, plan));
         }

@@ -163,6 +163,8 @@ internal sealed class IndexPath
             if (next == columns.Count)
                 return columns.Skip(_equal.Count).All(static column => column.Match.IsNotNull(column.At)) ? isReverse : null;
             (IndexMatch match, int at) = columns[next++];
+            if (match.Layout.Columns[at].HasDigests)
+                return null;
             IndexColumn stored = match.Layout.Index.Columns[at];
             bool isOpposite = key.IsDescending != stored.IsDescending;
             bool areNullsRight = match.IsNotNull(at) || key.IsNullsFirst == (stored.IsNullsFirst != isOpposite);

@@ -35,6 +35,9 @@ internal interface IProceduralLanguage
     /// <summary>Returns all SQL in a body, or null if some of it is known only when the body runs.</summary>
     IEnumerable<string>? ListStatements(Routine routine);
 
+    /// <summary>Returns the fields of NEW and OLD that a trigger function may use, or null if it may use all.</summary>
+    IReadOnlySet<string>? ListFields(Routine routine);
+
     ValueTask<SqlValue> RunAsync(RoutineInvocation call, EvaluationContext context, StatementRun caller);
 
     /// <summary>Starts a call in the frame that an earlier one from the same place has left. Returns false if there is none.</summary>

@@ -185,8 +185,13 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
                 ? nested : DomainBinder.CommonTypeOf(given[0].Type, given).Array, given);
 
         BoundExpression Convert(int i) => arguments[i].Type == SqlTypes.Unknown
-            && PolymorphicDomains.Find(chosen.Signature.Arguments[i], chosen.Signature.Arguments, arguments) is { } domain
-                ? PolymorphicDomains.Convert(plan, arguments[i], domain)
+            && (PolymorphicDomains.Find(chosen.Signature.Arguments[i], chosen.Signature.Arguments, arguments) ?? DomainOf(i)) is { } domain
+                ? plan.Types.CastImplicitly(arguments[i], domain)
                 : plan.Types.CastImplicitly(arguments[i], resolved.Arguments[i], call.Arguments[i].Position);
+
+        // Overloads are resolved by base types, but an untyped parameter gets the declared type.
+        SqlType? DomainOf(int i) => arguments[i] is ParameterValue
+            && plan.Catalog.Types.Get(GivenBy(chosen.Routine)[chosen.Places[i]].Type) is { Parent: not null } declared
+            && declared.Base == resolved.Arguments[i] ? declared : null;
     }
 }

@@ -6,6 +6,9 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// <remarks><paramref name="IsNullsFirst"/> refers to the physical key order, whether the column is ascending or descending.</remarks>
 internal readonly record struct KeyColumn(SqlType Type, bool IsDescending, bool IsNullsFirst)
 {
+    /// <summary>Whether a long value is replaced by its digest, so that the keys serve only equality and cannot be decoded.</summary>
+    public bool HasDigests { get; init; }
+
     public static KeyColumn Ascending(SqlType type) => new(type, IsDescending: false, IsNullsFirst: false);
 
     public static KeyColumn Descending(SqlType type) => new(type, IsDescending: true, IsNullsFirst: true);

@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using System.Numerics;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using System.Security.Cryptography;
 using System.Text;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -29,6 +30,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// inet, cidr; arrays, …    as bytea: see NetworkAddress and ContainerKey
 /// citext, …                as bytea: the sort key of an IKeyedFormat
 /// NULL                     FF, which sorts last; 00 for NULLS FIRST
+/// long, in a hash index    FE, the SHA-256 of an encoding of more than 128 bytes
 /// descending               every byte complemented                             1 = 7E FE   NULL = 00
 /// </code>
 /// Some values do not round-trip: a key loses a numeric's scale, the sign of -0, a char's padding and an interval's fields. See
@@ -41,6 +43,10 @@ internal static class KeyEncoding
     private const byte Zero = 0x80;
     private const byte TextEnd = 0x01;
     private const byte TextEscape = 0x02;
+
+    // No value of variable length begins with this byte.
+    private const byte Digest = 0xFE;
+    private const int UndigestedLength = 128;
 
     /// <summary>Returns whether the key encoding loses information, so that the row must also store the column's value.</summary>
     public static bool IsLossy(SqlType type) => type == SqlTypes.Numeric || type == SqlTypes.Float4 || type == SqlTypes.Float8
@@ -63,6 +69,15 @@ internal static class KeyEncoding
         AppendAscending(key, column.Type, value);
         if (column.IsDescending)
             Complement(key, start);
+        else if (column.HasDigests && key.WrittenCount - start > UndigestedLength)
+            ReplaceByDigest(key, start);
+    }
+
+    private static void ReplaceByDigest(ArrayBufferWriter<byte> key, int start)
+    {
+        byte[] digest = SHA256.HashData(key.WrittenSpan[start..]);
+        Truncate(key, start);
+        key.Write([Digest, .. digest]);
     }
 
     private static void AppendAscending(ArrayBufferWriter<byte> key, SqlType type, SqlValue value)
@@ -219,6 +234,12 @@ internal static class KeyEncoding
             return SqlValue.Null;
         }
 
+        if (column.HasDigests && key[0] == Digest)
+        {
+            Take(ref key, 1 + SHA256.HashSizeInBytes);
+            return SqlValue.Null;
+        }
+
         if (!column.IsDescending)
             return ReadAscending(ref key, column.Type);
         byte[] complement = new byte[key.Length];
@@ -238,7 +259,7 @@ internal static class KeyEncoding
         // This works for descending columns too, because complementing preserves the encoded length: 7E and 81 both mean one byte.
         if (column.Type.Format is IntegerFormat && head is >= Zero - 9 and <= Zero + 8)
             Take(ref key, head >= Zero ? 1 + head - Zero : Zero - head);
-        else if (!column.IsDescending && column.Type.Format is TextFormat && head is not (Null or NullFirst)
+        else if (!column.IsDescending && column.Type.Format is TextFormat && head is not (Null or NullFirst or Digest)
             && key.IndexOfAny(TextEnd, TextEscape) is >= 0 and int end && key[end] == TextEnd)
             key = key[(end + 1)..];
         else

@@ -56,6 +56,8 @@ internal sealed class IndexLayout
             .Aggregate(SettingDependence.None, static (all, each) => all | (each?.Dependence ?? SettingDependence.None));
         Columns = [.. index.Columns.Select((column, i) =>
             new KeyColumn(Expressions[i]?.Type ?? table.Columns[Ordinals[i]].Type, column.IsDescending, column.IsNullsFirst))];
+        if (index.Marks.HasFlag(IndexMarks.Digests) && Columns[0].Type.Length < 0)
+            Columns[0] = Columns[0] with { HasDigests = true };
         Classes = index.Method is not { } method ? []
             : [.. index.Columns.Select((column, i) => OperatorClasses.Get(method, column.OperatorClass, Columns[i].Type))];
         DataVersion = IndexDataVersion.Of([.. Expressions, Condition], Classes.Any(static each => each.Tokens == TokenScheme.Trigrams));
@@ -378,7 +380,8 @@ internal sealed class IndexLayout
     {
         for (int i = 0; i < places.Length; i++)
         {
-            bool isInKey = (Ordinals.Contains(i) || _primary.Ordinals.Contains(i)) && !KeyEncoding.IsLossy(_table.Columns[i].Type);
+            bool isInKey = ((Ordinals.Contains(i) && !Columns[0].HasDigests) || _primary.Ordinals.Contains(i))
+                && !KeyEncoding.IsLossy(_table.Columns[i].Type);
             if (places[i] >= 0 && !isInKey && !_storedOrdinals.Contains(i))
                 return false;
         }

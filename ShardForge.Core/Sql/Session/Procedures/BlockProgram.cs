@@ -57,6 +57,9 @@ internal sealed class BlockProgram(Routine? routine)
     /// <summary>Whether there is an EXECUTE or a cursor, so that <see cref="Texts"/> does not show all that the program may do.</summary>
     public bool HasUnknownEffects { get; set; }
 
+    /// <summary>The fields of NEW and OLD that a trigger function names, or null if it may use all.</summary>
+    public IReadOnlySet<string>? TriggerFields { get; set; }
+
     public BlockPlanCache Plans { get; } = new();
 
     public string Describe(CatalogImage catalog, EvaluationContext context) =>

@@ -30,6 +30,19 @@ internal sealed class Plpgsql : IProceduralLanguage
         ProgramOf(routine) is { HasUnknownEffects: false, MayEndTransaction: false } program
             ? program.Texts.Select(static sql => sql.Text) : null;
 
+    public IReadOnlySet<string>? ListFields(Routine routine)
+    {
+        try
+        {
+            return ProgramOf(routine).TriggerFields;
+        }
+        catch (SqlException)
+        {
+            // The call reports the error.
+            return null;
+        }
+    }
+
     public void Check(Routine routine, CatalogImage catalog, EvaluationContext evaluation)
     {
         using Interrupts.Scope scope = Interrupts.Watch(evaluation.GetCancellation());

@@ -28,7 +28,8 @@ internal readonly struct ValueConverter(BlockContext context)
     /// <summary>Converts a value with a declared type. If that is the wanted domain already, it is not checked again.</summary>
     /// <remarks>Even a NOT NULL domain can be NULL: after an outer join, or in a row variable that a query has found no row for.</remarks>
     public SqlValue Convert(SqlType from, SqlValue value, SqlType type, int modifier = TypeModifier.None) =>
-        type is { Parent: not null, IsRow: false, Element: not { IsRow: true } } && from.IsCheckedAs(type)
+        (type is { Parent: not null, IsRow: false, Element: not { IsRow: true } } && from.IsCheckedAs(type))
+            || value.Reference is ILargeValue
             ? value : Convert(new Datum(from.Base, value), type, modifier);
 
     private SqlValue ConvertOther(Datum value, SqlType type, int modifier)
@@ -100,7 +101,7 @@ internal readonly struct ValueConverter(BlockContext context)
     public SqlValue Follow(SqlValue value, SqlType old, SqlType type, CatalogImage then)
     {
         // A column that was dropped and added again has the same name, but another id.
-        if (value.IsNull || (RowShapes.AreSame(old, type) && !HasOtherIds(old, then, context.Catalog)))
+        if (value.IsNull || value.Reference is ILargeValue || (RowShapes.AreSame(old, type) && !HasOtherIds(old, then, context.Catalog)))
             return value;
         StackGuard.Check();
         if (old.Base.Element is { } element)

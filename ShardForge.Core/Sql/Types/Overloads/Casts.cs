@@ -16,7 +16,8 @@ internal static class Casts
     public static IEnumerable<SqlCast> All() =>
         [.. Numbers(), .. TextTypes(), .. Objects(), .. Times(), .. JsonTypes(), .. Bits(), .. NetworkFunctions.Casts(),
             .. MoneyFunctions.Casts(), .. MultirangeFunctions.Casts(), .. XmlFunctions.Casts(),
-            Cast(SqlTypes.Xid8, SqlTypes.Xid, Explicit, static _ => throw SqlException.NotSupported("The cast from xid8 to xid"))];
+            Cast(SqlTypes.Xid8, SqlTypes.Xid, Explicit, static _ => throw SqlException.NotSupported("The cast from xid8 to xid")),
+            .. MacAddress8Functions.Casts()];
 
     private static SqlCast Cast(SqlType source, SqlType target, CastContext context, Func<SqlValue, SqlValue>? convert) =>
         new(source, target, context, convert is null ? null : (arguments, _) => convert(arguments[0]));

@@ -56,6 +56,9 @@ internal sealed class FunctionCatalog
         RandomFunctions.AddTo(Since(FeatureLevels.Release03));
         AddServerFunctions(this);
 
+        // Operators get their OIDs in this order, so the newest come last.
+        MacAddress8Functions.AddTo(this);
+
         // Drivers that treat a question mark as a parameter call these operators through their function names.
         AddAliases(SqlTypes.Jsonb, ("?", "exists"), ("?|", "exists_any"), ("?&", "exists_all"), ("@>", "contains"), ("<@", "contained"),
             ("||", "concat"), ("-", "delete"), ("#-", "delete_path"));

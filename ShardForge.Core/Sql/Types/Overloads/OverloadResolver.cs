@@ -167,7 +167,10 @@ internal static class OverloadResolver
     {
         // PostgreSQL finds trunc($1) ambiguous because of trunc(macaddr). A released build had no such type, and chose float8.
         if (candidates.Exists(static each => each.Declared is [var only] && only == SqlTypes.Float8))
-            candidates = candidates.FindAll(static each => each.Declared is not [var only] || only != SqlTypes.MacAddress);
+        {
+            candidates = candidates.FindAll(
+                static each => each.Declared is not [var only] || (only != SqlTypes.MacAddress && only != SqlTypes.MacAddress8));
+        }
 
         // The same holds for age($1) and age(xid).
         if (candidates.Exists(static each => each.Declared is [var only] && only == SqlTypes.TimestampTz))

@@ -21,6 +21,8 @@ internal sealed record TriggerCondition(BoundExpression Value, IReadOnlyList<Sub
         return Value.Evaluate(slots, run) is { IsNull: false, Boolean: true };
     }
 
+    public bool Uses(int ordinal) => Old.Columns[ordinal].UsedSlot >= 0 || New.Columns[ordinal].UsedSlot >= 0;
+
     private static void Fill(ScopeTable names, SqlValue[]? values, SqlValue[] slots)
     {
         if (names.Columns[^1].UsedSlot is >= 0 and int tableOid)
@@ -88,10 +90,20 @@ internal sealed class BoundTrigger
     /// <summary>For an update, whether it assigns the column with an ordinal. Null for other operations.</summary>
     public Func<int, bool>? IsUpdated { get; init; }
 
+    /// <summary>The columns that the function may use, or null if it may use all.</summary>
+    public IReadOnlySet<string>? UsedColumns { get; set; }
+
     public bool IsBuiltIn => Definition.Function < Oids.FirstUserOid || Call.Function.Extension is not null;
 
     /// <summary>Whether the function may begin while earlier inserts are still in an <see cref="InsertBatch"/>, and add to it.</summary>
     public bool SharesInserts => !IsBuiltIn && Call.Function.Settings.Count == 0 && Definition.Timing == ConstraintTiming.Immediate;
+
+    /// <summary>Returns whether the trigger needs the value of a column. If not, a large value may stay unread in its rows.</summary>
+    /// <remarks>A deferred trigger may run a later version of its function, and a row may be checked against its domains.</remarks>
+    public bool Uses(int ordinal) => Definition.OldTable is not null || Definition.NewTable is not null
+        || (Definition.IsForEachRow && Call.RowType.Fields!.ElementAtOrDefault(ordinal) is { } column
+            && (UsedColumns?.Contains(column.Name) != false || Condition?.Uses(ordinal) == true
+                || Definition.Timing != ConstraintTiming.Immediate || column.Type.Contains(static part => part.IsDomain)));
 
     /// <summary>Returns whether the trigger fires in this session for a change.</summary>
     public ValueTask<bool> AppliesAsync(SqlValue[]? old, SqlValue[]? row, StatementRun run) =>

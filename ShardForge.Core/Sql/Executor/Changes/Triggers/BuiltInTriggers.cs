@@ -19,6 +19,11 @@ internal static class BuiltInTriggers
             : call.Function.Name == "moddatetime" ? UpdateTime(call, row!, context) : AreIdentical(call, old!, row!) ? null : row;
     }
 
+    /// <summary>Returns the columns that a function uses, or null for the one that compares whole rows.</summary>
+    public static IReadOnlySet<string>? ColumnsOf(TriggerCall call) =>
+        call.Function.Name == "moddatetime" || call.Function.Name.StartsWith("tsvector", StringComparison.Ordinal)
+            ? call.Arguments.ToHashSet(StringComparer.Ordinal) : null;
+
     private static bool AreIdentical(TriggerCall call, SqlValue[] old, SqlValue[] row) => call.RowType.Fields!.Index().All(each =>
         old[each.Index].IsNull || row[each.Index].IsNull
             ? old[each.Index].IsNull == row[each.Index].IsNull : each.Item.Type.Base.Format.AreIdentical(old[each.Index], row[each.Index]));

@@ -58,6 +58,9 @@ internal sealed class TriggerSet(long relation, TriggerType operation, int width
             };
     }
 
+    /// <inheritdoc cref="BoundTrigger.Uses"/>
+    public bool Uses(int ordinal) => Whole is not null || triggers.Any(each => each.Uses(ordinal));
+
     /// <summary>Fires the BEFORE STATEMENT triggers, unless another part of the statement has.</summary>
     public async ValueTask BeginStatementAsync(StatementRun run)
     {

@@ -23,6 +23,7 @@ internal sealed class BlockCompiler(ProgramBuilder code)
         {
             code = new ProgramBuilder(text, routine);
             new BlockCompiler(code).CompileBody();
+            code.Program.TriggerFields = code.Program.IsTrigger ? TriggerFields.In(code.Tokens.TakenSince(0)) : null;
             return code.Program;
         }
         catch (SqlException error)
