@@ -145,9 +145,9 @@ public sealed class NamespaceTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         ShardReplica replica = node.Node.Replicas.Single();
         await node.PutAsync(Bytes("key"), Bytes("key"));
-        Assert.That(await replica.FindSplitPointAsync(CancellationToken.None), Is.EqualTo(new Slot(32_768)), "keys spread evenly");
+        Assert.That((await replica.SurveyForSplitAsync(CancellationToken.None)).Middle, Is.EqualTo(new Slot(32_768)), "keys spread evenly");
         await WriteRowsAsync(node, [.. Enumerable.Range(0, 100).Select(static i => RowAt(i, (ushort)(i < 50 ? 100 : 200)))]);
-        Assert.That((await replica.FindSplitPointAsync(CancellationToken.None))!.Value.Value, Is.InRange(101, 200));
+        Assert.That((await replica.SurveyForSplitAsync(CancellationToken.None)).Middle!.Value.Value, Is.InRange(101, 200));
     }
 
     [Test]

@@ -11,7 +11,8 @@ internal sealed class World
     public static readonly TimeSpan RecoveryLimit = TimeSpan.FromSeconds(150);
 
     // These go on for longer than a run, and harm nobody.
-    private static readonly string[] s_lastingProblems = ["clock", "history-held", "slot-lagging", "restore-unfinished", "task-failing"];
+    private static readonly string[] s_lastingProblems =
+        ["clock", "shard-too-large", "history-held", "slot-lagging", "restore-unfinished", "task-failing"];
 
     private readonly Dice _dice;
 

@@ -56,6 +56,9 @@ internal sealed class VacantRanges(ExpiredValues expired)
     /// <summary>The current ranges. Read them after taking the engine snapshot that they are used with.</summary>
     public VacantRange[] Ranges => _ranges;
 
+    /// <summary>The applied versions, which are counted in the same pass over each batch.</summary>
+    public AppliedVersions Versions { get; } = new();
+
     /// <summary>The state of a survey that is scanning the engine.</summary>
     public sealed class Survey
     {
@@ -260,6 +263,8 @@ internal sealed class VacantRanges(ExpiredValues expired)
         {
             if (reader.Kind != StorageOperationKind.Put || MvccKey.SpaceOf(reader.Key) != KeySpace.Version)
                 continue;
+            if (isFirst)
+                Versions.Note(reader.Key);
             if (VersionHeader.IsTombstone(reader.Value))
             {
                 if (isFirst)
@@ -268,7 +273,7 @@ internal sealed class VacantRanges(ExpiredValues expired)
             else
             {
                 if (isFirst && VersionHeader.HasExpiry(reader.Value))
-                    expired.Note(VersionHeader.Read(reader.Value, out _).Expiry);
+                    expired.Note(VersionHeader.Read(reader.Value, out _).Expiry, reader.Key[..^MvccKey.SuffixBytes]);
                 if (_isWatching)
                     NoteValue(reader.Key);
             }

@@ -33,11 +33,13 @@ internal sealed class IdleShardMaintenance(NodeCore core, OpenReplicas replicas,
     /// <summary>The bytes written to this node's replicas, as sampled by the checks.</summary>
     public WrittenBytes Written { get; } = new();
 
-    // Compacts one replica. Returns false if it did not, in which case the next check retries unless the replica is gone.
+    // Compacts one replica if it has garbage. Returns false if the next check has to try again, unless the replica is gone.
     private async ValueTask<bool> CollectAsync(ShardReplica shard, Timestamp grewAt)
     {
         try
         {
+            if (await shard.Garbage.IsNearlyAllLiveAsync(core.Stopping).ConfigureAwait(false))
+                return true;
             if (!await core.Tasks.RunAsync("idle shard compaction", detail: null, shard.Shard.Value,
                 _ => shard.CompactAsync(grewAt, core.Stopping).AsTask()).ConfigureAwait(false))
                 return false;

@@ -66,6 +66,7 @@ internal sealed class NodeRuntime
     private readonly ReplicaFaults _faults;
     private readonly LogRelease _release;
     private readonly IdleShardMaintenance _quiet;
+    private readonly AutoSplitter _splitter;
     private readonly ReplicaHosting _hosting;
     private readonly BringUp _bringUp;
     private readonly StorageListWatch _list;
@@ -103,6 +104,7 @@ internal sealed class NodeRuntime
         _faults = new ReplicaFaults(_core, _replicas);
         _release = new LogRelease(_core, _replicas);
         _quiet = new IdleShardMaintenance(_core, _replicas, _release);
+        _splitter = new AutoSplitter(_core, _replicas);
         _hosting = new ReplicaHosting(_core, _replicas, _children, _faults, _folders, _release, _signal);
         _bringUp = new BringUp(_core, _maps, _replicas, _folders, _faults, StartLoops);
         _list = new StorageListWatch(_core);
@@ -316,6 +318,7 @@ internal sealed class NodeRuntime
             new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router), comparison,
             new Scrubber(_core, _replicas, watch, comparison));
         Monitor.Own.Add(Repair.FindProblems);
+        Monitor.Own.Add(_splitter.FindProblems);
         if (!Config.Role.IsClient)
             Monitor.Own.Add(_list.FindProblems);
         Monitor.Own.Add(_core.Check.FindProblems);
@@ -492,7 +495,7 @@ internal sealed class NodeRuntime
             Scheduler.RunAsync(),
             Monitor.Evacuation.RunAsync(),
             homes.RunAsync(),
-            new AutoSplitter(_core, _replicas).RunAsync(),
+            _splitter.RunAsync(),
             ofEveryNode);
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead, () => homes.Load);
         return loops;

@@ -146,6 +146,9 @@ public static class HealthProblemKinds
     /// <summary>A node gets more work than it can do in time, and has just refused some.</summary>
     public const string Overloaded = "overloaded";
 
+    /// <summary>A shard is larger than the limit for shards, and cannot be split.</summary>
+    public const string ShardTooLarge = "shard-too-large";
+
     /// <summary>A background task keeps failing, or has stopped.</summary>
     public const string TaskFailing = "task-failing";
 

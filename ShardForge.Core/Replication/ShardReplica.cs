@@ -132,10 +132,11 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _apply = new ApplyLoop(_core, _locks, hints, _ended, _changes, _surveyor, _expired, _splits, stall, _proposals, _leadership);
         _splitRemains = new SplitCleanup(_core);
         _snapshots = new ReplicaSnapshots(_core, _locks, _ended, _changes, _vacant, _expired, _splitRemains, _splits, _proposals);
-        _versions = new VersionCollector(_core);
-        _operations = new OperationSweep(_core, _proposals);
+        _versions = new VersionCollector(_core, _vacant.Versions);
+        _operations = new OperationSweep(_core, _proposals, _ended);
         _erasure = new RangeErasure(_core, _proposals);
-        _splitPoint = new SplitPointSearch(_core);
+        Garbage = new GarbageCompaction(_core, _vacant.Versions);
+        _splitPoint = new SplitPointSearch(_core, Garbage);
     }
 
     public ShardId Shard => Options.Shard;
@@ -420,8 +421,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Adopts a new range and epoch; see <see cref="ReplicaSplits.Reshape"/>.</summary>
     public void Reshape(Epoch epoch, SlotRange slots) => _splits.Reshape(epoch, slots);
 
-    /// <summary>Finds the first slot of the upper half for a split, or null if the data cannot be divided usefully.</summary>
-    public ValueTask<Slot?> FindSplitPointAsync(CancellationToken cancellationToken) => _splitPoint.RunAsync(cancellationToken);
+    /// <summary>Finds where a split would divide the data, and how much of it is the shard's own.</summary>
+    public ValueTask<SplitSurvey> SurveyForSplitAsync(CancellationToken cancellationToken) => _splitPoint.RunAsync(cancellationToken);
 
     /// <summary>Whether the size includes staged writes. Both halves of a split would keep all of them, and so be no smaller.</summary>
     public bool HasStagedWrites => !_locks.Staged.IsEmpty;
@@ -466,6 +467,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask<bool> CompactAsync(Timestamp reached, CancellationToken cancellationToken) =>
         _versions.CompactAsync(reached, cancellationToken);
 
+    /// <inheritdoc cref="VersionCollector.IsDue"/>
+    public bool IsCollectionDue() => _versions.IsDue();
+
     /// <summary>Deletes some old versions, for engines whose compactions do not; see <see cref="VersionCollector.CollectAsync"/>.</summary>
     public ValueTask<bool> CollectVersionsAsync(int entriesMax, CancellationToken cancellationToken) =>
         _versions.CollectAsync(entriesMax, cancellationToken);
@@ -473,7 +477,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Compacts the ranges in which every key is deleted.</summary>
     public ValueTask CollectVacantAsync(CancellationToken cancellationToken) => _surveyor.CollectAsync(cancellationToken);
 
-    public GarbageCompaction Garbage => field ??= new GarbageCompaction(_core);
+    public GarbageCompaction Garbage { get; }
 
     /// <inheritdoc cref="RangeErasure.PurgeAsync"/>
     public ValueTask<bool> PurgeErasedAsync(bool needsSpace, CancellationToken cancellationToken) =>
@@ -529,6 +533,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     /// <summary>The records of the transactions that have staged writes here.</summary>
     internal StagedTransaction[] Staged => _locks.Staged.All.ToArray();
+
+    /// <inheritdoc cref="VersionCollector.Passes"/>
+    internal long CollectionPasses => _versions.Passes;
 
     /// <summary>The number of deleted ranges that scans can skip.</summary>
     internal int VacantRangeCount => _vacant.Ranges.Length;

@@ -89,7 +89,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
             await replica.DeleteExpiredAsync(context.NextId, cancellationToken).ConfigureAwait(false);
 
             // One step a round would fall behind a shard whose keys are overwritten more than 40,000 times a second.
-            bool hasMore = !replica.CollectsInCompactions;
+            bool hasMore = !replica.CollectsInCompactions && replica.IsCollectionDue();
             for (int step = 0; hasMore && step < CollectStepsMax; step++)
                 hasMore = await replica.CollectVersionsAsync(CollectEntriesMax, cancellationToken).ConfigureAwait(false);
         }

@@ -5,6 +5,7 @@ using ShardForge.Replication.Locks;
 using ShardForge.Replication.Splits;
 using ShardForge.Replication.Upkeep;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Replication.Apply;
 
@@ -90,5 +91,7 @@ internal sealed class ReplicaSnapshots(
             splits.Reshape(recorded.Epoch, recorded.Slots);
         value.Clear();
         remains.Load(engine.TryGet(SplitCleanup.RecordKey, value) ? value.Written : default);
+        if (remains.NeedsCleaning)
+            (engine as LsmEngine)?.PostponeCompactions();
     }
 }

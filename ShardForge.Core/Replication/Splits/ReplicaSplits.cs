@@ -4,6 +4,7 @@ using ShardForge.Replication.Apply;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
+using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Replication.Splits;
 
@@ -38,7 +39,8 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
         if (Core.AppliedShape.Epoch >= split.Epoch)
             return true;
 
-        // Flush while the whole shard still serves, so that the copy has little left to write.
+        // Flush while the whole shard still serves, so that the copy has little left to write. The cleanup will compact both halves.
+        (Core.Engine.Current as LsmEngine)?.PostponeCompactions();
         await Core.Engine.FlushAsync(cancellationToken).ConfigureAwait(false);
         await replica.PrepareLeadershipTransferAsync(canWait: false, cancellationToken).ConfigureAwait(false);
         ReleasedWaiters released = new();
@@ -128,6 +130,7 @@ internal sealed class ReplicaSplits(ShardReplica replica, ReplicaCore core, Prop
     {
         IChildHost host = Options.Children
             ?? throw new InvariantViolatedException($"Shard {Shard} is being split, but no host is set to create the child's replica.");
+        (Core.Engine.Current as LsmEngine)?.PostponeCompactions();
         for (int failures = 1; ; failures++)
         {
             try

@@ -9,7 +9,7 @@ internal sealed class SlotBytes(SlotRange slots)
     private readonly long[] _bytes = new long[slots.Last - slots.First + 1];
     private long _total;
 
-    public void Add(Slot slot, int bytes)
+    public void Add(Slot slot, long bytes)
     {
         _bytes[slot.Value - slots.First] += bytes;
         _total += bytes;

@@ -38,7 +38,7 @@ internal sealed class ExpiredDeletes(
         if (!expired.IsDue(now) || !TryEnterEngine(out EngineHandle? engine))
             return;
         ShardShape shape = Core.Shape;
-        List<(byte[] Key, Timestamp Commit)> found;
+        SortedSet<byte[]> found;
         try
         {
             found = expired.Find(engine.Engine, now, EntriesMax, shape.HidesEngineKey);
@@ -48,21 +48,29 @@ internal sealed class ExpiredDeletes(
             engine.Exit();
         }
 
-        foreach ((byte[] Key, Timestamp Commit)[] part in found.Chunk(KeysPerWrite))
+        try
         {
-            // Delete as a transaction that read each key at its expired version. Any newer write of a key is then a conflict, even one that
-            // is still in flight or prewritten, and the next search retries these keys.
-            WriteRequest request = new()
+            foreach (byte[][] part in found.Chunk(KeysPerWrite).ToList())
             {
-                Id = nextId(),
-                KnownTimestamp = now,
-                Start = now,
-                Writes = Array.ConvertAll(part, static version => new KeyWrite(version.Key, null)),
-                LockedAt = Array.ConvertAll(part, static version => version.Commit),
-            };
-            ShardResponse response = await execute(new ShardCall(Shard, shape.Epoch, request), cancellationToken).ConfigureAwait(false);
-            if (response.Status != ShardStatus.Ok)
-                expired.Note(now);
+                // Delete as a transaction that read each key at its expired version. Any newer write of a key is then a conflict, even one
+                // that is still in flight or prewritten, and the next round retries these keys.
+                WriteRequest request = new()
+                {
+                    Id = nextId(),
+                    KnownTimestamp = now,
+                    Start = now,
+                    Writes = Array.ConvertAll(part, static version => new KeyWrite(UserKeyOf(version), null)),
+                    LockedAt = Array.ConvertAll(part, static version => MvccKey.ReadSuffix(version.AsSpan(^MvccKey.SuffixBytes..))),
+                };
+                ShardCall call = new(Shard, shape.Epoch, request);
+                if ((await execute(call, cancellationToken).ConfigureAwait(false)).Status == ShardStatus.Ok)
+                    found.ExceptWith(part);
+            }
+        }
+        finally
+        {
+            foreach (byte[] version in found)
+                expired.Note(now, version.AsSpan(..^MvccKey.SuffixBytes));
         }
     }
 
@@ -83,6 +91,13 @@ internal sealed class ExpiredDeletes(
         using VersionBuffer value = VersionBuffer.Rent();
         _isMarked = engine.TryGet(s_markKey, value);
         expired.Reset(_isMarked);
+    }
+
+    private static byte[] UserKeyOf(byte[] version)
+    {
+        byte[] userKey = new byte[version.Length];
+        return MvccKey.TryReadVersion(version, userKey, out int length, out _) ? userKey[..length]
+            : throw new InvalidDataException($"The replica is corrupt. Invalid engine key of {version.Length} bytes.");
     }
 
     // An idle node learns no new timestamps, so its own clock decides when asking the oracle is worthwhile. Only the oracle's time decides

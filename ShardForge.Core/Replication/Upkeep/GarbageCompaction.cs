@@ -11,7 +11,7 @@ namespace ShardForge.Replication.Upkeep;
 /// garbage only when the history limit passes them. Samples find that garbage without any count that a restart could lose.
 /// One caller at a time.
 /// </remarks>
-internal sealed class GarbageCompaction(ReplicaCore core) : ReplicaPart(core)
+internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versions) : ReplicaPart(core)
 {
     private const string TaskName = "garbage compaction";
 
@@ -24,24 +24,61 @@ internal sealed class GarbageCompaction(ReplicaCore core) : ReplicaPart(core)
     // The work is followed by a pause that is this many times as long.
     private const int SamplePauseTimes = 20, CompactionPauseTimes = 2;
 
-    private Timestamp _passedLimit;
+    // A pass reads a few blocks of each SSTable, so it waits for one write for each this many bytes of the replica.
+    private const long BytesPerWrite = 16 * 1024 * 1024;
 
-    /// <summary>Looks at each SSTable once, if the history limit has moved far enough since the last pass.</summary>
+    // A full compaction is not worth its cost if this share of the bytes would stay. Smaller replicas are not sampled for that.
+    private const double LiveShareMin = 0.9;
+    private const int LiveSampleBlocks = 256, SampledBytesMin = 16 * 1024 * 1024;
+
+    private readonly GarbageWatch _watch = new(core, versions);
+    private Timestamp _passedLimit;
+    private long _flushes;
+
+    /// <summary>Whether a sample shows that a full compaction would free next to nothing, as after a load.</summary>
+    public async Task<bool> IsNearlyAllLiveAsync(CancellationToken cancellationToken)
+    {
+        if (Core.Engine.Handle.Engine is not LsmEngine engine || engine.GetStatistics() is not { } statistics)
+            return false;
+        long bytes = statistics.Levels.Sum(static level => level.Bytes), live = 0, sampled = 0;
+        if (bytes < SampledBytesMin)
+            return false;
+        await engine.SampleEntriesAsync(LiveSampleBlocks, (key, value, weight) =>
+        {
+            sampled += weight;
+            live += MvccKey.SpaceOf(key) == KeySpace.Version && !IsGarbage(engine, key, value) ? weight : 0;
+        }, cancellationToken).ConfigureAwait(false);
+
+        // The sample leaves out the engine's own tombstones.
+        return live >= LiveShareMin * Math.Max(bytes, sampled);
+    }
+
+    /// <summary>Looks at each SSTable once, if the history limit has moved far enough, and has passed new writes.</summary>
     public async Task RunAsync(TimeSpan historyWindow, Func<double> random, CancellationToken cancellationToken)
     {
-        Timestamp limit = Core.Applied.HistoryLimit;
-        if (limit.Milliseconds - _passedLimit.Milliseconds <= historyWindow.TotalMilliseconds / PassesPerWindow)
+        (Timestamp limit, Timestamp tombstoneLimit) = (Core.Applied.HistoryLimit, Core.Applied.TombstoneLimit);
+        if (limit.Milliseconds - _passedLimit.Milliseconds <= historyWindow.TotalMilliseconds / PassesPerWindow
+            || Core.Engine.GetStatistics() is not { } statistics)
+            return;
+
+        // The last pass did not see what was in the memtables then.
+        if (_flushes != statistics.Flushes)
+            _watch.Repeat();
+        _flushes = statistics.Flushes;
+        if (!_watch.IsDue(statistics.DiskBytes / BytesPerWrite))
             return;
         _passedLimit = limit;
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
         try
         {
+            bool hasFound = false;
             for (ulong number = ulong.MaxValue; number > 0;)
             {
                 long begun = TimeProvider.System.GetTimestamp();
                 if (Sample(number, random) is not { } table)
-                    return;
+                    break;
                 bool compacts = IsWorthCompacting(table);
+                hasFound |= compacts;
                 if (compacts)
                     await Options.Tasks.RunAsync(TaskName, detail: null, Shard.Value, _ => CompactAsync(table.Range)).ConfigureAwait(false);
                 TimeSpan pause = TimeProvider.System.GetElapsedTime(begun) * (compacts ? CompactionPauseTimes : SamplePauseTimes);
@@ -49,6 +86,10 @@ internal sealed class GarbageCompaction(ReplicaCore core) : ReplicaPart(core)
                     .ConfigureAwait(false);
                 number = table.Number - 1;
             }
+
+            // A compaction keeps what an open snapshot of the engine sees, so only a pass that finds nothing is the last.
+            if (!hasFound)
+                _watch.NoteSearched(limit, tombstoneLimit);
         }
         catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException or ShardForgeException or IOException)
         {
@@ -84,7 +125,8 @@ internal sealed class GarbageCompaction(ReplicaCore core) : ReplicaPart(core)
         }
     }
 
-    private bool IsGarbage(IStorageEngine engine, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    /// <summary>Whether a compaction would drop an entry as an old version. This may cost a read.</summary>
+    public bool IsGarbage(IStorageEngine engine, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         Timestamp limit = Core.Applied.HistoryLimit;
         byte[] userKey = new byte[key.Length];

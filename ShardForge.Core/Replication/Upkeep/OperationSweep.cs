@@ -6,8 +6,11 @@ using ShardForge.Replication.Leaders;
 namespace ShardForge.Replication.Upkeep;
 
 /// <summary>Finds and removes a shard's rollback marks and transaction decisions that are older than the horizon (R18).</summary>
-internal sealed class OperationSweep(ReplicaCore core, Proposals proposals) : ReplicaPart(core)
+internal sealed class OperationSweep(ReplicaCore core, Proposals proposals, EndedOperations ended) : ReplicaPart(core)
 {
+    // The count of records is approximate, so a scan has to confirm that there are none.
+    private bool _hasSeenNone;
+
     /// <summary>Scans a part of the operation records for those written before a timestamp.</summary>
     /// <param name="before">A fresh oracle timestamp minus the horizon.</param>
     /// <param name="after">The engine key to resume at, or null to start at the beginning.</param>
@@ -16,13 +19,14 @@ internal sealed class OperationSweep(ReplicaCore core, Proposals proposals) : Re
     /// <returns>The key to resume at, or null if the end was reached.</returns>
     public byte[]? FindExpired(Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired)
     {
-        if (!TryEnterEngine(out EngineHandle? engine))
+        if ((_hasSeenNone && ended.RecordCount == 0) || !TryEnterEngine(out EngineHandle? engine))
             return null;
         try
         {
             ShardShape shape = Core.Shape;
             using SpaceCursor iterator = new(engine.Engine, KeySpace.Operation);
             bool any = after is null ? iterator.MoveNext() : iterator.Seek(after);
+            _hasSeenNone = after is null && !any;
             for (int i = 0; any; i++, any = iterator.MoveNext())
             {
                 if (i == entriesMax)

@@ -9,11 +9,33 @@ namespace ShardForge.Replication.Upkeep;
 /// <see cref="VersionFilter"/>.
 /// </summary>
 /// <remarks>One caller at a time.</remarks>
-internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
+internal sealed class VersionCollector(ReplicaCore core, AppliedVersions versions) : ReplicaPart(core)
 {
+    // A pass scans the whole replica, so it waits for one write for each this many bytes.
+    private const long BytesPerWrite = 256 * 1024;
+
+    private readonly GarbageWatch _watch = new(core, versions);
     private byte[]? _collectedUpTo;
+    private Timestamp _collectedTombstoneLimit;
     private Timestamp _collectedLimit;      // the limit at the start of the last pass
     private ulong _finishedLimit;           // that of the last finished pass; any thread reads it
+
+    /// <summary>The number of finished passes.</summary>
+    public long Passes { get; private set; }
+
+    /// <summary>Whether a pass is under way, or the history limit has passed enough writes for another.</summary>
+    public bool IsDue()
+    {
+        Timestamp limit = Core.Applied.HistoryLimit;
+        if (_collectedUpTo is not null)
+            return true;
+        if (limit == _collectedLimit)
+            return false;
+        if (_watch.IsDue((Core.Engine.GetStatistics()?.DiskBytes ?? 0) / BytesPerWrite))
+            return true;
+        Volatile.Write(ref _finishedLimit, limit.Value);
+        return false;
+    }
 
     /// <summary>
     /// Runs a full compaction, which drops all versions that the history limit allows. Does nothing in engines that free the space of
@@ -65,10 +87,15 @@ internal sealed class VersionCollector(ReplicaCore core) : ReplicaPart(core)
 
             // Remember the limit of the pass's first step. If the limit has risen since, the next pass revisits the earlier keys.
             if (_collectedUpTo is null)
-                _collectedLimit = limit;
+                (_collectedLimit, _collectedTombstoneLimit) = (limit, deletesLimit);
             _collectedUpTo = upTo;
             if (upTo is null)
+            {
                 Volatile.Write(ref _finishedLimit, _collectedLimit.Value);
+                _watch.NoteSearched(_collectedLimit, _collectedTombstoneLimit);
+                Passes++;
+            }
+
             return upTo is not null && batch.Count >= entriesMax / 4;
         }
         finally

@@ -193,6 +193,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
             : new(_compactions.CompactAsync(range, progress, cancellationToken));
     }
 
+    /// <inheritdoc cref="CompactionScheduler.Postpone"/>
+    public void PostponeCompactions() => _compactions.Postpone();
+
     /// <inheritdoc cref="DeletedRangePurge.RunAsync"/>
     public Task<bool> PurgeDeletedRangesAsync(CancellationToken cancellationToken) => _purge.RunAsync(null, cancellationToken);
 
@@ -240,6 +243,14 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     /// <inheritdoc cref="SstSample.Take"/>
     public SstSample? Sample(ulong numberMax, int count, Func<double> random, EntryTest test) =>
         SstSample.Take(_contents, numberMax, count, random, test);
+
+    /// <summary>Runs <see cref="EntrySample.Take"/> on a thread of its own. Closing the engine ends it.</summary>
+    public Task SampleEntriesAsync(int blocksMax, SampledEntry visit, CancellationToken cancellationToken) =>
+        _environment.Threads.RunAsync($"{_environment.Name} sample", () => EntrySample.Take(_contents, blocksMax, visit, () =>
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            ThrowIfDisposed();
+        }));
 
     public async ValueTask DisposeAsync()
     {

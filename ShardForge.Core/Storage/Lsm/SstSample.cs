@@ -39,12 +39,12 @@ internal sealed record SstSample(ulong Number, KeyRange Range, long Bytes, long 
         return new(table.Number, KeyRange.Between(table.GroupStart, table.GroupEnd), table.Bytes, rangeBytes, (double)passed / count);
     }
 
-    // Moves to the entry at a position among the uncompressed bytes of a block, or past the block. Returns the bytes up to there.
+    // Moves to the entry at a position among the uncompressed bytes of a block, or to its last. Returns the bytes up to there.
     private static long MoveInto(LevelCursor cursor, TableReader reader, int block, long position)
     {
         long bytes = 0;
         cursor.Seek(block == 0 ? [] : [.. reader.SeparatorOf(block - 1), 0], EntryTrailer.Newest);
-        while (cursor.IsValid && !reader.EndsBefore(block, cursor.Key) && (bytes += cursor.Key.Length + cursor.Value.Length) <= position)
+        while (cursor.IsValid && (bytes += cursor.Key.Length + cursor.Value.Length) <= position && !cursor.IsAtBlockEnd)
             cursor.MoveNext();
         return bytes;
     }

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Storage.Lsm.Manifest;
 
@@ -19,6 +20,8 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     /// </summary>
     private static readonly TimeSpan s_firstDelay = TimeSpan.FromSeconds(5);
 
+    private static readonly TimeSpan s_postponementMax = TimeSpan.FromMinutes(1);
+
     private readonly LsmEnvironment _environment;
     private readonly LsmContents _contents;
     private readonly WritePath _writes;
@@ -37,6 +40,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     private LsmVersion? _declinedForReads;                  // has no compaction to offer, however much it is read
     private int _jobCount;                                  // in the queue and running
     private int _comingRanges;                              // manual compactions that wait for their flush
+    private long? _postponedAt;
     private bool _isQueued, _isBehind, _isDisposed;
 
     public CompactionScheduler(
@@ -114,6 +118,16 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
 
         await compaction.Completion.Task.WaitAsync(cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Postpones the automatic compactions until a manual one has ended, which would rewrite their output. They resume with the first flush
+    /// after a minute, and run whenever level 0 is halfway to slowing down writes.
+    /// </summary>
+    public void Postpone()
+    {
+        lock (_gate)
+            _postponedAt = Stopwatch.GetTimestamp();
     }
 
     public void ScheduleLocked()
@@ -235,6 +249,9 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
 
     private CompactionPick? PickLocked(LsmVersion version)
     {
+        if (_postponedAt is { } since && Stopwatch.GetElapsedTime(since) < s_postponementMax
+            && 2 * _contents.LevelZeroCount < _options.LevelZeroTables + _options.LevelZeroSlowdownTables)
+            return null;
         if (FindUnreadableLocked() is not [_, ..] cold)
             return CompactionPicker.Pick(version, _options, _running, IsCalmLocked());
 
@@ -303,7 +320,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             pick = IsAbandoned(manual) ? null : manual.Next(version);
             if (pick is null)
             {
-                ended = _manual.Dequeue();
+                (ended, _postponedAt) = (_manual.Dequeue(), null);
                 return null;
             }
 

@@ -32,6 +32,8 @@ internal sealed unsafe class BlockCursor
     public bool IsValid => (uint)_entry < (uint)_block.EntryCount;
 
     /// <summary>The address of the current key, valid until the next move.</summary>
+    public bool IsAtLast => _entry == _block.EntryCount - 1;
+
     public byte* KeyAt => _key;
 
     public int KeyBytes => _keyBytes;

@@ -101,6 +101,9 @@ internal unsafe class TableCursor(bool fillCache) : EntryCursor
         return true;
     }
 
+    /// <summary>Whether <see cref="MoveNext"/> would read another block, and begin to read ahead.</summary>
+    public bool IsAtBlockEnd => _data.IsAtLast;
+
     public override void MovePrevious()
     {
         _data.MovePrevious();
