@@ -38,6 +38,9 @@ internal sealed class Deadline : IDisposable
         _early.IsCancellationRequested && !_owner.IsCancellationRequested && _timeProvider.GetElapsedTime(_started) is var elapsed
         && elapsed < _limit ? elapsed : _limit;
 
+    /// <summary>Whether the call waits at a full queue until its time is over, and does not fail early to shed load.</summary>
+    public bool IsPatient { get; init; }
+
     /// <summary>Cancelled when the caller gives up.</summary>
     public CancellationToken Caller => _caller;
 

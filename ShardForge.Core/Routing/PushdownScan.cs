@@ -47,6 +47,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         PlacedRange range, [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        using IScanBuffers? buffers = program.OpenBuffers();
         Dictionary<Part, Task<Page>> running = new(ReferenceEqualityComparer.Instance);
         SlotRange slots = range.Slots ?? SlotRange.All;
         List<Part> shards = await FindPartsAsync(range.Keys, slots, cancellationToken).ConfigureAwait(false);
@@ -56,7 +57,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         SortedSet<Part> parts = new(ways > 1 && shards is [var only] ? [only with { EntriesMax = FirstDividedEntries }] : shards, s_order);
         try
         {
-            StartFirst(parts, running, isLong: false, ending.Token);
+            StartFirst(parts, running, buffers, isLong: false, ending.Token);
             while (parts.Min is { } first)
             {
                 Page page = await running[first].ConfigureAwait(false);
@@ -64,7 +65,7 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
                 parts.Remove(first);
                 parts.UnionWith(ways > 1 && page is { Result: not null, Next: [var rest] }
                     ? Divide(first, rest.Rest, Math.Min(ways, DividedPartsMax - parts.Count)) : page.Next);
-                StartFirst(parts, running, isLong: true, ending.Token);
+                StartFirst(parts, running, buffers, isLong: true, ending.Token);
                 if (page.Result is null)
                     continue;
                 page.Result.NoteRest(parts.Min?.Rest.Start);
@@ -86,13 +87,16 @@ internal sealed class PushdownScan(Router router, ScanSettings settings, Timesta
         return parts;
     }
 
-    private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, bool isLong, CancellationToken cancellationToken)
+    // The first part is always read, because its page is the next to be returned.
+    private void StartFirst(SortedSet<Part> parts, Dictionary<Part, Task<Page>> running, IScanBuffers? buffers, bool isLong,
+        CancellationToken cancellationToken)
     {
-        foreach (Part part in parts.Take(PagesAtOnceMax))
-        {
-            if (!running.ContainsKey(part))
-                running.Add(part, ReadAsync(part, isLong, cancellationToken));
-        }
+        if (parts.Min is { } first && !running.ContainsKey(first))
+            running.Add(first, ReadAsync(first, isLong, cancellationToken));
+        Part[] waiting = [.. parts.Take(PagesAtOnceMax).Where(part => !running.ContainsKey(part))];
+        int count = buffers is null ? waiting.Length : buffers.HoldPages(running.Count, running.Count + waiting.Length) - running.Count;
+        foreach (Part part in waiting.AsSpan(0, count))
+            running.Add(part, ReadAsync(part, isLong, cancellationToken));
     }
 
     private async Task<List<Part>> FindPartsAsync(KeyRange range, SlotRange slots, CancellationToken cancellationToken)

@@ -90,6 +90,9 @@ internal sealed class RoutedCall
     /// <summary>Why the last attempt failed, for error messages, or null if none has failed.</summary>
     public string? LastFailure { get; private set; }
 
+    /// <summary>Whether a write waits for room in the queue of a shard or a link, whatever <see cref="OverloadRoundsMax"/> says.</summary>
+    public bool WaitsAtFullQueue { get; set; }
+
     public bool WasAsked(string node) => _askedThisRound?.Contains(node) == true;
 
     /// <summary>Records that the request is being sent to a node.</summary>
@@ -121,7 +124,7 @@ internal sealed class RoutedCall
     public void OnQueueFull(ShardRequest request, string node, string reason)
     {
         NoteFailure(node, reason);
-        State = AfterOverload(request);
+        State = AfterOverload(request, isQueueFull: true);
     }
 
     /// <summary>Decides whether to retry, wait or fail, after the router has looked up the transaction of a blocking lock.</summary>
@@ -207,7 +210,7 @@ internal sealed class RoutedCall
                 return CallState.Refused;
             case ShardStatus.Overloaded:
                 NoteRefusal(node, response);
-                return AfterOverload(request);
+                return AfterOverload(request, response.OverloadReason == OverloadReason.ShardWrites);
             case ShardStatus.TooOld when request is WriteRequest { Step: WriteStep.Commit } commit && !IsInDoubt
                 && response.Timestamp > commit.KnownTimestamp:
                 // The node's last timestamp is too old because it has taken none since it was opened, or for longer than the horizon.
@@ -222,8 +225,9 @@ internal sealed class RoutedCall
         }
     }
 
-    private CallState AfterOverload(ShardRequest request) =>
-        request is WriteRequest && !IsInDoubt && RoundCount >= OverloadRoundsMax ? CallState.Failed : CallState.Refused;
+    private CallState AfterOverload(ShardRequest request, bool isQueueFull) =>
+        request is WriteRequest && !IsInDoubt && RoundCount >= OverloadRoundsMax && !(isQueueFull && WaitsAtFullQueue)
+            ? CallState.Failed : CallState.Refused;
 
     private void NoteRefusal(string node, ShardResponse response)
     {

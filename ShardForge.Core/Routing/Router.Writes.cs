@@ -7,6 +7,10 @@ namespace ShardForge.Routing;
 /// <summary><content>Writes, and what follows when one of their requests is left without an answer.</content></summary>
 internal sealed partial class Router
 {
+    private const int LargeWriteBytes = 64 * 1024;
+
+    private static readonly TimeSpan s_lastAttemptBefore = TimeSpan.FromMilliseconds(500);
+
     public AbandonedWrites Abandoned => field ?? Interlocked.CompareExchange(ref field, new AbandonedWrites(this), null) ?? field;
 
     /// <summary>Executes a write until its outcome is known or the deadline passes.</summary>
@@ -27,6 +31,10 @@ internal sealed partial class Router
         await Abandoned.SettleAsync(request, deadline).ConfigureAwait(false);
         return await RunAsync(request, find, deadline, first: null).ConfigureAwait(false);
     }
+
+    // A statement or an import would have to repeat much work after a refusal. Its last attempt comes early enough to name the cause.
+    private static bool WaitsAtFullQueue(ShardRequest request, Deadline deadline) => request is WriteRequest write
+        && (deadline.IsPatient || write.IsStaging || write.CountBytes() > LargeWriteBytes) && deadline.Remaining > s_lastAttemptBefore;
 
     // A later write of one of its keys makes a transaction fail with a conflict (R12), so SQL needs no marker. A transaction on user keys
     // does, because a range delete writes nothing for a key that is still absent.

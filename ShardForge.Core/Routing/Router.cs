@@ -135,6 +135,7 @@ internal sealed partial class Router(RouterOptions options)
                     hasLeftNode |= !IsLocal(target);
                 }
 
+                call.WaitsAtFullQueue = call.RoundCount >= RoutedCall.OverloadRoundsMax && WaitsAtFullQueue(request, deadline);
                 try
                 {
                     call.OnSending();

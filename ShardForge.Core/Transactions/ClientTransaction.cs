@@ -39,6 +39,7 @@ internal sealed class ClientTransaction
     private TransactionRowLocks? _rows;
     private WriteStaging? _staging;
     private TransactionMemory _memory;
+    private volatile bool _isWaitingForMemory;
     private int _isCommitting;
     private Task? _settling;
 
@@ -134,6 +135,13 @@ internal sealed class ClientTransaction
     /// <summary>Whether the buffered rows take so much memory that they should be staged at the next opportunity (R84).</summary>
     public bool IsStagingDue => _writes.Journal is not null
         && (_writes.StageableBytes > _context.Staging.BufferBytes || _staging is { IsRoundFull: true });
+
+    /// <summary>Whether the rows should be staged before they are due, because the node's memory for transactions runs short.</summary>
+    /// <remarks>Other transactions change the answer at any time.</remarks>
+    public bool IsShortOfMemory => MemoryBytes is var bytes && TransactionMemory.IsTooMuch(_context, bytes) && PinnedOf(bytes) < bytes / 2;
+
+    /// <summary>The memory of rows that a bulk load has not written yet. It counts like rows that can be staged.</summary>
+    public long LoadBytes { get; set; }
 
     /// <summary>Whether rows are written without their locks (R52), so that the lock level of a staged write is not known.</summary>
     public bool SkipsRowLocks { get; set; }
@@ -394,6 +402,42 @@ internal sealed class ClientTransaction
         _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
     }
 
+    /// <summary>Like <see cref="Put"/>, but waits while the node's memory for transactions is short. A failure undoes the write.</summary>
+    /// <remarks>The write is buffered before the wait, so a caller that starts several and awaits them later keeps their order.</remarks>
+    public ValueTask PutAsync(
+        ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, long lifeMilliseconds, CancellationToken cancellationToken)
+    {
+        long bytes = MemoryBytes + TransactionMemory.OfWrites(1, key.Length + (value?.Length ?? 0));
+        if (_isWaitingForMemory || !_memory.NeedsRequest(_context, bytes) || bytes > _context.Memory.BytesMax)
+        {
+            Put(key, value, lifeMilliseconds);
+            return default;
+        }
+
+        CheckWritable();
+        _context.CheckAnyKey(key);
+        _context.CheckValue(value.GetValueOrDefault());
+        TransactionWrites.Savepoint before = _writes.SetSavepoint();
+        _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
+        return ReserveOrUndoAsync(before, cancellationToken);
+    }
+
+    private async ValueTask ReserveOrUndoAsync(TransactionWrites.Savepoint before, CancellationToken cancellationToken)
+    {
+        long putCount = _writes.PutCount;
+        try
+        {
+            await RequestMemoryAsync(MemoryBytes, cancellationToken).ConfigureAwait(false);
+            if (IsOpen && _writes.PutCount == putCount)
+                ReserveMemory(0);
+        }
+        catch when (IsOpen && _writes.PutCount == putCount)
+        {
+            TryRollbackTo(before);
+            throw;
+        }
+    }
+
     /// <summary>Buffers a write without copying it. The caller must not change the arrays afterwards.</summary>
     public void PutOwned(byte[] key, byte[]? value, long lifeMilliseconds = 0)
     {
@@ -412,14 +456,55 @@ internal sealed class ClientTransaction
     }
 
     /// <summary>Reserves memory for what the transaction holds and for the given bytes more, or throws if the node lacks it.</summary>
-    public void ReserveMemory(long moreBytes) => _memory.Resize(_context, MemoryBytes + moreBytes);
+    public void ReserveMemory(long moreBytes) => _memory.Resize(_context, MemoryBytes + moreBytes, PinnedOf(MemoryBytes + moreBytes));
 
-    /// <summary>Returns the memory that a rollback to a savepoint has freed.</summary>
-    public void ReleaseUnusedMemory() => _memory.Shrink(MemoryBytes);
+    /// <summary>Whether a batch of writes is so large that <see cref="WaitForMemoryAsync"/> has to precede it.</summary>
+    public bool NeedsMemoryFor(long batchBytes) => _memory.NeedsRequest(_context, MemoryBytes + batchBytes);
+
+    /// <summary>Waits until the node has memory for a batch of writes, and reserves it until <see cref="EndBatch"/>.</summary>
+    public ValueTask WaitForMemoryAsync(long batchBytes, CancellationToken cancellationToken) =>
+        RequestMemoryAsync(MemoryBytes + batchBytes, cancellationToken);
+
+    private async ValueTask RequestMemoryAsync(long bytes, CancellationToken cancellationToken)
+    {
+        if (_memory.Request(_context, bytes, holdsLocks: !IsOfApplication || !_locks.IsEmpty || HasRowLocks) is not { } waiter)
+            return;
+        _isWaitingForMemory = true;
+        try
+        {
+            await _context.MemoryQueue.WaitAsync(waiter, CheckWhileOpen, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            _isWaitingForMemory = false;
+        }
+
+        void CheckWhileOpen()
+        {
+            if (IsOpen)
+                CheckInTime();
+        }
+    }
+
+    /// <summary>Returns what a batch has reserved and not used.</summary>
+    public void EndBatch()
+    {
+        if (_memory.HasGrant)
+            ReleaseUnusedMemory();
+    }
+
+    /// <summary>Lets others have the memory that was reserved for a batch, because one of them may hold a lock that it waits for.</summary>
+    public void StepAside() => _memory.StepAside(_context);
+
+    /// <summary>Returns the memory that staging or a rollback to a savepoint has freed.</summary>
+    public void ReleaseUnusedMemory() => _memory.Shrink(_context, MemoryBytes, PinnedOf(MemoryBytes));
+
+    // The row locks of staged writes go with them, and take up to three times as much as the writes.
+    private long PinnedOf(long bytes) => Math.Max(0, bytes - (4 * _writes.StageableBytes) - LoadBytes);
 
     private int RollbackWaitsMax => _rows is { IsEmpty: false } || _staging is { HasSent: true } ? _context.Staging.RollbackWaitsMax : 0;
 
-    private long MemoryBytes => TransactionMemory.OfWrites(_writes.BufferedCount, _writes.Bytes) + (_rows?.MemoryBytes ?? 0);
+    private long MemoryBytes => TransactionMemory.OfWrites(_writes.BufferedCount, _writes.Bytes) + (_rows?.MemoryBytes ?? 0) + LoadBytes;
 
     /// <summary>Sets a savepoint at the current state of the write buffer.</summary>
     public TransactionWrites.Savepoint SetSavepoint()
@@ -474,6 +559,7 @@ internal sealed class ClientTransaction
         AdmissionTicket? ticket = null;
         Func<CancellationToken, Task<bool>>? resolve = null;
         long bytes = _writes.Bytes;
+        _memory.NoteCommit(_context);
         try
         {
             Lease.ThrowIfEnded();
@@ -531,7 +617,7 @@ internal sealed class ClientTransaction
                 _context.Background.Track(_settling = ReleaseWhenSettledAsync(resolve));
             }
 
-            _memory.Release();
+            _memory.Release(_context);
 
             // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through
             // young collections.
@@ -705,7 +791,7 @@ internal sealed class ClientTransaction
         }
 
         _writes.Clear();
-        _memory.Release();
+        _memory.Release(_context);
         OnEnd?.Invoke();
         OnEnd = null;
     }

@@ -114,6 +114,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
     }
 
     /// <summary>Writes a value. It is kept in memory, and sent to the shards at the commit.</summary>
+    /// <remarks>In a large transaction, the call waits while other transactions hold most of the node's memory for them.</remarks>
     /// <param name="key">At most <see cref="Limits.KeyBytesMax"/> bytes. The bytes are copied.</param>
     /// <param name="value">At most <see cref="Limits.ValueBytesMax"/> bytes. The bytes are copied.</param>
     /// <param name="options">The write options, or null for the defaults.</param>
@@ -152,7 +153,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
         {
             await foreach (KeyValuePair<byte[], byte[]> entry in ScanAsync(range, options: null, cancellationToken).ConfigureAwait(false))
             {
-                _transaction.Put(entry.Key, null);
+                await _transaction.PutAsync(entry.Key, value: null, lifeMilliseconds: 0, cancellationToken).ConfigureAwait(false);
                 count++;
             }
 
@@ -272,8 +273,7 @@ public sealed class ShardForgeTransaction : IKeyValueStore, IAsyncDisposable
         NamespaceKey.RefuseReserved(key.Span);
         if (value is null)
             TransactionContext.CheckDelete(options);
-        _transaction.Put(key, value, WriteOptions.ToTtlMilliseconds(options?.TimeToLive));
-        return default;
+        return _transaction.PutAsync(key, value, WriteOptions.ToTtlMilliseconds(options?.TimeToLive), cancellationToken);
     }
 }
 

@@ -29,6 +29,9 @@ internal sealed class TransactionContext
     /// <summary>The memory of the writes and row locks of all open transactions. See <see cref="TransactionMemory"/>.</summary>
     public MemoryAccount Memory { get; init; } = new(long.MaxValue);
 
+    /// <summary>The transactions that wait for <see cref="Memory"/>.</summary>
+    public MemoryQueue MemoryQueue => field ?? Interlocked.CompareExchange(ref field, new MemoryQueue(Memory), null) ?? field;
+
     /// <summary>The memory of the sort buffers of all index builds and table rewrites.</summary>
     public MemoryAccount IndexBuildMemory { get; init; } = new(long.MaxValue);
 
@@ -176,7 +179,7 @@ internal sealed class TransactionContext
         CancellationToken cutOff = majority.CutOff;
         bool isCutOff = cutOff.IsCancellationRequested;
         TimeSpan patience = majority.Patience;
-        Deadline deadline = new(limit < patience ? limit : patience, TimeProvider, cancellationToken, Stopping);
+        Deadline deadline = new(limit < patience ? limit : patience, TimeProvider, cancellationToken, Stopping) { IsPatient = true };
         return isCutOff ? deadline : deadline.EndingWith(cutOff);
     }
 

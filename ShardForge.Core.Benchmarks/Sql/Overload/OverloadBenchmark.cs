@@ -7,13 +7,14 @@ namespace ShardForge.Benchmarks.Sql.Overload;
 
 /// <summary>Measures real processes that get more work than they can do, and point reads beside long statements.</summary>
 /// <remarks><code>
-/// overload [--nodes 3,1] [--only curve,recovery,busy,neighbours] [--seconds 15] [--warm 20] [--loads 0.5,1,2,3,5] [--plot FILE.svg]
-///          [--connections 900] [--batched] [--rows 1000000] [--command PATH]
+/// overload [--nodes 3,1] [--only curve,recovery,busy,neighbours,imports] [--seconds 15] [--warm 20] [--loads 0.5,1,2,3,5]
+///          [--plot FILE.svg] [--connections 900] [--batched] [--rows 1000000] [--imports 64] [--command PATH]
 ///
 /// curve        the answers in time at each multiple of the capacity (<see cref="OpenLoad"/>)
 /// recovery     the seconds until all is normal after the load has fallen from three times the capacity to a half
 /// busy         the same beside a process that keeps every CPU busy, with the capacity that is left
 /// neighbours   point reads beside two reports, twelve, or a load, also on PostgreSQL (<see cref="Neighbours"/>)
+/// imports      the failures among many imports of 6 MB at once, within the heap of a container of 1 GiB (<see cref="Imports"/>)
 /// </code></remarks>
 internal sealed class OverloadBenchmark(string[] args)
 {
@@ -58,6 +59,10 @@ internal sealed class OverloadBenchmark(string[] args)
     {
         foreach (int nodes in Numbers("nodes", "3,1").Select(static number => (int)number))
         {
+            if (Wants("imports"))
+                await Imports.MeasureAsync(nodes, (int)Numbers("imports", "64")[0], Option("command"));
+            if (Option("only") == "imports")
+                continue;
             using NodeProcesses cluster = await NodeProcesses.StartAsync(nodes, Option("command"));
             await CreateAccountsAsync(cluster);
             if (Wants("curve") || Wants("recovery") || Wants("busy"))

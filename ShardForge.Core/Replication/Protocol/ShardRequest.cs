@@ -479,6 +479,9 @@ internal sealed record WriteRequest : ShardRequest
     /// <summary>Whether this is a resolution, a commit decision or a step of staged writes, which needs no timestamp of its own.</summary>
     public bool EndsLocks => Step == WriteStep.Resolve || EndsCommitted || IsStaging;
 
+    /// <summary>Returns the size of the keys and values in <see cref="Writes"/>.</summary>
+    public long CountBytes() => Writes.Sum(static each => (long)each.Key.Length + (each.Value?.Length ?? 0));
+
     /// <summary>Whether the request stages or publishes writes.</summary>
     public bool IsStaging => Step is WriteStep.Stage or WriteStep.Publish;
 

@@ -24,6 +24,9 @@ internal interface IScanPushdown
     /// <summary>Whose <see cref="LongWork"/> the pages of a long scan are.</summary>
     long Owner => LongWork.Background;
 
+    /// <summary>Opens the account for the pages that one scan holds, or returns null if they are not counted.</summary>
+    IScanBuffers? OpenBuffers() => null;
+
     /// <summary>Starts the result of a page. If the page's scan fails, the result is abandoned and a new one is started.</summary>
     IScanResult Begin();
 

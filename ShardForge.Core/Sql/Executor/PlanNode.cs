@@ -215,16 +215,18 @@ internal abstract class PlanNode
     public static IEnumerable<List<SqlValue[]>> InBatches(IEnumerable<SqlValue[]> rows, StatementRun run)
     {
         List<SqlValue[]> batch = [];
-        long bytes = 0;
+        using StatementBuffers buffers = new(run.Memory);
+        long bytes = 0, bytesMax = run.Memory.BatchBytes;
         foreach (SqlValue[] row in rows)
         {
             run.Cancellation.ThrowIfCancellationRequested();
             batch.Add(row);
             bytes += StatementMemory.SizeOf(row);
-            if (batch.Count < BatchRowsMax && bytes < BatchBytesMax)
+            if (batch.Count < BatchRowsMax && bytes < bytesMax)
                 continue;
+            buffers.Hold(needed: 1, wanted: 1, bytes);
             yield return batch;
-            (batch, bytes) = ([], 0);
+            (batch, bytes, bytesMax) = ([], 0, run.Memory.BatchBytes);
         }
 
         if (batch.Count > 0)

@@ -17,9 +17,12 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
     // Shares reserve in steps, and the first step is free, so that small statements touch no shared counter.
     private const int StepBytes = 32 * 1024;
 
+    // Up to these sizes, an operator is not refused for what other sessions hold. One that can spill must get as far as that.
+    private const int SmallBytes = 256 * 1024, SpillingBytes = 4 * PlanNode.BatchBytesMax;
+
     private readonly Lock _gate = new();
     private HashSet<SpillFile>? _files;
-    private long _bytes;
+    private long _bytes, _bufferBytes;
     private long _fileBytes;
     private bool _isDisposed;
 
@@ -32,10 +35,33 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
     public long HashBytes => space is null ? long.MaxValue
         : (long)Math.Min(WorkSettings.WorkBytesOf(settings) * WorkSettings.HashMultiplierOf(settings), bytesMax / 4);
 
-    /// <summary>Opens a memory account for one operator. Its bytes count until the share is disposed.</summary>
-    public Share Open() => new(this, isHashTable: false);
+    /// <summary>What the node has left for buffers that only make a statement faster. All buffers get a quarter of its limit.</summary>
+    public long SpareBufferBytes => space is null ? long.MaxValue
+        : Math.Min((space.BytesMax / 4) - space.BufferBytes, (space.BytesMax / 4 * 3) - space.Bytes);
 
-    public Share OpenForHashTable() => new(this, isHashTable: true);
+    /// <summary>The size at which a batch of rows ends. Batches are smaller while many statements run.</summary>
+    public int BatchBytes => space is not null && space.BufferBytes > Math.Max(space.BytesMax / 4, 4 * PlanNode.BatchBytesMax)
+        ? PlanNode.BatchBytesMax / 8 : PlanNode.BatchBytesMax;
+
+    /// <summary>Opens a memory account for one operator. Its bytes count until the share is disposed.</summary>
+    public Share Open() => new(this, isHashTable: false, SmallBytes);
+
+    /// <summary>Opens the account of an operator that holds no more rows once its share is full.</summary>
+    public Share OpenForSpilling() => new(this, isHashTable: false, SpillingBytes);
+
+    public Share OpenForHashTable() => new(this, isHashTable: true, SpillingBytes);
+
+    /// <summary>Adjusts the memory of the session's <see cref="StatementBuffers"/>. That is never refused.</summary>
+    public void AddBuffers(long bytes)
+    {
+        lock (_gate)
+        {
+            if (_isDisposed)
+                return;
+            _bufferBytes += bytes;
+            space?.AddBuffers(bytes);
+        }
+    }
 
     public static long SizeOf(SqlValue[] row) => RowOverheadBytes + ValueRows.SizeOf(row);
 
@@ -63,7 +89,8 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
         lock (_gate)
         {
             space?.Add(-_bytes);
-            (_bytes, _isDisposed) = (0, true);
+            space?.AddBuffers(-_bufferBytes);
+            (_bytes, _bufferBytes, _isDisposed) = (0, 0, true);
             files = _files is null ? [] : [.. _files];
         }
 
@@ -76,7 +103,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
     /// </summary>
     private bool IsScarce => space is not null && (_bytes > bytesMax / 4 * 3 || space.Bytes > space.BytesMax / 4 * 3);
 
-    private void Reserve(long bytes)
+    private void Reserve(long bytes, bool isSmall)
     {
         lock (_gate)
         {
@@ -86,14 +113,14 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
             long ofNode = space?.Add(bytes) ?? 0;
             if (bytes > 0 && _bytes > bytesMax)
                 throw OutOfMemory($"The session holds more than {bytesMax:N0} bytes of rows (Limits.StatementBytesMax).");
-            if (bytes > 0 && ofNode > space?.BytesMax)
+            if (!isSmall && ofNode > space?.BytesMax)
                 throw OutOfMemory($"The node's sessions hold more than {space!.BytesMax:N0} bytes of rows (Limits.AllStatementsBytesMax).");
         }
     }
 
     private static SqlException OutOfMemory(string detail) => new(SqlState.OutOfMemory, "out of memory") { Detail = detail };
 
-    internal sealed class Share(StatementMemory memory, bool isHashTable) : IDisposable
+    internal sealed class Share(StatementMemory memory, bool isHashTable, int smallBytes) : IDisposable
     {
         private long _bytes;
         private long _reservedBytes;
@@ -113,7 +140,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
             if (missing < StepBytes)
                 return;
             _reservedBytes = _bytes;
-            memory.Reserve(missing);
+            memory.Reserve(missing, isSmall: _bytes <= smallBytes);
             if (_workBytes == 0)
                 _workBytes = isHashTable ? memory.HashBytes : memory.WorkBytes;
             IsFull = IsFull || _bytes >= _workBytes || memory.IsScarce;
@@ -129,7 +156,7 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
         public void Clear()
         {
             if (_reservedBytes > 0)
-                memory.Reserve(-_reservedBytes);
+                memory.Reserve(-_reservedBytes, isSmall: true);
             (_bytes, _reservedBytes, IsFull) = (0, 0, false);
         }
 

@@ -31,6 +31,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private readonly SettingReports _reports = new(session.Settings);
     private readonly BatchContext _batch = new(session, context.Callers);
     private readonly ConnectionWatch _watch = new(channel, connection.Running);
+    private readonly LargeMessageRoom _room = new(session.Engine.WorkSpace);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
@@ -75,6 +76,8 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                     connection.Poll.Wait();
                 while (!_reader.TryRead(MessageReader.BytesMax))
                 {
+                    bool holdsLocks = session.Transaction.Store is not null || session.Locks.HoldsAny;
+                    await _room.EnterAsync(_reader, holdsLocks, EndOfWaiting).ConfigureAwait(false);
                     if (!_reader.Advance(await ReceiveAsync().ConfigureAwait(false)))
                         return;
                 }
@@ -125,6 +128,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 _isAnswerLate = channel.WasSeenToEnd;
                 WriteReady();
                 _batch.End();
+                _room.Leave();
             }
         }
         catch (Exception error) when (!_hasEndedBatch && session.Outcome.HasCommitted && error is not IOException)
@@ -136,6 +140,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         finally
         {
             _watch.Stop();
+            _room.Leave();
 
             // Short statements end before anything could cancel them, so this is how their clients are seen to give up.
             if (_reader.Type != 'X' && (IsInTransaction || _isAnswerLate))

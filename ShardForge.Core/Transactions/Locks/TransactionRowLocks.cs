@@ -175,6 +175,8 @@ internal sealed class TransactionRowLocks
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), _context.Limits.TransactionBytesMax, bytes);
         if (bytes > _lockedBytes && step != RowLockStep.Peek)
             _transaction.ReserveMemory(TransactionMemory.OfLocks(items.Length, bytes - _lockedBytes));
+        if (step == RowLockStep.Wait)
+            _transaction.StepAside();
         RowLockRequest request = new()
         {
             Step = step,

@@ -64,6 +64,8 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
             {
                 WriteRequest request = CreateRequest(route, keys, share, next, bytesMax);
                 using Deadline deadline = startDeadline();
+                using AdmissionTicket? ticket =
+                    await context.Gate.EnterAsync(AdmissionKind.Internal, request.CountBytes(), deadline).ConfigureAwait(false);
                 await context.Router.WriteAsync(request, (_, map) => map.Find(route.Shard, route.Epoch), deadline).ConfigureAwait(false);
                 next += request.Writes.Length - 1;
             }

@@ -124,7 +124,9 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                 _pending.Add(entry.Key, entry.Value);
         }
 
-        if (IsPendingFull)
+        store.Transaction.LoadBytes = Math.Min(_pending.Bytes, _client.Context.Memory.BytesMax / 8);
+        store.Transaction.ReserveMemory(0);
+        if (IsPendingFull || (_pending.Count > 0 && store.Transaction.IsShortOfMemory))
             await FlushAsync(deletes: false, run.Cancellation).ConfigureAwait(false);
     }
 
@@ -196,6 +198,11 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         {
             _isBroken = true;
             throw;
+        }
+        finally
+        {
+            store.Transaction.LoadBytes = 0;
+            store.Transaction.ReleaseUnusedMemory();
         }
 
         _writtenUpTo = await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);

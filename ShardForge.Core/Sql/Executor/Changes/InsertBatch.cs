@@ -88,7 +88,8 @@ internal sealed class InsertBatch
         SqlException? failure;
         try
         {
-            using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+            using TransactionStore.OpenBatch batch =
+                await run.Transaction.BeginBatchAsync(_entries.ConvertAll(static each => each.Row), run.Cancellation).ConfigureAwait(false);
             failure = await CompleteRowsAsync(run).ConfigureAwait(false);
             if (!IsEmpty && (_entries[0].IsAlone || EndOfRun(0) < _entries.Count))
                 await LockAheadAsync(run).ConfigureAwait(false);

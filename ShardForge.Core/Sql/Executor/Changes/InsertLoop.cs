@@ -14,7 +14,7 @@ internal static class InsertLoop
     public delegate ValueTask<List<SqlValue[]>> WriteBatch(List<SqlValue[]> batch, List<SqlValue[]>? beforeError);
 
     public static async IAsyncEnumerable<List<SqlValue[]>> RunAsync(
-        InsertNode insert, IAsyncEnumerable<List<SqlValue[]>> source, int batchRows, WriteBatch write)
+        InsertNode insert, IAsyncEnumerable<List<SqlValue[]>> source, StatementRun run, int batchRows, WriteBatch write)
     {
         await foreach (List<SqlValue[]> rows in source.ConfigureAwait(false))
         {
@@ -35,6 +35,7 @@ internal static class InsertLoop
                 if (written is { Count: > 0 })
                     yield return written;
                 failure?.Throw();
+                await run.Transaction.EndBatchAsync(run.Cancellation).ConfigureAwait(false);
             }
         }
     }

@@ -272,7 +272,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
             (reading == run ? StatementRun.For(run.Context) : reading).ConfigureAwait(false);
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
-        await foreach (List<SqlValue[]> rows in InsertLoop.RunAsync(this, source, run.IsRowByRow ? 1 : BatchRowsMax,
+        await foreach (List<SqlValue[]> rows in InsertLoop.RunAsync(this, source, run, run.IsRowByRow ? 1 : BatchRowsMax,
             (batch, _) => LoadBatchAsync(load, batch, run)).ConfigureAwait(false))
         {
             if (run.References is { HasTriggers: false } references)
@@ -286,8 +286,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async ValueTask<List<SqlValue[]>> LoadBatchAsync(ITableLoad load, List<SqlValue[]> shown, StatementRun run)
     {
-        if (run.Transaction.Transaction.IsStagingDue)
-            await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
+        await run.Transaction.MakeRoomAsync(shown, mayOverlap: false, run.Cancellation).ConfigureAwait(false);
         List<SqlValue[]> rows = new(shown.Count);
         using (new SequenceBatch(run, NextValues, shown.Count))
         {
@@ -313,7 +312,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         Upsert? upsert = CreateUpsert(run);
         bool firesEarly = OnConflict is null ? Triggers?.IsRowByRow == true
             : Triggers?.HasBeforeRow == true || OnConflict.Update?.Triggers is { HasBeforeRow: true };
-        return InsertLoop.RunAsync(this, source, run.IsRowByRow || firesEarly ? 1 : BatchRowsMax,
+        return InsertLoop.RunAsync(this, source, run, run.IsRowByRow || firesEarly ? 1 : BatchRowsMax,
             (batch, beforeError) => WriteAsync(batch, upsert, run, beforeError));
     }
 
@@ -329,7 +328,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     private async ValueTask<List<SqlValue[]>> WriteAsync(
         List<SqlValue[]> shown, Upsert? upsert, StatementRun run, List<SqlValue[]>? beforeError = null)
     {
-        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(shown, run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;

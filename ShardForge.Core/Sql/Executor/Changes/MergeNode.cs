@@ -36,7 +36,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
-        using StatementMemory.Share memory = run.Memory.Open();
+        using StatementMemory.Share memory = run.Memory.OpenForSpilling();
         using ExternalSorter sorter = new(run, [SortKey.OfSlot(SqlTypes.Bytea, target.KeySlot)]);
         List<SqlValue[]> joined = [];
         bool isLarge = false;
@@ -134,7 +134,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         foreach (MergeStep step in steps)
         {
             run.KeepResult(step.Rows, open.FindAll(row => row[target.KeySlot].IsNull != step.IsMatched));
-            using StatementMemory.Share share = run.Memory.Open();
+            using StatementMemory.Share share = run.Memory.OpenForSpilling();
             List<SqlValue[]> rows = await step.Choice.ReadAllAsync(run, seed, share).ConfigureAwait(false);
             open = [.. open.Except(rows)];
             chosen.AddRange(rows.Select(row => (row, step)));

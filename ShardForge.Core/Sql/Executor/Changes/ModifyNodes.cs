@@ -60,6 +60,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
             {
                 if (await ChangeAsync(batch, found.AreLocked, run, rest).ConfigureAwait(false) is { Count: > 0 } changed)
                     yield return changed;
+                await run.Transaction.EndBatchAsync(run.Cancellation).ConfigureAwait(false);
             }
         }
     }
@@ -73,7 +74,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     private async ValueTask<List<SqlValue[]>> ChangeEachAsync(
         List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest)
     {
-        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(shown, run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
         RowLockLevel level = update.AssignsKey ? DeleteNode.Level : s_keepingKeys;
         RowState[] states = areLocked
@@ -111,7 +112,7 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
     private async ValueTask<List<SqlValue[]>> ChangeAllAsync(
         List<SqlValue[]> shown, bool areLocked, StatementRun run, List<SqlValue[]>? rest)
     {
-        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(shown, run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
         List<ChangedRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
@@ -210,12 +211,13 @@ internal sealed class DeleteNode(TargetRows found) : PlanNode, IRowChange
         {
             if (await DeleteAsync(rows, found.AreLocked, run).ConfigureAwait(false) is { Count: > 0 } deleted)
                 yield return deleted;
+            await run.Transaction.EndBatchAsync(run.Cancellation).ConfigureAwait(false);
         }
     }
 
     private async ValueTask<List<SqlValue[]>> DeleteAsync(List<SqlValue[]> shown, bool areLocked, StatementRun run)
     {
-        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(shown, run.Cancellation).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
         if (areLocked)
         {

@@ -42,7 +42,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     /// </summary>
     public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
-        using StatementMemory.Share memory = run.Memory.Open();
+        using StatementMemory.Share memory = run.Memory.OpenForSpilling();
         HashSet<byte[]> seen = new(ByteOrder.Instance);
         if (run.IsRowByRow)
         {

@@ -24,7 +24,7 @@ internal sealed class SetOperationNode(PlanNode left, PlanNode right, IReadOnlyL
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         Dictionary<SqlValue[], long> counts = new(new RowComparer(_types));
-        using StatementMemory.Share memory = run.Memory.Open();
+        using StatementMemory.Share memory = run.Memory.OpenForSpilling();
         using SpilledGroups overflow = new(run, _types);
         await foreach (List<SqlValue[]> rows in right.ReadInAnyOrderAsync(run, seed).ConfigureAwait(false))
         {

@@ -517,7 +517,8 @@ internal sealed class TableScanNode : PlanNode
         bool hasRemote = HasRemoteShards(run);
         int batchRows = Math.Clamp(
             options.Limit ?? (hasRemote ? ScanSizes.CountOf(_limitAbove, run, seed) ?? BatchedLookup.EntriesMax : 1), 1, BatchRowsMax);
-        long batchBytes = 0;
+        long batchBytes = 0, batchBytesMax = run.Memory.BatchBytes;
+        using StatementBuffers buffers = new(run.Memory);
         BatchedLookup? ahead = PrefetchedIn(run);
 
         // Batches start small for a consumer that stops early. That saves nothing if all is in memory and no filter can fail.
@@ -544,10 +545,14 @@ internal sealed class TableScanNode : PlanNode
                     AddEntry(rows, ref keys, key, value, run, seed);
                     passedCount += rows.Count - before;
                     batchBytes += value.Length;
-                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= BatchBytesMax || key.AsSpan().SequenceEqual(lastAhead))
+                    if ((keys?.Count ?? rows.Count) >= batchRows || batchBytes >= batchBytesMax || key.AsSpan().SequenceEqual(lastAhead))
                     {
                         long rowBytes = keys is null ? 0 : await AddRowsAsync(rows, keys, ahead, run, seed).ConfigureAwait(false);
                         batchRows = ScanSizes.NextBatchRows(batchRows, rows, rowBytes);
+
+                        // The scan holds the batch, and about as much in the page that it is reading.
+                        buffers.Hold(needed: 2, wanted: 2, batchBytes + (rows.Count * rowBytes));
+                        batchBytesMax = run.Memory.BatchBytes;
                         if (!run.HasMetLargeValues && rows.Count > 0)
                             yield return rows;
                         else if (run.HasMetLargeValues)

@@ -20,7 +20,7 @@ internal sealed class PartitionInsertNode(InsertNode whole, RowRouting routing) 
     {
         IAsyncEnumerable<List<SqlValue[]>> source = whole.Source.ReadAsync(run, seed);
         source = run.IsRowByRow ? source : RowBuffer.ReadAllFirstAsync(source, run);
-        return InsertLoop.RunAsync(whole, source, run.IsRowByRow ? 1 : BatchRowsMax, async (batch, _) =>
+        return InsertLoop.RunAsync(whole, source, run, run.IsRowByRow ? 1 : BatchRowsMax, async (batch, _) =>
         {
             await RouteAsync(batch, run).ConfigureAwait(false);
             return await routing.InsertAsync(batch, run, seed).ConfigureAwait(false);

@@ -54,6 +54,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     private Step[] Steps => field ??= PlanSteps();
 
+    public IScanBuffers? OpenBuffers() => new StatementBuffers(Run.Memory);
+
     public IScanResult Begin() => IsFromRemoteNode ? new GuestPage(this) : new Page(this);
 
     public IScanResult Decode(ReadOnlySpan<byte> result)

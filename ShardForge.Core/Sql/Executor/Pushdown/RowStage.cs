@@ -114,14 +114,16 @@ internal sealed record CollectStage : RowStage
 
     public override bool IsOptional => true;
 
-    public override RowSink Begin(StatementRun run) => new Sink();
+    public override RowSink Begin(StatementRun run) => new Sink { BytesMax = run.Memory.BatchBytes / 4 };
 
     internal class Sink : RowSink
     {
         private readonly List<SqlValue[]> _rows = [];
         private long _bytes;
 
-        public override bool IsFull => _bytes >= PlanNode.BatchBytesMax / 4;
+        public int BytesMax { get; init; } = PlanNode.BatchBytesMax / 4;
+
+        public override bool IsFull => _bytes >= BytesMax;
 
         public override void Add(SqlValue[] row) => Keep(row.AsSpan().ToArray());
 

@@ -14,7 +14,7 @@ namespace ShardForge.Sql.Executor.Spilling;
 /// </remarks>
 internal sealed class ExternalSorter : IDisposable
 {
-    private const int RunsMergedMax = 64;
+    private const int RunsMergedMin = 4, RunsMergedMax = 64;
     private const int BoundedRowsMin = 256;
 
     private readonly StatementRun _run;
@@ -23,6 +23,7 @@ internal sealed class ExternalSorter : IDisposable
     private readonly int _computedCount;
     private readonly long _bound;
     private readonly StatementMemory.Share _memory;
+    private readonly StatementBuffers _buffers;
     private readonly RowSorter _sorter;
     private readonly List<SqlValue[]> _rows = [];
     private List<(long Start, long End)> _runs = [];
@@ -40,7 +41,8 @@ internal sealed class ExternalSorter : IDisposable
             _places[i] = _keys[i].Value is SlotValue slot ? slot.Slot : Index.FromEnd(++_computedCount);
         _sorter = new(_keys, _places, run.Cancellation);
         _bound = Math.Max(bound, 1);
-        _memory = run.Memory.Open();
+        _buffers = new(run.Memory);
+        _memory = run.Memory.OpenForSpilling();
     }
 
     /// <summary>Adds a row, and takes ownership of its array.</summary>
@@ -126,8 +128,10 @@ internal sealed class ExternalSorter : IDisposable
     {
         WriteRun();
 
-        // A merge holds one block of each run, and a block has at least one row.
-        int fanIn = (int)Math.Clamp(_run.Memory.WorkBytes / (_rowBytesMax + SpillFile.SequentialBlockBytes), 4, RunsMergedMax);
+        // A merge holds one block of each run, and a block has at least one row. Its rows take more memory than they do in the file.
+        int wanted = (int)Math.Clamp(_run.Memory.WorkBytes / (_rowBytesMax + SpillFile.SequentialBlockBytes), RunsMergedMin, RunsMergedMax);
+        int fanIn = _buffers.Hold(
+            Math.Min(RunsMergedMin, _runs.Count), Math.Min(wanted, _runs.Count), _rowBytesMax + (3 * SpillFile.SequentialBlockBytes));
         while (_runs.Count > fanIn)
         {
             using SpillFile source = _file!;
@@ -162,6 +166,7 @@ internal sealed class ExternalSorter : IDisposable
     {
         _file?.Dispose();
         _memory.Dispose();
+        _buffers.Dispose();
     }
 
     /// <summary>The next row of a run, and that run's number.</summary>

@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Executor.Spilling;
 /// </summary>
 internal sealed class RowBuffer(StatementRun run) : IDisposable
 {
-    private readonly StatementMemory.Share _memory = run.Memory.Open();
+    private readonly StatementMemory.Share _memory = run.Memory.OpenForSpilling();
     private readonly List<SqlValue[][]> _batches = [];
     private SpillFile? _file;
 
@@ -28,7 +28,8 @@ internal sealed class RowBuffer(StatementRun run) : IDisposable
     public List<SqlValue[]> ReadBatch(ref long position)
     {
         List<SqlValue[]> batch = [];
-        for (long bytes = 0; batch.Count < PlanNode.BatchRowsMax && bytes < PlanNode.BatchBytesMax && Read(ref position) is { } more;)
+        int bytesMax = run.Memory.BatchBytes;
+        for (long bytes = 0; batch.Count < PlanNode.BatchRowsMax && bytes < bytesMax && Read(ref position) is { } more;)
         {
             batch.AddRange(more);
             bytes += more.Sum(StatementMemory.SizeOf);

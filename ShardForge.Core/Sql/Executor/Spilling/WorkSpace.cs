@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Executor.Spilling;
 
@@ -13,7 +14,7 @@ internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
     // A test cluster's file system retains a deleted file until its folder is fsynced, because a simulated power cut could bring it back.
     private const int FilesBetweenFlushes = 128;
 
-    private long _bytes;
+    private long _bytes, _bufferBytes;
     private long _lastFile;
 
     public IFileSystem Files => files;
@@ -26,10 +27,20 @@ internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
     /// <summary>Tells whether a number of bytes can be written without using the disk space that the node needs for its data.</summary>
     public required Func<long, bool> HasRoomFor { get; init; }
 
-    public long Bytes => Volatile.Read(ref _bytes);
+    /// <summary>The memory in use, of rows and of <see cref="StatementBuffers"/>.</summary>
+    public long Bytes => Volatile.Read(ref _bytes) + BufferBytes;
 
-    /// <summary>Adjusts the memory in use, and returns the new total in bytes.</summary>
+    public long BufferBytes => Volatile.Read(ref _bufferBytes);
+
+    /// <summary>The memory of the large statements and parameters that clients send. It is counted apart, against the same limit.</summary>
+    public MemoryAccount Messages { get; } = new(bytesMax);
+
+    public MemoryQueue MessageQueue => field ?? Interlocked.CompareExchange(ref field, new MemoryQueue(Messages), null) ?? field;
+
+    /// <summary>Adjusts the memory of rows, and returns its new total in bytes.</summary>
     public long Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
+
+    public void AddBuffers(long bytes) => Interlocked.Add(ref _bufferBytes, bytes);
 
     public IFile CreateFile()
     {

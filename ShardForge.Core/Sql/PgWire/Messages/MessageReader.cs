@@ -44,6 +44,9 @@ internal sealed class MessageReader(Stream stream) : IDisposable
     /// <summary>The type of the next message, or 0 if its first byte has not arrived.</summary>
     public byte NextType => HasMore ? _buffer[_next] : (byte)0;
 
+    /// <summary>The length that the next message claims to have, or 0 if that has not arrived.</summary>
+    public long NextLength => _end - _next > LengthBytes ? BinaryPrimitives.ReadUInt32BigEndian(_buffer.AsSpan(_next + 1)) : 0;
+
     /// <summary>Whether the next message has arrived completely, so that reading it does not wait.</summary>
     public bool HasMessage =>
         _end - _next > LengthBytes && _end - _next > BinaryPrimitives.ReadUInt32BigEndian(_buffer.AsSpan(_next + 1));

@@ -362,12 +362,42 @@ internal sealed class TransactionStore : StoreView
 
     /// <summary>Begins a batch of row changes, after staging the earlier ones if they take too much memory (R84).</summary>
     /// <remarks>A batch relies on what its locks have read back, so a function that it calls stages nothing.</remarks>
-    public async ValueTask<OpenBatch> BeginBatchAsync(CancellationToken cancellationToken)
+    public async ValueTask<OpenBatch> BeginBatchAsync(List<SqlValue[]> rows, CancellationToken cancellationToken)
     {
-        if (Transaction.IsStagingDue)
-            await TryStageAsync(mayOverlap: true, cancellationToken).ConfigureAwait(false);
+        await MakeRoomAsync(rows, mayOverlap: true, cancellationToken).ConfigureAwait(false);
         _openBatches++;
         return new OpenBatch(this);
+    }
+
+    /// <summary>Stages the earlier rows if that is due, and waits until the node has memory for the writes of some more.</summary>
+    public async ValueTask MakeRoomAsync(List<SqlValue[]> rows, bool mayOverlap, CancellationToken cancellationToken)
+    {
+        // A round that overlaps the statement holds a copy of the rows, so it would free nothing yet.
+        bool isShort = Transaction.IsShortOfMemory;
+        if (isShort || Transaction.IsStagingDue)
+            await TryStageAsync(mayOverlap && !isShort, cancellationToken).ConfigureAwait(false);
+        if (_openBatches > 0 || Client.Context.Memory.BytesMax == long.MaxValue)
+            return;
+        long bytes = 0;
+        foreach (SqlValue[] row in rows)
+        {
+            foreach (SqlValue value in row)
+                bytes += sizeof(long) + value.HeapBytes;
+        }
+
+        bytes = TransactionMemory.OfWrites(rows.Count, bytes) + TransactionMemory.OfLocks(rows.Count, keyBytes: 0);
+        if (Transaction.NeedsMemoryFor(bytes))
+            await Transaction.WaitForMemoryAsync(bytes, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Stages the rows after a batch if the node's memory is short, because the client may now be silent for long.</summary>
+    public async ValueTask EndBatchAsync(CancellationToken cancellationToken)
+    {
+        if (_openBatches > 0)
+            return;
+        Transaction.EndBatch();
+        if (Transaction.IsShortOfMemory)
+            await TryStageAsync(mayOverlap: false, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Stages all buffered rows now. Returns false if that is not possible.</summary>
@@ -458,6 +488,10 @@ internal sealed class TransactionStore : StoreView
     /// <summary>A batch of row changes, which lasts until it is disposed.</summary>
     public readonly struct OpenBatch(TransactionStore store) : IDisposable
     {
-        public void Dispose() => store._openBatches--;
+        public void Dispose()
+        {
+            if (--store._openBatches == 0)
+                store.Transaction.EndBatch();
+        }
     }
 }

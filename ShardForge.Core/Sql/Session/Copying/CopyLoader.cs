@@ -17,8 +17,6 @@ namespace ShardForge.Sql.Session.Copying;
 /// <remarks>Each row has the copied values in its first slots, followed by its line number.</remarks>
 internal sealed class CopyLoader
 {
-    private const int BatchBytesMax = 1024 * 1024;
-
     private readonly CopiedRowsNode _source = new();
     private readonly Column[] _columns;
     private readonly BoundExpression?[] _defaults;
@@ -68,12 +66,13 @@ internal sealed class CopyLoader
     /// <returns>The number of rows that were inserted.</returns>
     public async ValueTask<long> RunAsync(CopyInput input, RowParser parser, StatementRun run)
     {
+        using StatementBuffers buffers = new(run.Memory);
         bool hasMore = true;
         while (hasMore)
         {
             try
             {
-                hasMore = await ReadBatchAsync(input, parser, run).ConfigureAwait(false);
+                hasMore = await ReadBatchAsync(input, parser, buffers, run).ConfigureAwait(false);
             }
             catch (SqlException error)
             {
@@ -92,10 +91,10 @@ internal sealed class CopyLoader
     }
 
     /// <returns>False at the end of the data.</returns>
-    private async ValueTask<bool> ReadBatchAsync(CopyInput input, RowParser parser, StatementRun run)
+    private async ValueTask<bool> ReadBatchAsync(CopyInput input, RowParser parser, StatementBuffers buffers, StatementRun run)
     {
         run.Cancellation.ThrowIfCancellationRequested();
-        long end = input.ConsumedBytes + BatchBytesMax;
+        long end = input.ConsumedBytes + buffers.HoldBatch();
         while (!_source.IsFull && input.ConsumedBytes < end)
         {
             SqlValue[] row = new SqlValue[run.Width];

@@ -166,7 +166,7 @@ internal sealed class SessionSlots(SqlSession session)
             throw ITransactionBlock.ReadOnly("pg_logical_emit_message()");
         await _client.Context.Features.RequireAsync(FeatureLevels.LogicalMessages, run.Cancellation, "Logical messages")
             .ConfigureAwait(false);
-        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(run.Cancellation).ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync([], run.Cancellation).ConfigureAwait(false);
         Timestamp position = await _client.TakeTimestampAsync(run.Cancellation).ConfigureAwait(false);
         TransactionJournal.AddMessage(run.Transaction, run.Context.Server!.Catalog, prefix, content, position.Previous);
         return position.Previous;

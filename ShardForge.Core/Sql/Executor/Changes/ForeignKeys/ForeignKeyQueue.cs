@@ -180,7 +180,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     public async ValueTask ProcessAsync(List<ForeignKeyEvent> events, StatementRun run)
     {
         // Referential actions may write many rows.
-        if (run.Transaction.Transaction.IsStagingDue)
+        if (run.Transaction.Transaction is { IsStagingDue: true } or { IsShortOfMemory: true })
             await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
         foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each => (each.Link, each.IsParentEvent)))
             await ProcessAsync(group.Key.Item1, [.. group], run).ConfigureAwait(false);
