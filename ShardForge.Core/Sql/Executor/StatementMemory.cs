@@ -146,6 +146,16 @@ internal sealed class StatementMemory(long bytesMax, WorkSpace? space = null, Se
             IsFull = IsFull || _bytes >= _workBytes || memory.IsScarce;
         }
 
+        /// <summary>Releases some of the bytes that were added.</summary>
+        public void Remove(long bytes)
+        {
+            _bytes -= bytes;
+            if (_reservedBytes - _bytes < 4 * StepBytes && !IsFull)
+                return;
+            memory.Reserve(Math.Min(0, _bytes - _reservedBytes), isSmall: true);
+            (_reservedBytes, IsFull) = (Math.Min(_bytes, _reservedBytes), IsFull && (_bytes >= _workBytes || memory.IsScarce));
+        }
+
         public void AddAll(List<SqlValue[]> rows)
         {
             foreach (SqlValue[] row in rows)

@@ -38,8 +38,10 @@ internal sealed class AggregateCall
     public bool IsPlain => _isPlain ??= !IsDistinct && OrderBy.Count == 0 && Arguments.Count <= 1 && !Collects;
 
     /// <summary>Whether the accumulator retains all its input values, as that of <c>array_agg</c> does.</summary>
-    public bool Collects => _collects ??= Function.RetainsInputs
-        || Function.Name is "array_agg" or "string_agg" or "xmlagg" or "mode" or "percentile_cont" or "percentile_disc"
+    public bool Collects => _collects ??= CollectsValues(Function);
+
+    public static bool CollectsValues(SqlFunction function) => function.RetainsInputs
+        || function.Name is "array_agg" or "string_agg" or "xmlagg" or "mode" or "percentile_cont" or "percentile_disc"
         or "json_agg" or "jsonb_agg" or "json_object_agg" or "jsonb_object_agg";
 
     public IEnumerable<BoundExpression?> Reads => [Filter, .. Arguments, .. OrderBy.Select(static key => key.Value)];

@@ -52,6 +52,15 @@ internal sealed class SpillFile : IDisposable
             EndBlock();
     }
 
+    /// <summary>Writes rows as one block, whatever its size.</summary>
+    public void WriteBlock(List<SqlValue[]> rows)
+    {
+        Invariant.Check(IsAtBlockStart);
+        foreach (SqlValue[] row in rows)
+            _codec.WriteRow(_pending, row);
+        EndBlock();
+    }
+
     /// <summary>Writes the pending block, which makes all appended rows readable.</summary>
     /// <exception cref="SqlException">53100 (disk full), 53200 (out of memory), 53400 (<c>temp_file_limit</c>) or 58030 (I/O
     /// error).</exception>

@@ -1,58 +1,78 @@
-using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Executor.Windows;
 
-/// <summary>An aggregate over a sliding window frame. Each row is accumulated at most twice, however wide the frame is.</summary>
+/// <summary>An aggregate over a range of rows that slides forward. Each row is accumulated at most three times, however wide it is.</summary>
 /// <remarks><code>
-/// rows      first ........ middle ........ end
-///           └─ a tail ────┘└─ the newest ─┘          each row before the middle has a tail: the aggregate from that row to the middle
+/// rows      first ... | block | block | middle ........ end
+///           └─ a tail ─────────────────┘└─ the newest ─┘          a tail is the aggregate from some row to the middle
 /// </code>
-/// When the frame's start passes the middle, the middle moves to the frame's end and the tails are rebuilt backwards. A narrow frame, or an
-/// aggregate without <see cref="Accumulator.CanAppend"/>, is recomputed whenever the start moves. <paramref name="add"/> feeds the row with
-/// a given index to an accumulator.
+/// When the start passes the middle, the middle moves to the end, and each block gets the tail of its first row. The other rows of a block
+/// get theirs when the start enters it, so a wide range needs few accumulators. A narrow range, or an aggregate without
+/// <see cref="Accumulator.CanAppend"/>, is recomputed whenever the start moves. <paramref name="add"/> feeds the row with a given index to
+/// an accumulator.
 /// </remarks>
-internal sealed class FrameAggregate(Func<Accumulator> create, Action<Accumulator, int> add)
+internal sealed class FrameAggregate(Func<Accumulator> create, Action<Accumulator, long> add)
 {
-    private const int NarrowRowsMax = 8;
+    private const int NarrowRowsMax = 8, BlockRows = 256;
 
-    // Ordered from the shortest tail to the longest.
-    private readonly List<Accumulator> _tails = [];
+    // Both are ordered from the shortest tail to the longest. Blocks are counted back from the middle.
+    private readonly List<Accumulator> _blockTails = [], _rowTails = [];
     private Accumulator _newest = create();
-    private int _first, _middle, _end;
-    private SqlValue? _result;
+    private long _first, _middle, _end, _block = -1;
 
-    public SqlValue Over(int first, int end, EvaluationContext context)
+    public bool CanAppend => _newest.CanAppend;
+
+    /// <summary>The first row that has not been accumulated.</summary>
+    public long End => _end;
+
+    /// <summary>Moves the range, and returns its aggregate. That is valid until the next call, and must not be changed.</summary>
+    public Accumulator Over(long first, long end)
     {
-        if (_result is { } same && (first, end) == (_first, _end))
-            return same;
         if (first > _middle || first < _first || end < _end)
             Restart(first, end);
         for (_first = first; _end < end; _end++)
             add(_newest, _end);
-        Accumulator all = _newest;
-        if (first < _middle)
-        {
-            all = create();
-            all.Append(_tails[_middle - first - 1]);
-            all.Append(_newest);
-        }
-
-        return (_result = all.GetResult(context)).Value;
+        if (first == _middle)
+            return _newest;
+        Accumulator all = create();
+        all.Append(TailOf(first));
+        all.Append(_newest);
+        return all;
     }
 
-    private void Restart(int first, int end)
+    private void Restart(long first, long end)
     {
-        _tails.Clear();
-        _newest = create();
-        _middle = _end = _newest.CanAppend && end - first > NarrowRowsMax ? end : first;
-        for (int row = _middle - 1; row >= first; row--)
+        _blockTails.Clear();
+        (_newest, _block) = (create(), -1);
+        _middle = _end = CanAppend && end - first > NarrowRowsMax ? end : first;
+        for (long from = _middle - BlockRows; from > first; from -= BlockRows)
+        {
+            Accumulator tail = create();
+            for (long row = from; row < from + BlockRows; row++)
+                add(tail, row);
+            if (_blockTails.Count > 0)
+                tail.Append(_blockTails[^1]);
+            _blockTails.Add(tail);
+        }
+    }
+
+    private Accumulator TailOf(long first)
+    {
+        (long block, long within) = Math.DivRem(_middle - 1 - first, BlockRows);
+        if (block == _block)
+            return _rowTails[(int)within];
+        _rowTails.Clear();
+        _block = block;
+        for (long row = first + within; row >= first; row--)
         {
             Accumulator tail = create();
             add(tail, row);
-            if (_tails.Count > 0)
-                tail.Append(_tails[^1]);
-            _tails.Add(tail);
+            if (_rowTails.Count > 0 || block > 0)
+                tail.Append(_rowTails.Count > 0 ? _rowTails[^1] : _blockTails[(int)block - 1]);
+            _rowTails.Add(tail);
         }
+
+        return _rowTails[^1];
     }
 }

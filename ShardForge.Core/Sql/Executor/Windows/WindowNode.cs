@@ -6,16 +6,18 @@ using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Executor.Windows;
 
-/// <summary>Computes one window function for all rows, partition by partition. One partition is in memory at a time.</summary>
+/// <summary>Computes one window function for all rows, partition by partition.</summary>
 /// <remarks>
-/// If the input <paramref name="isSorted"/> already, the consumer may stop early. So whenever a partition has doubled, the rows whose
-/// results no later row can change are returned.
+/// A row is returned as soon as no later row can change its result, and is kept only while a later result needs it. So a running sum holds
+/// about a batch, while <c>count(*) over ()</c> holds its partition, and spills that beyond <c>work_mem</c>.
 /// </remarks>
 internal sealed class WindowNode(PlanNode input, WindowCall call, bool isSorted) : PlanNode
 {
     private readonly PlanNode _sorted =
         !isSorted && KeysOf(call) is [_, ..] keys && (input as WindowNode)?.IsInOrderOf(keys) != true
         ? new SortNode(input, keys) : input;
+
+    private bool? _isStable;
 
     public override IReadOnlyList<PlanNode> Inputs => [_sorted];
 
@@ -26,58 +28,70 @@ internal sealed class WindowNode(PlanNode input, WindowCall call, bool isSorted)
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(call.Slot, SqlTypes.Unknown)];
 
+    private bool IsStable => _isStable ??= WindowPartition.IsStable(call);
+
     public override string Describe() => "WindowAgg";
 
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         using StatementMemory.Share memory = run.Memory.Open();
+        using WindowRows stored = new(run);
         RowComparer comparer = new(call.PartitionBy.Select(static value => value.Type));
-        List<SqlValue[]> partition = [], done = [];
-        (bool streams, int returned, int tried) = (isSorted && WindowPartition.CanStream(call), 0, 0);
         SqlValue[] current = new SqlValue[call.PartitionBy.Count], key = new SqlValue[current.Length];
+        WindowPartition partition = new(call, stored, memory, run);
+        List<SqlValue[]> done = [];
+        long doneBytes = 0, doneBytesMax = run.Memory.BatchBytes;
         await foreach (List<SqlValue[]> rows in _sorted.ReadAsync(run, seed).ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {
                 for (int i = 0; i < key.Length; i++)
                     key[i] = call.PartitionBy[i].Evaluate(row, run);
-                if (partition.Count > 0 && !comparer.Equals(current, key))
-                    Finish();
+                if (stored.Count > 0 && key.Length > 0 && !comparer.Equals(current, key))
+                {
+                    for (stored.IsComplete = true; FillBatch(); await run.YieldIfDue(BatchRowsMax))
+                        yield return TakeBatch();
+                    stored.Clear();
+                    partition = new(call, stored, memory, run);
+                }
+
                 (current, key) = (key, current);
-                memory.Add(StatementMemory.SizeOf(row) + (call.Create is null ? 0 : Accumulator.Bytes));      // see FrameAggregate
-                partition.Add(row);
+                stored.Add(row);
             }
 
-            if (streams && partition.Count > 2 * tried)
-                ReturnFinal();
-
-            foreach (List<SqlValue[]> batch in InBatches(done, run))
-                yield return batch;
-            done.Clear();
+            if (IsStable)
+                partition.ReadAhead();
+            while (IsStable && FillBatch())
+                yield return TakeBatch();
+            if (done.Count > 0)
+                yield return TakeBatch();
+            await run.YieldIfDue(rows.Count);
         }
 
-        if (partition.Count > 0)
-            Finish();
-        foreach (List<SqlValue[]> batch in InBatches(done, run))
-            yield return batch;
+        for (stored.IsComplete = true; FillBatch(); await run.YieldIfDue(BatchRowsMax))
+            yield return TakeBatch();
+        if (done.Count > 0)
+            yield return done;
 
-        // The consumer owns the rows that it gets, and later results still need these.
-        void ReturnFinal()
+        // Adds the rows whose results are known, and returns true if it stopped because the batch is full.
+        bool FillBatch()
         {
-            WindowPartition known = new(call, partition, run);
-            int end = known.CountFinal(returned);
-            known.Compute(returned, end);
-            done.AddRange(partition[returned..end].Select(Copy));
-            (returned, tried) = (end, partition.Count);
+            bool isFull = false;
+            while (!isFull && partition.TryTake() is { } row)
+            {
+                run.Cancellation.ThrowIfCancellationRequested();
+                done.Add(row);
+                isFull = (doneBytes += StatementMemory.SizeOf(row)) >= doneBytesMax || done.Count == BatchRowsMax;
+            }
+
+            stored.ReleaseBefore(partition.NeededFrom);
+            return isFull;
         }
 
-        void Finish()
+        List<SqlValue[]> TakeBatch()
         {
-            new WindowPartition(call, partition, run).Compute(returned, partition.Count);
-            done.AddRange(partition.Skip(returned));
-            (returned, tried) = (0, 0);
-            partition.Clear();
-            memory.Clear();
+            (List<SqlValue[]> batch, done, doneBytes) = (done, [], 0);
+            return batch;
         }
     }
 

@@ -1,165 +1,143 @@
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
-using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Executor.Windows;
 
-/// <summary>Evaluates a window function over the sorted rows of one partition.</summary>
-internal sealed class WindowPartition
+/// <summary>Evaluates a window function for the sorted rows of one partition, each as soon as the rows that it needs have arrived.</summary>
+internal sealed class WindowPartition(WindowCall call, WindowRows rows, StatementMemory.Share memory, StatementRun run)
 {
-    private readonly WindowCall _call;
-    private readonly List<SqlValue[]> _rows;
-    private readonly StatementRun _run;
-    private readonly PeerGroups _peers;
-    private readonly WindowFrameReader _frames;
+    private readonly string _name = call.Create is null ? call.Function.Name : "";
+    private readonly WindowAggregate? _aggregate = call.Create is null ? null : new(call, rows, memory, run);
+    private PeerGroups? _peers;
+    private FrameBound? _start, _end;
 
-    public WindowPartition(WindowCall call, List<SqlValue[]> rows, StatementRun run)
-    {
-        _call = call;
-        _rows = rows;
-        _run = run;
-        _peers = new PeerGroups(call.OrderBy, rows, run);
-        _frames = new WindowFrameReader(call, _peers, run);
-    }
+    // The first row that a later result may read, apart from what the objects above need.
+    private long _neededFrom;
+    private long _next;
+
+    /// <summary>The first row that is still needed.</summary>
+    public long NeededFrom =>
+        Math.Min(Math.Min(_next, _aggregate?.NeededFrom ?? _neededFrom), Math.Min(_start?.NeededFrom ?? _next, _end?.NeededFrom ?? _next));
+
+    private PeerGroups Peers => _peers ??= new(call.OrderBy, rows, run);
 
     /// <summary>Returns whether a call can have results before the end of its partition is known.</summary>
-    public static bool CanStream(WindowCall call) => call.Function.Schema is null
-        && PureExpressions.AreStable(
-            call.Arguments.Concat([call.Filter, call.Frame.StartOffset, call.Frame.EndOffset]).OfType<BoundExpression>())
-        && call.Function.Name switch
-        {
-            "row_number" or "rank" or "dense_rank" or "lag" or "lead" => true,
-            "percent_rank" or "cume_dist" or "ntile" => false,
-            _ => call.Frame.End != FrameBoundKind.UnboundedFollowing,
-        };
-
-    /// <summary>In the first rows of a partition, finds the first from <paramref name="start"/> on that needs later rows.</summary>
-    public int CountFinal(int start)
+    public static bool CanStream(WindowCall call) => IsStable(call) && call.Function.Name switch
     {
-        while (start < _rows.Count && IsFinal(start))
-            start++;
-        return start;
-    }
-
-    private bool IsFinal(int index) => _call.Function.Name switch
-    {
-        "row_number" or "rank" or "dense_rank" => true,
-        "lag" or "lead" => index + ((_call.Function.Name == "lag" ? -1 : 1) * Distance(index).Integer) < _rows.Count,
-        _ => _frames.FrameOf(index).End < _rows.Count,
+        "row_number" or "rank" or "dense_rank" or "lag" or "lead" => true,
+        "percent_rank" or "cume_dist" or "ntile" => false,
+        _ => call.Frame.End != FrameBoundKind.UnboundedFollowing,
     };
 
-    /// <summary>Computes the results of the rows from <paramref name="start"/> to before <paramref name="end"/>.</summary>
-    public void Compute(int start, int end)
+    /// <summary>Returns whether nobody can tell when, or how often, the call's expressions are evaluated.</summary>
+    public static bool IsStable(WindowCall call) => call.Function.Schema is null && PureExpressions.AreStable(
+        call.Arguments.Concat([call.Filter, call.Frame.StartOffset, call.Frame.EndOffset]).OfType<BoundExpression>());
+
+    /// <inheritdoc cref="WindowAggregate.ReadAhead"/>
+    public void ReadAhead() => _aggregate?.ReadAhead();
+
+    /// <summary>Returns the next row with its result, which the caller owns. Null if there is none, or it needs later rows.</summary>
+    public SqlValue[]? TryTake()
     {
-        // Store the results only at the end, because evaluating another row may still read the slot.
-        SqlValue[] results =
-            _call.Create is { } create ? Aggregate(create, start, end) : [.. Enumerable.Range(start, end - start).Select(ComputeOne)];
-        for (int i = 0; i < results.Length; i++)
-            _rows[start + i][_call.Slot] = results[i];
+        if (_next == rows.Count || Compute(_next) is not { } result)
+            return null;
+        SqlValue[] row = rows[_next++];
+        row = NeededFrom < _next ? row.AsSpan().ToArray() : row;
+        row[call.Slot] = result;
+        return row;
     }
 
-    // ---- aggregates over the frame
-
-    private SqlValue[] Aggregate(Func<Accumulator> create, int start, int stop)
+    private SqlValue? Compute(long index)
     {
-        SqlValue[] results = new SqlValue[stop - start];
-        FrameAggregate moving = new(create, (accumulator, row) => Add(accumulator, _rows[row]));
-        for (int i = start; i < stop; i++)
+        switch (_name)
         {
-            _run.Cancellation.ThrowIfCancellationRequested();
-            (int first, int end) = _frames.FrameOf(i);
-            results[i - start] =
-                _frames.HasExclusion ? AggregateIncluded(create(), i, first, end) : moving.Over(first, end, _run.Context);
-        }
-
-        return results;
-    }
-
-    private SqlValue AggregateIncluded(Accumulator accumulator, int index, int first, int end)
-    {
-        for (int row = first; row < end; row++)
-        {
-            if (!_frames.IsExcluded(index, row))
-                Add(accumulator, _rows[row]);
-        }
-
-        return accumulator.GetResult(_run.Context);
-    }
-
-    private void Add(Accumulator accumulator, SqlValue[] row)
-    {
-        _run.Cancellation.ThrowIfCancellationRequested();
-        if (_call.Filter is null || FilterNode.Holds([_call.Filter], row, _run))
-            accumulator.Add(RowComparer.KeyOf(_call.Arguments, row, _run), _run.Context);
-    }
-
-    // ---- ranking and offset functions
-
-    private SqlValue Argument(int index, int row) => _call.Arguments[index].Evaluate(_rows[row], _run);
-
-    private SqlValue ComputeOne(int index)
-    {
-        _run.Cancellation.ThrowIfCancellationRequested();
-        switch (_call.Function.Name)
-        {
-            case "row_number":
-                return SqlValue.From(index + 1L);
-            case "rank":
-                return SqlValue.From(_peers.FirstOf(index) + 1L);
-            case "dense_rank":
-                return SqlValue.From(_peers.GroupOf(index) + 1L);
-            case "percent_rank":
-                return SqlValue.From(_rows.Count == 1 ? 0.0 : (double)_peers.FirstOf(index) / (_rows.Count - 1));
-            case "cume_dist":
-                return SqlValue.From((double)_peers.EndOf(index) / _rows.Count);
-            case "ntile":
-                return Tile(index);
-            case "lag":
-                return Shifted(index, -1);
-            case "lead":
-                return Shifted(index, 1);
+            case "row_number" or "rank" or "dense_rank":
+            case "percent_rank" or "cume_dist" or "ntile" when rows.IsComplete:
+                _neededFrom = index + 1;
+                return Rank(index);
+            case "percent_rank" or "cume_dist" or "ntile":
+                return null;
+            case "lag" or "lead":
+                return Shifted(index, _name == "lag" ? -1 : 1);
             default:
-                return OfFrame(index);
+                if (FindFrame(index) is not { } frame)
+                    return null;
+                _neededFrom = _name == "last_value" ? Math.Max(frame.First, frame.GapFirst - 1) : frame.First;
+                return _aggregate?.Over(frame) ?? OfFrame(index, frame);
         }
+    }
+
+    private FrameRows? FindFrame(long index)
+    {
+        // Both bounds are asked in any case, so that each reports the rows that it needs.
+        long? start = (_start ??= new(call, isStart: true, rows, Peers, run)).Find(index);
+        long? stop = (_end ??= new(call, isStart: false, rows, Peers, run)).Find(index);
+        if (start is not { } first || stop is not { } end)
+            return null;
+        end = Math.Max(first, end);
+        FrameExclusion exclusion = call.Frame.Exclusion;
+        (long gapFirst, long? gapEnd) = exclusion == FrameExclusion.None ? (end, end) : (index, index + 1);
+
+        // The peers have to pass every row before it is released, also if only a later NULL asks for them.
+        if (call.Frame.Unit != FrameUnit.Rows || exclusion is FrameExclusion.Group or FrameExclusion.Ties)
+            Peers.MoveToRow(index);
+        if (exclusion is FrameExclusion.Group or FrameExclusion.Ties)
+            (gapFirst, gapEnd) = (Peers.First, Peers.FindEnd());
+        long? kept = exclusion == FrameExclusion.Ties && index >= first && index < end ? index : null;
+        return gapEnd is null ? null : new(first, Math.Clamp(gapFirst, first, end), kept, Math.Clamp(gapEnd.Value, first, end), end);
+    }
+
+    private SqlValue Argument(int index, long row) => call.Arguments[index].Evaluate(rows[row], run);
+
+    private SqlValue Rank(long index)
+    {
+        if (_name is "row_number" or "ntile")
+            return _name == "ntile" ? Tile(index) : SqlValue.From(index + 1);
+        Peers.MoveToRow(index);
+        return _name switch
+        {
+            "rank" => SqlValue.From(Peers.First + 1),
+            "dense_rank" => SqlValue.From(Peers.Number + 1),
+            "percent_rank" => SqlValue.From(rows.Count == 1 ? 0.0 : (double)Peers.First / (rows.Count - 1)),
+            _ => SqlValue.From((double)Peers.FindEnd()!.Value / rows.Count),
+        };
     }
 
     /// <summary>Computes ntile. If the rows do not divide evenly, the first buckets get one extra row.</summary>
-    private SqlValue Tile(int index)
+    private SqlValue Tile(long index)
     {
         SqlValue argument = Argument(0, index);
         if (argument.IsNull)
             return SqlValue.Null;
         long count = argument.Integer > 0 ? argument.Integer
             : throw new SqlException(SqlState.InvalidTileCount, "argument of ntile must be greater than zero");
-        long size = _rows.Count / count;
-        long largerCount = _rows.Count % count;
+        long size = rows.Count / count;
+        long largerCount = rows.Count % count;
         long inLarger = largerCount * (size + 1);
         return SqlValue.From(index < inLarger ? (index / (size + 1)) + 1 : largerCount + ((index - inLarger) / Math.Max(size, 1)) + 1);
     }
 
-    private SqlValue Distance(int index) => _call.Arguments.Count > 1 ? Argument(1, index) : SqlValue.From(1L);
-
-    private SqlValue Shifted(int index, int direction)
+    private SqlValue? Shifted(long index, int direction)
     {
-        SqlValue distance = Distance(index);
+        SqlValue distance = call.Arguments.Count > 1 ? Argument(1, index) : SqlValue.From(1L);
         if (distance.IsNull)
             return SqlValue.Null;
         long row = index + (direction * distance.Integer);
-        if (row >= 0 && row < _rows.Count)
-            return Argument(0, (int)row);
-        return _call.Arguments.Count > 2 ? Argument(2, index) : SqlValue.Null;
+        if (row >= rows.Count && !rows.IsComplete)
+            return null;
+
+        // With a distance that differs from row to row, any row may be needed again.
+        _neededFrom = call.Arguments is [_] or [_, ConstantValue or ParameterValue, ..] ? row + 1 : 0;
+        return row >= 0 && row < rows.Count ? Argument(0, row) : call.Arguments.Count > 2 ? Argument(2, index) : SqlValue.Null;
     }
 
-    private SqlValue OfFrame(int index)
+    private SqlValue OfFrame(long index, FrameRows frame)
     {
-        (int first, int end) = _frames.FrameOf(index);
-        bool isLast = _call.Function.Name == "last_value";
-        long number = 1;
-        if (_call.Function.Name == "nth_value")
+        long number = _name == "last_value" ? frame.Count : 1;
+        if (_name == "nth_value")
         {
             SqlValue argument = Argument(1, index);
             if (argument.IsNull)
@@ -168,18 +146,6 @@ internal sealed class WindowPartition
                 : throw new SqlException(SqlState.InvalidNthValue, "argument of nth_value must be greater than zero");
         }
 
-        if (!_frames.HasExclusion)
-        {
-            long row = isLast ? end - 1 : first + number - 1;
-            return row >= first && row < end ? Argument(0, (int)row) : SqlValue.Null;
-        }
-
-        for (int row = isLast ? end - 1 : first; row >= first && row < end; row += isLast ? -1 : 1)
-        {
-            if (!_frames.IsExcluded(index, row) && --number == 0)
-                return Argument(0, row);
-        }
-
-        return SqlValue.Null;
+        return number > 0 && number <= frame.Count ? Argument(0, frame[number - 1]) : SqlValue.Null;
     }
 }
