@@ -1,7 +1,6 @@
 using System.Text;
 using ShardForge.Sql;
 using ShardForge.Testing;
-using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
 using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 

@@ -59,6 +59,9 @@ internal static class FeatureLevels
     /// <summary>Hash indexes whose keys have a digest in place of a long value.</summary>
     public const int HashDigests = Release06;
 
+    /// <summary>A pushdown that reads no column may run on the entries of an index. It is enough that all nodes support this.</summary>
+    public const int CountedIndexEntries = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

@@ -140,6 +140,11 @@ internal sealed class MvccCursor : IDisposable
         return false;
     }
 
+    /// <summary>Counts and passes those of the next keys that have been read ahead. Only a move may follow.</summary>
+    /// <param name="countMax">The most keys to pass.</param>
+    /// <param name="valueBytes">Is raised by the size of their versions.</param>
+    public int SkipReadAhead(int countMax, ref long valueBytes) => After is null ? _ahead.SkipPlain(countMax, ref valueBytes) : 0;
+
     /// <summary>Makes a forward cursor continue at a user key of its range, which may lie before the current one.</summary>
     public void Seek(ReadOnlySpan<byte> userKey)
     {

@@ -36,6 +36,20 @@ internal struct VersionReadAhead
         return true;
     }
 
+    /// <summary>Moves over the next versions of the batch that are plain values, and returns their number.</summary>
+    public int SkipPlain(int countMax, ref long valueBytes)
+    {
+        (int from, int at, long bytes) = (_at, _at, valueBytes);
+        for (int last = Math.Min(_count - 1, from + countMax); at < last && VersionHeader.IsPlain(_entries![at + 1].Value, out _);)
+        {
+            _entries.PrefetchBeside(_entries[++at]);
+            bytes += _entries[at].Value.Length;
+        }
+
+        (_at, valueBytes) = (at, bytes);
+        return at - from;
+    }
+
     /// <summary>Drops the batch. Call this before the iterator is moved or disposed.</summary>
     public void Clear() => _count = 0;
 

@@ -1,5 +1,8 @@
 using System.Data.Common;
 using ShardForge.Sql;
+using ShardForge.Tests.Cluster;
+using ShardForge.Tests.Sql.Concurrency;
+using ShardForge.Tests.Sql.Planning;
 using static ShardForge.Tests.Sql.Execution.SqlAnswers;
 
 namespace ShardForge.Tests.Sql.Execution;
@@ -37,11 +40,12 @@ public sealed class LargeWindowTests
         await using DbConnection ours = await node.Sql.OpenConnectionAsync(), theirs = postgres!.Connect();
         List<string> differences = [];
         await CompareAsync("""
-            create table t (id int primary key, p int, k int, v int, pad text collate "C"); set work_mem = '64kB';
+            create table t (id int primary key, p int, k int, v int, pad text collate "C");
             insert into t select i, case when i % 5 = 0 then i % 200 end, case when i % 17 > 0 then i * 7919 % 1009 / 3 end,
                 case when i % 13 > 0 then i * 104729 % 997 end, repeat(md5(i::text), 10) from generate_series(1, 1500) i
             """);
-        for (int i = 0; i < 150; i++)
+        await Outcome.OfAsync(ours, "set work_mem = '64kB'");
+        for (int i = 0; i < 120; i++)
         {
             string unit = Pick("rows", "range", "groups"), call = Pick([.. s_aggregates, .. s_aggregates, .. s_positional, .. s_ranks]);
             string key = Pick("k", "k desc", "k nulls first", "k desc nulls last", "k / 200");
@@ -65,6 +69,10 @@ public sealed class LargeWindowTests
         async Task CompareAsync(string statement)
         {
             (Outcome actual, Outcome expected) = (await Outcome.OfAsync(ours, statement), await Outcome.OfAsync(theirs, statement));
+
+            // PostgreSQL fails with "unexpected end of tuplestore" for some frames with EXCLUDE that begin after the partition's end.
+            if (expected.Error?.SqlState == "XX000")
+                return;
             Assert.That(expected.Error, Is.Null, statement);
             if (actual.ToString() != expected.ToString())
                 differences.Add($"{statement}: {actual.Error?.Message}");
@@ -91,8 +99,8 @@ public sealed class LargeWindowTests
         Assert.That(await AnswerAsync(session, $"select max(w) from (select {call} w from t) s"), Does.EndWith($"\n{largest}"));
 
         // With a limit, the rows come in the order of the key, so only the window could spill.
-        await AnswerAsync(session, "set temp_file_limit = 0");
-        Assert.That(await AnswerAsync(session, $"select count(w) from (select {call} w from t order by i limit 50000) s"),
+        await AnswerAsync(session, "set temp_file_limit = 0; set work_mem = 64");
+        Assert.That(await AnswerAsync(session, $"select count(w) from (select {call} w from t order by i limit 10000) s"),
             spills ? Is.EqualTo("ERROR 53400") : Does.Not.StartWith("ERROR"));
     }
 

@@ -18,6 +18,9 @@ internal interface IScanPushdown
     /// <summary>Whether the program needs every key. If not, its results may be given the cursor, which decodes keys on demand.</summary>
     bool ReadsKeys => true;
 
+    /// <summary>Whether only the number of entries matters, so that its results may be given them in runs.</summary>
+    bool OnlyCounts => false;
+
     /// <summary>Whether the scan bypasses the engine's block cache, so that a one-time read does not evict frequently read data.</summary>
     bool PassesCacheBy => false;
 
@@ -48,6 +51,9 @@ internal interface IScanResult
 
     /// <summary>Adds the cursor's current entry, whose value is <paramref name="value"/>.</summary>
     void Add(MvccCursor entry, ReadOnlySpan<byte> value) => Add(entry.Key, value);
+
+    /// <summary>Adds some further entries, for a program that <see cref="IScanPushdown.OnlyCounts"/>.</summary>
+    void AddRun(int count) => throw new NotSupportedException();
 
     /// <summary>Called on the client's node once the page is complete, for work that should run in parallel with other pages.</summary>
     void Complete()

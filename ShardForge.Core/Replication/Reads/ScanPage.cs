@@ -67,7 +67,7 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
             return;
         }
 
-        int countMax = request.EntriesMax;
+        (int countMax, bool onlyCounts) = (request.EntriesMax, request.Program.OnlyCounts);
         for (; cursor.MoveNext(out ReadOnlySpan<byte> value); _count++)
         {
             if (_count >= countMax || (_count > 0 && (_bytes + value.Length > _bytesMax || computed.IsFull)))
@@ -80,6 +80,11 @@ internal sealed class ScanPage(ScanRequest request, bool takesTurns = false)
                 return;
             _bytes += value.Length;
             computed.Add(cursor, value);
+            if (onlyCounts && cursor.SkipReadAhead(countMax - _count - 1, ref _bytes) is > 0 and int run)
+            {
+                computed.AddRun(run);
+                _count += run;
+            }
         }
     }
 

@@ -40,6 +40,13 @@ internal sealed class GroupState
         }
     }
 
+    /// <summary>Adds a number of rows to a group whose calls are all <c>count(*)</c>.</summary>
+    public void AddCount(int count)
+    {
+        foreach (Accumulator each in _accumulators)
+            ((CountAccumulator)each).Merge(count, SqlValue.Null);
+    }
+
     /// <summary>Returns the partial state: the group's row, followed by the count and value of each aggregate so far.</summary>
     public SqlValue[] ToPartial()
     {

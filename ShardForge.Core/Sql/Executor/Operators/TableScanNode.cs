@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
@@ -67,6 +68,13 @@ internal sealed class TableScanNode : PlanNode
 
     /// <summary>Whether the planner expects so many entries in the range that a pushdown is going to start.</summary>
     public bool IsLarge { get; init; }
+
+    /// <summary>A scan of a much smaller index with an entry for every row, which stands in if no column turns out to be needed.</summary>
+    public TableScanNode? Narrower { get; init; }
+
+    private TableScanNode? StandIn => Narrower is { NeedsNoColumns: true } ? Narrower : null;
+
+    private bool NeedsNoColumns => !HasFilter && KeySlot < 0 && _names.TransactionSlot < 0 && Array.TrueForAll(Slots, static at => at < 0);
 
     /// <summary>The pushed-down LIMIT and OFFSET, each null if absent. A shard need not send more rows than their sum.</summary>
     public (BoundExpression? Limit, BoundExpression? Offset) PushedLimit { get; init; }
@@ -147,11 +155,11 @@ internal sealed class TableScanNode : PlanNode
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(_names);
 
-    public override string Describe() => Method + (IsReverse && Method != KeyLookup ? " Backward" : "")
+    public override string Describe() => StandIn?.Describe() ?? Method + (IsReverse && Method != KeyLookup ? " Backward" : "")
         + (_range.Index.IsPrimary ? "" : $" using {_range.Index.Name}")
         + $" on {_table.Name}{(_names.Name == _table.Name ? "" : $" {_names.Name}")}";
 
-    public override IEnumerable<(string Key, string? Value)> DescribeParts() =>
+    public override IEnumerable<(string Key, string? Value)> DescribeParts() => StandIn?.DescribeParts() ??
     [
         ("Node Type", Method), ("Scan Direction", IsReverse ? "Backward" : _range.Index.IsPrimary ? null : "Forward"),
         ("Index Name", _range.Index.IsPrimary ? null : _range.Index.Name), ("Relation Name", _table.Name), ("Alias", _names.Name),
@@ -195,6 +203,8 @@ internal sealed class TableScanNode : PlanNode
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
+        if (StandIn is { } narrower)
+            return narrower.RunAsync(run, seed);
         if (run.FollowsSettings(_filter))
             return FilteredAbove.RunAsync(run, seed);
         CountScans(run, 1);
@@ -218,12 +228,23 @@ internal sealed class TableScanNode : PlanNode
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
-        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushStagesDown || FindOldRows(run) is not null)
+        if (StandIn is { } narrower)
+            return narrower.RunThroughAsync(stage, run, seed);
+        if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !(CanPushStagesDown || CanCountEntries(stage, run))
+            || FindOldRows(run) is not null)
+        {
             return base.RunThroughAsync(stage, run, seed);
+        }
+
         CountScans(run, 1);
         PushdownProgram program = new(Decoder, _filter, stage, seed, run);
         return PushDownAsync(program, _range.BuildPrefixes(_table.Storage, seed, run), run, seed);
     }
+
+    // A program that reads no column runs on the entries of an index as well. An older node would take their values for rows.
+    private bool CanCountEntries(RowStage stage, StatementRun run) =>
+        stage.Reduces && NeedsNoColumns && !LooksUpKeys && PushedLimit.Limit is null && Order.Count == 0 && !_range.SkipsFirstColumn
+        && run.Store is StoreView view && view.Owner.Client.Context.Features.AreKnown(FeatureLevels.CountedIndexEntries);
 
     private async IAsyncEnumerable<List<SqlValue[]>> PushDownAsync(
         PushdownProgram program, List<byte[]> prefixes, StatementRun run, SqlValue[] seed)

@@ -35,6 +35,9 @@ internal sealed record PartialAggregateStage(BoundExpression[] Keys, AggregateCa
 
     public override bool Reduces => true;
 
+    public override bool OnlyCounts => Keys.Length == 0
+        && Array.TrueForAll(Calls, static call => call is { Function: { Name: "count", IsNative: true }, Arguments: [], Filter: null });
+
     public override int FanOutMax => Keys.Length == 0 ? FanOutOfFewMax : base.FanOutMax;
 
     public override RowSink Begin(StatementRun run) =>
@@ -76,6 +79,8 @@ internal sealed record PartialAggregateStage(BoundExpression[] Keys, AggregateCa
             else
                 _others.Add(row);
         }
+
+        public override void AddRun(int count) => _groups.InOrder.First().AddCount(count);
 
         private GroupState? TryBegin(SqlValue[] row)
         {

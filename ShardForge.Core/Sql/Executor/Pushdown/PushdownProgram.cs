@@ -41,6 +41,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     public bool ReadsKeys => false;
 
+    public bool OnlyCounts => Filter.Length == 0 && Stage is { OnlyCounts: true } && Decoder.Stored.Length == 0;
+
     public long Owner => Run.Owner;
 
     /// <summary>Whether the scan has proved to be large, so that preparations for each execution pay off.</summary>
@@ -170,6 +172,12 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
         public void Add(MvccCursor entry, ReadOnlySpan<byte> value) => Add([], entry, value);
 
+        public void AddRun(int count)
+        {
+            Count += count;
+            _sink.AddRun(count);
+        }
+
         [MethodImpl(MethodImplOptions.AggressiveInlining)]
         private void Add(ReadOnlySpan<byte> key, MvccCursor? entry, ReadOnlySpan<byte> value)
         {
@@ -246,6 +254,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
                 _hasFailed = true;
             }
         }
+
+        public void AddRun(int count) => _page.AddRun(count);
 
         public bool Rejects(SqlValue firstKey) => _page.Rejects(firstKey);
 

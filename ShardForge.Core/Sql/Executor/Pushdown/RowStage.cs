@@ -31,6 +31,9 @@ internal abstract record RowStage
     /// <summary>Whether the stage returns fewer rows than it gets, and reduces more the more rows one sink sees.</summary>
     public virtual bool Reduces => false;
 
+    /// <summary>Whether the stage only counts its rows, so that its sinks support <see cref="RowSink.AddRun"/>.</summary>
+    public virtual bool OnlyCounts => false;
+
     /// <summary>
     /// The most rows that the stage accepts for each scanned row, because a sink cannot pause between them. A join with a larger fan-out
     /// produces batches instead of becoming a stage.
@@ -100,6 +103,9 @@ internal abstract class RowSink
 
     /// <summary>Processes a row. The caller reuses <paramref name="row"/>, so a sink must copy whatever it keeps.</summary>
     public abstract void Add(SqlValue[] row);
+
+    /// <summary>Counts further rows after one that was added.</summary>
+    public virtual void AddRun(int count) => throw new NotSupportedException();
 
     /// <summary>Whether a top-N sink would certainly drop the next row if its first sort key had this value.</summary>
     public virtual bool Rejects(SqlValue firstKey) => false;

@@ -1,5 +1,5 @@
 using ShardForge.Sql.Binder.Aggregates;
-using ShardForge.Sql.Binder.Expressions;
+using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;

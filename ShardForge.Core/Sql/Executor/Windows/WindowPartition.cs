@@ -12,7 +12,7 @@ internal sealed class WindowPartition(WindowCall call, WindowRows rows, Statemen
     private readonly string _name = call.Create is null ? call.Function.Name : "";
     private readonly WindowAggregate? _aggregate = call.Create is null ? null : new(call, rows, memory, run);
     private PeerGroups? _peers;
-    private FrameBound? _start, _end;
+    private FrameEdge? _start, _end;
 
     // The first row that a later result may read, apart from what the objects above need.
     private long _neededFrom;

@@ -9,6 +9,7 @@ using ShardForge.Sql.Executor.Search;
 using ShardForge.Sql.Planner.Costs;
 using ShardForge.Sql.Planner.Statistics;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -26,6 +27,9 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
     private const int ExcludedScansMax = 16;
 
     private const int SkippedValuesMax = 4_096;
+
+    // An index entry costs about as much to count as so many bytes of a row, because its neighbours are spread over more SSTables.
+    private const int WideRowBytesMin = 200;
 
     private readonly Selectivity _selectivity = new(plan, [item]);
     private readonly double _rows = item.CountRows(plan);
@@ -107,12 +111,37 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
         IndexPath best = paths.MinBy(path => (!path.IsOrdered, CostOf(path), -path.Used.Count))!;
         plan.Estimates.AffectPlan |= paths.Length > 1 && !best.IsOneRow;
         used = best.Used;
-        AccessPath ordinary = Scan(best, conditions, order);
+        AccessPath ordinary =
+            Scan(best, conditions, order, conditions.Count + order.Count == 0 && best.Range.Index.IsPrimary ? FindNarrower(matches) : null);
         if (best.IsOneRow)
             return ordinary;
         return (Array.Exists(matches, static match => match.Layout.Inverted is not null)
             ? TrySearch(matches, conditions, order, best, ordinary) : null)
             ?? (order.Count == 0 ? TrySkipScan(matches, conditions, ordinary) : null) ?? ordinary;
+    }
+
+    /// <summary>For a scan that only counts the rows of a wide table, returns the scan of its smallest complete index, or null.</summary>
+    private TableScanNode? FindNarrower(IndexMatch[] matches)
+    {
+        if (item.KeySlot >= 0 || item.Names.Columns.Any(static column => column.UsedSlot >= 0))
+            return null;
+        IndexMatch[] complete = Array.FindAll(matches, static match =>
+            match.Layout is { Inverted: null, Index: { IsPrimary: false, IsHash: false, IsComputed: false, Condition: null } });
+        plan.Estimates.AffectPlan |= complete.Length > 0;
+        if (complete.Length == 0 || _rows < TableSampler.QuickRowsMax)
+            return null;
+        TableStatistics statistics = plan.Estimates.Of(item.Table);
+        IndexMatch smallest = complete.MinBy(match => WidthOf(match.Layout.Index))!;
+        int entryBytes = WidthOf(smallest.Layout.Index) + WidthOf(item.Table.PrimaryKey);
+        return item.Table.Columns.Sum(WidthOfColumn) < WideRowBytesMin + (2 * entryBytes)
+            ? null : (TableScanNode)Scan(new IndexPath(item, smallest, [], []), [], []).Node;
+
+        int WidthOf(TableIndex index) => index.Columns.Select(static key => key.ColumnId).Concat(index.Included)
+            .Sum(id => WidthOfColumn(item.Table.Columns[item.Table.IndexOfColumn(id)]));
+
+        // A large value is stored apart from its row.
+        int WidthOfColumn(Column column) => statistics.Find(column) is not { } found ? 0
+            : (int)((found.Width > LargeValue.InlineBytesMax ? LargeValue.PointerBytes : found.Width) * (1 - found.NullFraction));
     }
 
     /// <summary>Returns the best scan of an index without its first column, or null unless it halves the cost.</summary>
@@ -154,11 +183,13 @@ internal sealed class AccessPlanner(PlanContext plan, TableItem item)
             .Select(match => new IndexPath(item, match, known, order)).Where(static path => path.IsUseful)];
     }
 
-    private AccessPath Scan(IndexPath path, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order)
+    private AccessPath Scan(
+        IndexPath path, IReadOnlyList<BoundExpression> conditions, IReadOnlyList<SortKey> order, TableScanNode? narrower = null)
     {
         // Conditions that the key range guarantees need no filter.
         TableScanNode scan = new(item.Table, item.Names, path.Range, [.. conditions.Except(path.Covered)])
         {
+            Narrower = narrower,
             IsReverse = path.IsReverse,
             IsLarge = plan.Estimates.Shards.Remote > 0 && _rows * _selectivity.Of(path.Used) > PushdownScans.FirstRows,
             PromisedOrder = path.IsOrdered ? order : [],

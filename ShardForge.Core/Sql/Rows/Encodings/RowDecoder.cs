@@ -52,7 +52,7 @@ internal sealed record RowDecoder(int PrefixBytes, KeyField[] Key, StoredField[]
 
     /// <summary>Whether one of the needed columns is stored apart from this row.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public bool NeedsLargeValues(ReadOnlySpan<byte> row) => RowEncoding.HasLargeValues(row) && HasPointer(row);
+    public bool NeedsLargeValues(ReadOnlySpan<byte> row) => RowEncoding.HasLargeValues(row) && Stored.Length > 0 && HasPointer(row);
 
     public bool Fills(int place) =>
         place == XminSlot || Array.Exists(Key, each => each.Slot == place) || Array.Exists(Stored, each => each.Slot == place);

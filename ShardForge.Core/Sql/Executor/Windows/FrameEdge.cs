@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Executor.Windows;
 /// <param name="rows">The partition.</param>
 /// <param name="peers">The peer group of the current row.</param>
 /// <param name="run">The statement's execution state.</param>
-internal sealed class FrameBound(WindowCall call, bool isStart, WindowRows rows, PeerGroups peers, StatementRun run)
+internal sealed class FrameEdge(WindowCall call, bool isStart, WindowRows rows, PeerGroups peers, StatementRun run)
 {
     // No partition has so many rows, and adding it to an index cannot overflow.
     private const long StepsMax = long.MaxValue / 4;
