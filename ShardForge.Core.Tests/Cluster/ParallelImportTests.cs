@@ -147,7 +147,8 @@ public sealed class ParallelImportTests
         {
             ShardForgeConnection session = await cluster[import % nodes].Sql.OpenConnectionAsync();
             Assert.That(await AnswerAsync(session,
-                $"begin; insert into t select {import * Rows} + i, repeat('x', 1000) from generate_series(1, 600) i"), Is.EqualTo("600 rows"));
+                $"begin; insert into t select {import * Rows} + i, repeat('x', 1000) from generate_series(1, 600) i"),
+                Is.EqualTo("600 rows"));
             return session;
         }));
         Assert.That(await Task.WhenAll(sessions.Select(static session => AnswerAsync(session, "commit"))), Is.All.EqualTo("done"));

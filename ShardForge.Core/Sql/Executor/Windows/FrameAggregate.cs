@@ -2,10 +2,10 @@ using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Executor.Windows;
 
-/// <summary>An aggregate over a range of rows that slides forward. Each row is accumulated at most three times, however wide it is.</summary>
+/// <summary>An aggregate over a range of rows that slides forward. However wide it is, a row is added at most three times.</summary>
 /// <remarks><code>
 /// rows      first ... | block | block | middle ........ end
-///           └─ a tail ─────────────────┘└─ the newest ─┘          a tail is the aggregate from some row to the middle
+///           └─ a tail ─────────────────┘└─ the newest ─┘          a tail aggregates from a row to the middle
 /// </code>
 /// When the start passes the middle, the middle moves to the end, and each block gets the tail of its first row. The other rows of a block
 /// get theirs when the start enters it, so a wide range needs few accumulators. A narrow range, or an aggregate without

@@ -1,6 +1,6 @@
 namespace ShardForge.Sql.Executor.Windows;
 
-/// <summary>The rows of one frame, from <paramref name="First"/> to before <paramref name="End"/>, with the gap that EXCLUDE leaves.</summary>
+/// <summary>The rows of a frame, from <paramref name="First"/> to before <paramref name="End"/>, and the gap of EXCLUDE.</summary>
 /// <remarks><code>
 /// First ........ GapFirst    Kept    GapEnd ........ End          without EXCLUDE, the gap is empty and lies at the end
 /// </code>

@@ -36,8 +36,9 @@ internal sealed class WindowAggregate
     /// <summary>Accumulates the rows that have arrived if every frame is the whole partition, which saves reading them once more.</summary>
     public void ReadAhead()
     {
-        if (_call.Frame is { Start: FrameBoundKind.UnboundedPreceding, End: var end } && !HasGap && (end == FrameBoundKind.UnboundedFollowing
-            || (end == FrameBoundKind.CurrentRow && _call.Frame.Unit != FrameUnit.Rows && _call.OrderBy.Count == 0)))
+        if (_call.Frame is { Start: FrameBoundKind.UnboundedPreceding, End: var end } && !HasGap
+            && (end == FrameBoundKind.UnboundedFollowing
+                || (end == FrameBoundKind.CurrentRow && _call.Frame.Unit != FrameUnit.Rows && _call.OrderBy.Count == 0)))
         {
             _before.Over(0, _rows.Count);
         }

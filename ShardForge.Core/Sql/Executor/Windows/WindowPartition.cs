@@ -6,7 +6,7 @@ using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Windows;
 
-/// <summary>Evaluates a window function for the sorted rows of one partition, each as soon as the rows that it needs have arrived.</summary>
+/// <summary>Evaluates a window function for the sorted rows of a partition, each as soon as the rows that it needs are there.</summary>
 internal sealed class WindowPartition(WindowCall call, WindowRows rows, StatementMemory.Share memory, StatementRun run)
 {
     private readonly string _name = call.Create is null ? call.Function.Name : "";
