@@ -46,6 +46,8 @@ if (args is ["search", .. string[] searchArgs])
     return await SearchBenchmark.RunAsync(searchArgs);
 if (args is ["vectors", .. string[] vectorArgs])
     return await new VectorBenchmark(vectorArgs).RunAsync();
+if (args is ["documents", .. string[] documentArgs])
+    return await DocumentBenchmark.RunAsync(documentArgs);
 if (args is ["schema", .. string[] schemaArgs])
     return await SchemaBenchmark.RunAsync(schemaArgs);
 if (args is ["client-nodes"])

@@ -62,6 +62,12 @@ internal static class FeatureLevels
     /// <summary>A pushdown that reads no column may run on the entries of an index. It is enough that all nodes support this.</summary>
     public const int CountedIndexEntries = Release06;
 
+    /// <summary>Vector indexes with a tree for each band of lengths, and with a version in their totals.</summary>
+    public const int VectorBands = Release06;
+
+    /// <summary>Vectors of more than 2,000 bytes that are stored apart from their rows, as large values are (R147).</summary>
+    public const int VectorsApart = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

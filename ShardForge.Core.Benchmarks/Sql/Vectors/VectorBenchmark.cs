@@ -8,12 +8,13 @@ namespace ShardForge.Benchmarks.Sql.Vectors;
 
 /// <summary>Measures the recall and the speed of vector search on ShardForge, and on PostgreSQL with pgvector, over the wire.</summary>
 /// <remarks><code>
-/// vectors [--rows=60000] [--nodes=1,3] [--alone] [--plot=FILE.svg] [--images=FOLDER | --file=FLOATS --dimensions=N]
+/// vectors [--rows=60000] [--nodes=1,3] [--alone] [--libraries] [--plot=FILE.svg] [--images=FOLDER | --file=FLOATS --dimensions=N]
 /// </code></remarks>
 internal sealed class VectorBenchmark(string[] args)
 {
     private const string Peer = "pgvector", Searches = "a query", Tenth = "a query on a tenth of the rows";
     private const int DefaultBreadth = 40, BatchRows = 100, SingleRows = 300, ExactQueries = 10;
+    private const int WarmRounds = 4, WideDimensions = 1_536, Updates = 200;
 
     private readonly Dictionary<string, string> _options = args.Select(static arg => arg.TrimStart('-').Split('=', 2))
         .ToDictionary(static parts => parts[0], static parts => parts[^1], StringComparer.Ordinal);
@@ -67,19 +68,64 @@ internal sealed class VectorBenchmark(string[] args)
         {
             await using (NpgsqlDataSource first = NpgsqlDataSource.Create(servers.ConnectionString() + ";Timeout=120"))
                 await first.CreateCommand("create extension vector").ExecuteNonQueryAsync();
+            await ConnectAsync();
+            if (benchmark._options.ContainsKey("libraries"))
+                await MeasureLibrariesAsync();
+            else if (servers.Ports.Count == 1)
+                await MeasureAllAsync();
+            else
+                await MeasureSearchAsync();
+            await DisconnectAsync();
+        }
+
+        private async Task ConnectAsync()
+        {
             foreach (int node in Enumerable.Range(0, servers.Ports.Count))
             {
                 NpgsqlDataSourceBuilder builder = new(servers.ConnectionString(node) + ";Timeout=120;Max Auto Prepare=20");
                 builder.UseVector();
                 _sessions.Add(await builder.Build().OpenConnectionAsync());
             }
+        }
 
-            if (servers.Ports.Count == 1)
-                await MeasureAllAsync();
-            else
-                await MeasureSearchAsync();
+        private async Task DisconnectAsync()
+        {
             foreach (NpgsqlConnection session in _sessions)
                 await session.DisposeAsync();
+            _sessions.Clear();
+        }
+
+        private async Task MeasureLibrariesAsync()
+        {
+            await LoadAsync("items", _data.Count);
+            await TimeAsync("building the index", 1, () => IndexAsync("items"));
+            await UntilIdleAsync();
+            await DisconnectAsync();
+            if (servers is NodeProcesses nodes)
+                await nodes.RestartAsync();
+            await ConnectAsync();
+            await TimeAsync("a query in a new process", _data.Other.Count, () => SearchAsync("items", "true", _data.Other.Count));
+            for (int round = 0; round < WarmRounds; round++)
+                await SearchAsync("items", "true", _data.Other.Count);
+            await MeasureBreadthAsync(DefaultBreadth);
+            await foreach ((string name, double read, long returned) in new LibraryQueries(_sessions[0]).CountRowsAsync(_data))
+                Print($"{product}, {name}: {read:0} rows read, {returned} returned");
+
+            // PostgreSQL adds a row to the graph again unless the new version fits into its page.
+            await ExecuteAsync($"""
+                create table wide (id int primary key, part int, embedding vector({WideDimensions})) with (fillfactor = 40);
+                insert into wide select i, 0, array(select random() from generate_series(1, {WideDimensions}) where i > 0)
+                from generate_series(1, {SingleRows}) i
+                """);
+            await IndexAsync("wide");
+            await UpdateAsync();
+            await TimeAsync($"updating a column beside a vector({WideDimensions})", SingleRows * Updates, UpdateAsync, settles: true);
+
+            async Task UpdateAsync()
+            {
+                for (int round = 0; round < Updates; round++)
+                    await ExecuteAsync("update wide set part = part + 1");
+            }
         }
 
         private async Task MeasureSearchAsync()

@@ -51,6 +51,9 @@ internal sealed class VectorData(float[][] rows, float[][] others, int count)
         }).Average();
     }
 
+    /// <summary>Returns the distance from a query to the row with a zero-based rank.</summary>
+    public double DistanceOfRank(int query, int rank) => (_distances ??= ComputeDistances())[query].Order().ElementAt(rank);
+
     private float[][] ComputeDistances()
     {
         float[][] distances = [.. Enumerable.Range(0, Queries).Select(_ => new float[count])];

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace ShardForge.Tests.Simulation;
 
-/// <summary>Searches of a vector index beside writes that make its lists split and dissolve.</summary>
+/// <summary>Searches of a vector index beside writes that make its lists split and dissolve, and beside rebuilds.</summary>
 /// <remarks>
 /// A search is compared with a plain scan in the same snapshot. It must return its limit, in order, and only rows of that scan. The final
 /// check of all tables covers the index.
@@ -78,6 +78,7 @@ internal sealed class VectorWorkload(Dice dice) : Workload
             $"update points set v = '{AnyPoint()}' where id between {old} and {old + dice.Below(BatchRows)}",
             $"delete from points where id between {old + 1} and {old + BatchRows - 1}",
             $"update points set kind = {dice.Below(Kinds)} where id = {old}");
+        change = !searches && dice.OneIn(20) ? "reindex table points" : change;
         string what = searches ? "searches the points" : batch is null ? $"runs {change}" : $"inserts batch {batch} of points";
         Outcome outcome = await client.SqlAsync(what, Kind, async sql =>
         {

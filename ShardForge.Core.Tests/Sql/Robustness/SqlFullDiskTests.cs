@@ -77,6 +77,29 @@ public sealed class SqlFullDiskTests
         Assert.That(await connection.AskAsync("select count(*) from copied"), Is.EqualTo(296));
     }
 
+    [Category("Slow")]
+    [Test]
+    public async Task Rows_with_a_vector_index_can_be_deleted_on_a_full_disk([Values(100, 30_000)] int rows)
+    {
+        await using ShardForgeTestCluster cluster =
+            await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, Durable = false, ShardCount = 2 });
+        await using DbConnection connection = await cluster[0].Sql.OpenConnectionAsync();
+        await connection.AskAsync($"""
+            create extension vector; create table t (id int primary key, v vector(2)); create table ballast (v text);
+            insert into t select i, array[i % 200, i / 200] from generate_series(1, {rows + 10}) i;
+            create index on t using hnsw (v vector_l2_ops)
+            """);
+        FaultyFileSystem disk = cluster.FilesOf(0);
+        disk.CapacityBytes -= disk.GetFreeBytes("/");
+        string? state = null;
+        for (int i = 0; i < 2_000 && state is null; i++)
+            state = await RunAsync(connection, "insert into ballast select repeat(g::text, 8000) from generate_series(1, 8) g");
+
+        Assert.That(await RunAsync(connection, "insert into t values (0, '[0,0]')"), Is.EqualTo("53100"));
+        Assert.That(await RunAsync(connection, $"delete from t where id <= {rows}"), Is.Null);
+        Assert.That(await connection.AskAsync("select count(*) from (select from t order by v <-> '[0,0]' limit 20) n"), Is.EqualTo(10));
+    }
+
     private static async Task<string?> RunAsync(DbConnection connection, string text)
     {
         string? state = await connection.AskAsync(text).StateAsync();

@@ -87,7 +87,7 @@ internal sealed class StagedPublisher(
                 Id = record.Id,
                 KnownTimestamp = default,
                 CommitAt = record.Commit,
-                MayUseReserve = writes.Skip(1).All(static each => each.Value is null),
+                MayUseReserve = writes.Skip(1).All(static each => each.Value is not { IsEmpty: false }),
                 Writes = writes,
             };
             if ((await execute(new ShardCall(Shard, shape.Epoch, request), Core.Stopping).ConfigureAwait(false)).Status != ShardStatus.Ok)

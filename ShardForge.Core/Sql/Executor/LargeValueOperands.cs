@@ -33,7 +33,7 @@ internal static class LargeValueOperands
     /// <summary>Replaces the row's unread values by those that are read whole, or that have the ranges which are needed.</summary>
     public static async ValueTask LoadAsync(BoundExpression expression, SqlValue[] row, StatementRun run)
     {
-        if (NeedsOnlyPointer(expression) || !HasUnread(expression, row))
+        if (!MayNeedUnread(expression, row))
             return;
         if (expression is SlotValue plain)
         {
@@ -63,6 +63,9 @@ internal static class LargeValueOperands
         if (ranged is { } at && row[at].Reference is UnreadValue unread && FindRange(expression, row, run) is (int first, int end))
             row[at] = new SqlValue(0, await run.LargeValues.LoadRangeAsync(unread, first, end).ConfigureAwait(false));
     }
+
+    public static bool MayNeedUnread(BoundExpression expression, SqlValue[] row) =>
+        !NeedsOnlyPointer(expression) && HasUnread(expression, row);
 
     private static bool HasUnread(BoundExpression expression, SqlValue[] row) =>
         SlotFinder.Any(expression, slot => UnreadValue.Is(row[slot]));

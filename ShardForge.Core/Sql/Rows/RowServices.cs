@@ -49,6 +49,8 @@ internal class RowServices(StoreClient client, string databaseName, PeerBroadcas
 
     public VectorUpkeep Vectors { get; } = new(client, new CatalogReader(versions, default));
 
+    public VectorListCache VectorLists { get; } = new(Math.Min(VectorListCache.BytesMax, client.Context.Memory.BytesMax / 8));
+
     public RowGuesses Guesses { get; } = new();
 
     public ShardLocality Locality { get; } = new(client.Context.Router.Maps, broadcast.NodeId);

@@ -53,12 +53,16 @@ internal readonly struct CommitChecks(TransactionStore store)
         {
             Fence = fences.Count == 0 ? null : TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage)),
             EarlierReads = earlier,
-            MayUseReserve = onlyDrops,
+            MayUseReserve = onlyDrops || (store.VectorNotes is not null && PutsOnlyNotes()),
         };
 
         static (byte[], Timestamp) EpochKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
             (fence.Storage.EpochKeyOf(TableEpoch.PartAtHome(fence.Storage.Table)), fence.Moment);
     }
+
+    // A delete leaves a note for each vector index, which is empty and no larger than a tombstone. Every row and chunk has a value (R34).
+    private bool PutsOnlyNotes() => Transaction.Writes.BufferedCount > 0
+        && Transaction.Writes.Current.In(KeyRange.All, reverse: false).All(static write => write.Value is null or []);
 
     private bool HasOwnMoment(ReadOnlyMemory<byte> key) => store.IsPrivate(key.Span)
         || (NamespaceKey.NamespaceOf(key.Span) == KeyNamespace.Tables && Transaction.Writes.Contains(key.Span));

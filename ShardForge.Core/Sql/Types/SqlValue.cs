@@ -97,8 +97,8 @@ internal readonly struct SqlValue
     private static int BytesOf(JsonValue json) => StackGuard.Descend(json) switch
     {
         JsonString text => 48 + (2 * text.Value.Length),
+        { Source.Length: > 0 and int length } => (int)Math.Min(64 + (3L * length), 1 << 30),
         JsonArray { Items: { Count: > 0 } items } => Times(items.Count, BytesOf(items[items.Count / 2])),
-        JsonObject { TextLength: int length } => (int)Math.Min(64 + (4L * length), 1 << 30),
         JsonObject fields => (int)Math.Min(64 + fields.Members.Sum(static member => 56L + BytesOf(member.Value)), 1 << 30),
         _ => 32,
     };

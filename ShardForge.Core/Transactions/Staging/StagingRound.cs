@@ -104,7 +104,7 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
             Id = record.Id,
             Age = record.Age,
             KnownTimestamp = default,
-            MayUseReserve = writes.Skip(1).All(static each => StagingRequests.LastOf(each).IsDelete),
+            MayUseReserve = writes.Skip(1).All(static each => StagingRequests.LastOf(each).Value.IsEmpty),
             Start = start,
             Writes = writes,
             LockedAt = moments,

@@ -4,7 +4,11 @@ using ShardForge.Sql.Types;
 namespace ShardForge.Sql.Binder.Aggregates;
 
 /// <summary>The LIMIT and OFFSET of a query for the nearest rows, and their estimated sum.</summary>
-internal sealed record NearestLimit(BoundExpression Limit, BoundExpression? Offset, double Rows);
+internal sealed record NearestLimit(BoundExpression Limit, BoundExpression? Offset, double Rows)
+{
+    /// <summary>The conditions by which the consumer drops distant rows, so that a search need not produce those.</summary>
+    public DistanceThreshold[] Thresholds { get; init; } = [];
+}
 
 /// <summary>One item of ORDER BY.</summary>
 internal sealed record SortKey(BoundExpression Value, bool IsDescending, bool IsNullsFirst)

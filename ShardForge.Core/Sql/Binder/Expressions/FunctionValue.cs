@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Embeddings;
+using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
@@ -132,6 +133,8 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
 {
     private readonly BoundExpression[] _operands = [operand];
     private readonly bool _mayRunLong = !FunctionValue.HasFixedSize(operand.Type);
+    private readonly bool _isParsedOnce =
+        operand is ParameterValue && cast.Target.Format is EmbeddingFormat or JsonbFormat or JsonPathFormat;
 
     public BoundExpression Operand => _operands[0];
 
@@ -157,7 +160,7 @@ internal sealed class CastValue(BoundExpression operand, SqlCast cast, int modif
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {
         CheckStack();
-        return IsVectorOfParameter ? EvaluateOnce(row, run) : Convert(Operand.Evaluate(row, run), run);
+        return _isParsedOnce ? EvaluateOnce(row, run) : Convert(Operand.Evaluate(row, run), run);
     }
 
     // Parsing the text of a vector takes a hundred times as long as the distance to it, which every row needs.

@@ -10,6 +10,7 @@ using ShardForge.Sql.Planner.Changes;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
@@ -49,7 +50,7 @@ internal sealed class RowConversion : IScanPushdown
     private readonly Func<int, bool>? _isRead;
 
     // A catch-up computes the old chunks of a row again, so this must not change during the copy.
-    private readonly int _largeKeyBytesMax;
+    private readonly LargeValueRule _largeValues;
     private readonly RowDecoder _scanned;
     private readonly SqlException? _denial;
 
@@ -75,7 +76,7 @@ internal sealed class RowConversion : IScanPushdown
         _denial = Authorization.FindIndexDenial(
             context.Evaluation.As(context.Catalog.Security.GetOwner(Oids.Of(table.Id))), table, Indexes);
         _run = context.CreateRun(plan);
-        _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(context.Store.Client.Context);
+        _largeValues = LargeValueRule.Of(context.Store.Client.Context);
         _isRead = rewrite is not null ? null : ordinal => _rules?.HasSlot(ordinal) == true || _rules?.Partition is not null
             || table.Storage.LargeValues.IsKey(ordinal) || Indexes.Any(index => table.Storage.LayoutOf(index).DependsOn(ordinal));
         RunsInScan = OnlyIndexes || (rewrite is { KeepsValues: true } && checks.Length == 0);
@@ -88,6 +89,9 @@ internal sealed class RowConversion : IScanPushdown
 
     /// <summary>The indexes that must be built.</summary>
     public TableIndex[] Indexes { get; }
+
+    public VectorLayout[] VectorIndexes =>
+        field ??= [.. Indexes.Select(index => Table.Storage.LayoutOf(index).Vectors).OfType<VectorLayout>()];
 
     /// <summary>Whether only index entries are computed.</summary>
     public bool OnlyIndexes => _rules is null;
@@ -164,9 +168,17 @@ internal sealed class RowConversion : IScanPushdown
         }
     }
 
+    /// <summary>Adds only the notes of a converted row.</summary>
+    public void AddNotes(SqlValue[] row, EntryBuffer target)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        foreach (VectorLayout vectors in VectorIndexes)
+            vectors.AddFirstNote(row, Table.Storage.KeyOf(row), target.Add);
+    }
+
     private void AddRow(SqlValue[] row, uint xmin, EntryBuffer target)
     {
-        (StoredEntry entry, IEnumerable<StoredEntry> chunks) = Table.Storage.LargeValues.EntriesOf(row, xmin, _largeKeyBytesMax);
+        (StoredEntry entry, IEnumerable<StoredEntry> chunks) = Table.Storage.LargeValues.EntriesOf(row, xmin, _largeValues);
         target.Add(entry.Key, entry.Value);
         foreach (StoredEntry chunk in chunks)
             target.Add(chunk.Key, chunk.Value);

@@ -3,6 +3,7 @@ using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
@@ -73,6 +74,13 @@ internal sealed class TableCopy(
                 List<KeyValuePair<byte[], byte[]>> rows = await before.FindAsync(some, _cancellation).ConfigureAwait(false);
                 await BulkEntries.WriteAsync(_client.Context, ComputeAsync(rows, before), deletes: true, _cancellation)
                     .ConfigureAwait(false);
+
+                // The old vector may be in a list by now, and only a note takes it out again.
+                if (conversion.VectorIndexes.Length > 0)
+                {
+                    await BulkEntries.WriteAsync(
+                        _client.Context, ComputeAsync(rows, before, onlyNotes: true), deletes: false, _cancellation).ConfigureAwait(false);
+                }
             }
 
             await foreach (byte[][] some in keys.Chunk(RowsAtOnce).ConfigureAwait(false))
@@ -117,6 +125,14 @@ internal sealed class TableCopy(
         return FlushAsync(snapshot);
     }
 
+    /// <summary>Moves the written notes into lists, so that a vector index serves searches from the moment at which it commits.</summary>
+    /// <remarks>A list may get a vector that is newer than the last snapshot. The catch-up that reaches it notes that row again.</remarks>
+    public async ValueTask FillVectorIndexesAsync()
+    {
+        foreach (VectorLayout index in isBulk ? conversion.VectorIndexes : [])
+            await context.Store.Session!.Engine.Vectors.FillAsync(index, context.Store.Transaction, _cancellation).ConfigureAwait(false);
+    }
+
     /// <summary>Counts the buffered entries as memory of index builds. Returns false if they must be written now.</summary>
     private bool TryKeepEntries()
     {
@@ -126,13 +142,21 @@ internal sealed class TableCopy(
     }
 
     /// <summary>Computes the sorted entries of some rows, a batch at a time.</summary>
-    private async IAsyncEnumerable<EntryBuffer> ComputeAsync(List<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot)
+    private async IAsyncEnumerable<EntryBuffer> ComputeAsync(
+        List<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot, bool onlyNotes = false)
     {
         await foreach (List<KeyValuePair<byte[], byte[]>> rows in InBatchesAsync(stored.ToAsyncEnumerable()).ConfigureAwait(false))
         {
             EntryBuffer entries = new();
             foreach (KeyValuePair<byte[], byte[]> row in rows)
-                conversion.AddEntries(await conversion.ConvertAsync(row, snapshot).ConfigureAwait(false), row.Value, entries);
+            {
+                SqlValue[] converted = await conversion.ConvertAsync(row, snapshot).ConfigureAwait(false);
+                if (onlyNotes)
+                    conversion.AddNotes(converted, entries);
+                else
+                    conversion.AddEntries(converted, row.Value, entries);
+            }
+
             entries.Sort();
             yield return entries;
         }

@@ -48,7 +48,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         work.NoteWrite(table);
         bool isRecorded = TransactionJournal.ModeOf(store, run.Context.Server?.Catalog, table, isLoad: true) != JournalMode.None;
         TableStorage storage = table.Storage;
-        int largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_client.Context);
+        LargeValueRule largeValues = LargeValueRule.Of(_client.Context);
 
         // The chunks of large values and the notes of vector indexes are listed without an index.
         List<(int Row, TableIndex? Index, StoredEntry Entry)> entries = new(rows.Count * table.Indexes.Count);
@@ -61,7 +61,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                 check.Run(rows[i], old: null, run.Context);
             run.Observer?.NoteInsert(table, rows[i], run.Transaction);
             (StoredEntry stored, IEnumerable<StoredEntry> chunks) =
-                storage.LargeValues.EntriesOf(rows[i], run.TransactionId, largeKeyBytesMax);
+                storage.LargeValues.EntriesOf(rows[i], run.TransactionId, largeValues);
             if (isRecorded)
             {
                 store.Journal!.Add(new JournalRecord(JournalAction.Insert, stored.Key,

@@ -112,8 +112,8 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         }
 
         await _store.SnapshotCatalog.NoteRebuiltAsync(old, table, _cancellation).ConfigureAwait(false);
-        if (conversion.Indexes.Count(index => table.Storage.LayoutOf(index).Vectors is not null) is > 0 and int count)
-            _store.CountVectorNotes(table, filled is null ? count * _progress.RowsTotal : VectorUpkeep.NotesMin);
+        if (conversion.VectorIndexes.Length is > 0 and int count)
+            _store.CountVectorNotes(table, isBulk ? VectorUpkeep.NotesMin : count * _progress.RowsTotal);
         await EnterAsync(RebuildPhase.Committing).ConfigureAwait(false);
         return table;
     }
@@ -130,6 +130,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         await copy.ScanAsync(snapshot, _progress).ConfigureAwait(false);
         await EnterAsync(RebuildPhase.Loading).ConfigureAwait(false);
         await copy.FlushAsync(snapshot).ConfigureAwait(false);
+        await copy.FillVectorIndexesAsync().ConfigureAwait(false);
     }
 
     /// <returns>The timestamp up to which the copy is complete. Writers are blocked by then.</returns>
@@ -141,7 +142,9 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
             reference.Changes = _work.Follow(reference.Target, from);
         for (int round = 0; round < CatchUpsMax; round++)
         {
-            if (await copy.CatchUpAsync(changes, SnapshotAt(await NowAsync().ConfigureAwait(false))).ConfigureAwait(false) < RowsLeftMax)
+            long count = await copy.CatchUpAsync(changes, SnapshotAt(await NowAsync().ConfigureAwait(false))).ConfigureAwait(false);
+            await copy.FillVectorIndexesAsync().ConfigureAwait(false);
+            if (count < RowsLeftMax)
                 break;
         }
 

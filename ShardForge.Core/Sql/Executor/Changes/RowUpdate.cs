@@ -52,9 +52,13 @@ internal sealed record RowUpdate(
         Table.Indexes.Any(index => index.IsKey && !index.Columns.All(column => KeepsColumn(column.ColumnId)));
 
     /// <summary>Whether the update must read a column's old value if that is stored apart. Under a new key it is stored anew.</summary>
-    public bool NeedsOld(int ordinal) => Triggers?.Uses(ordinal) == true || Table.Storage.LargeValues.IsIndexed(ordinal)
+    public bool NeedsOld(int ordinal) => Triggers?.Uses(ordinal) == true || IndexesRead[ordinal]
         || ((Values[ordinal] is null || Triggers?.HasBeforeRow == true)
             && (Rules.HasSlot(ordinal) || !(_keepsPrimaryKey ??= Keeps(Table.PrimaryKey))));
+
+    private bool[] IndexesRead => field ??= [.. Table.Columns.Select((_, ordinal) => Table.Storage.LargeValues.IsIndexed(ordinal)
+        && (Triggers?.HasBeforeRow == true || !Keeps(Table.PrimaryKey)
+            || Table.Storage.LargeValues.IsIndexedInUpdate(ordinal, KeepsColumn)))];
 
     /// <summary>Computes the row of ON CONFLICT DO UPDATE, or null if its condition does not hold.</summary>
     public async ValueTask<SqlValue[]?> ComputeIfQualifiesAsync(SqlValue[] old, SqlValue[] shown, StatementRun run)

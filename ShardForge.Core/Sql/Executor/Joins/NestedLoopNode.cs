@@ -42,7 +42,20 @@ internal sealed class NestedLoopNode(PlanNode left, PlanNode right, bool isOuter
     };
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
-        JoinAsync(left.ReadAsync(run, seed), isInAnyOrder: false, run);
+        RunsOnce ? ReadOnceAsync(run, seed) : JoinAsync(left.ReadAsync(run, seed), isInAnyOrder: false, run);
+
+    // The batches are passed on as they come. Filling them would make the right side read far beyond a limit above.
+    private async IAsyncEnumerable<List<SqlValue[]>> ReadOnceAsync(StatementRun run, SqlValue[] seed)
+    {
+        await foreach (List<SqlValue[]> outer in left.ReadAsync(run, seed).ConfigureAwait(false))
+        {
+            Invariant.Check(outer.Count <= 1 && !isOuter);
+            if (outer.Count == 0)
+                continue;
+            await foreach (List<SqlValue[]> rows in right.ReadAsync(run, outer[0]).ConfigureAwait(false))
+                yield return rows;
+        }
+    }
 
     // A search of an inverted index ranks in the shards also if its query comes from the outer row: "from t, to_tsquery($1) q".
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>

@@ -37,6 +37,9 @@ internal sealed class TableScanNode : PlanNode
     // A filter that passes fewer than one in this many rows is pushed down to the shards.
     private const int RareOneIn = 8;
 
+    // Wide rows, such as documents, cost more to copy, so the filter is judged after this many bytes at the latest.
+    private const int JudgedBytesMax = 512 * 1024;
+
     private readonly Table _table;
     private readonly ScopeTable _names;
     private readonly IndexRange _range;
@@ -63,6 +66,8 @@ internal sealed class TableScanNode : PlanNode
 
     /// <summary>The index or table whose usage statistics count this scan.</summary>
     public UsageKey Scanned { get; }
+
+    public ScopeTable Names => _names;
 
     public bool IsReverse { get; init; }
 
@@ -207,6 +212,8 @@ internal sealed class TableScanNode : PlanNode
             return narrower.RunAsync(run, seed);
         if (run.FollowsSettings(_filter))
             return FilteredAbove.RunAsync(run, seed);
+        if (FiltersDocuments && _limitAbove.Limit is null && !run.IsRowByRow && MayPushStagesDown(run))
+            return RunThroughAsync(CollectStage.Instance, run, seed);
         CountScans(run, 1);
         List<byte[]> prefixes = _range.BuildPrefixes(_table.Storage, seed, run);
         if (IsReverse)
@@ -225,6 +232,12 @@ internal sealed class TableScanNode : PlanNode
     public SortedMap? FindOldRows(StatementRun run) => (run.Store as StoreView)?.FindOldRows(_table, _range.Index);
 
     private RowDecoder OrderDecoder => field ??= DecoderOf([.. _names.Columns.Take(Slots.Length).Select(static column => column.UsedSlot)]);
+
+    // Only a pushed-down filter reads a document without copying it, so that pays however many rows pass.
+    private bool FiltersDocuments => HasFilter && Array.Exists(FilterDecoder.Stored, static each => each.IsDocument);
+
+    private bool MayPushStagesDown(StatementRun run) =>
+        (run.FastPaths & FastPaths.Pushdown) != FastPaths.None && CanPushStagesDown && FindOldRows(run) is null;
 
     protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed)
     {
@@ -504,6 +517,24 @@ internal sealed class TableScanNode : PlanNode
         Fill(Copy(seed), key, value, run) is var row && run.HasMetLargeValues
             ? LargeValueRows.FinishAsync(row, Decoder, _filter, run) : new(row);
 
+    /// <summary>Fetches the rows with these keys, and returns those that exist and pass the filter.</summary>
+    public async ValueTask<List<SqlValue[]>> FetchAsync(List<ReadOnlyMemory<byte>> keys, IRowStore store, StatementRun run, SqlValue[] seed)
+    {
+        byte[]?[] values = await store.GetManyAsync(keys, run.Cancellation).ConfigureAwait(false);
+        List<SqlValue[]> rows = new(values.Length), finished = [];
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (values[i] is { } value)
+                AddRow(rows, keys[i].Span, value, run, seed);
+        }
+
+        if (!run.HasMetLargeValues)
+            return rows;
+        await foreach (List<SqlValue[]> some in FinishAsync(rows, run))
+            finished.AddRange(some);
+        return finished;
+    }
+
     /// <summary>Whether the scan needs a value that is stored apart from this row. No fast path can read that.</summary>
     public bool NeedsLargeValues(ReadOnlySpan<byte> value) => !IsIndexOnly && Decoder.NeedsLargeValues(value);
 
@@ -557,7 +588,7 @@ internal sealed class TableScanNode : PlanNode
                 ahead?.TryScan(run.Store, range, options) ?? run.Store.ScanAsync(range, options, run.Cancellation);
             byte[]? lastAhead = hasRemote ? ahead?.FindLastBeforeRequest(range) : null;
             bool isFiltered = false;
-            for (long readCount = 0, passedCount = 0; entries is { } reading; isFiltered = true)
+            for (long readCount = 0, readBytes = 0, passedCount = 0; entries is { } reading; isFiltered = true)
             {
                 entries = null;
                 await foreach ((byte[] key, byte[] value) in reading.ConfigureAwait(false))
@@ -582,11 +613,11 @@ internal sealed class TableScanNode : PlanNode
                         (rows, keys, batchBytes) = ([], null, 0);
                     }
 
-                    if (isFiltered || ++readCount < RareOneIn * PushdownScans.FirstRows)
+                    if (isFiltered || (++readCount < RareOneIn * PushdownScans.FirstRows && (readBytes += value.Length) < JudgedBytesMax))
                         continue;
-                    if (passedCount < PushdownScans.FirstRows && (entries = TryPushDownFilter(range, key, run, seed)) is not null)
+                    if (passedCount * RareOneIn < readCount && (entries = TryPushDownFilter(range, key, run, seed)) is not null)
                         break;
-                    (readCount, passedCount) = (0, 0);
+                    (readCount, readBytes, passedCount) = (0, 0, 0);
                 }
             }
         }

@@ -75,6 +75,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
     public PushdownProgram WithConstants() => new(Decoder, Array.ConvertAll(Filter, Fold), Stage, Seed, Run) { IsLarge = true };
 
     // Each condition comes with the columns that it is the first to read. The last step decodes the others, for the rows that have passed.
+    // A document is filtered where it is stored. The last step decodes it, unless the stage has no use for it.
     private Step[] PlanSteps()
     {
         IEnumerable<BoundExpression> keyTests = !IsLarge || Stage is null ? []
@@ -86,14 +87,20 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         {
             HashSet<int>? read = condition is null ? null : [.. SlotFinder.All([condition])];
             bool readsKey = Array.Exists(key, each => read?.Contains(each.Slot) != false);
-            StoredField[] own = [.. stored.Where(each => read?.Contains(each.Slot) != false)];
-            stored.RemoveAll(each => read?.Contains(each.Slot) != false);
-            steps.Add(new Step(new RowDecoder(Decoder.PrefixBytes, readsKey ? key : [], own) { XminSlot = xmin }, condition));
+            DocumentFilter? document = stored.Find(each => each.IsDocument && read?.Contains(each.Slot) == true) is { } column
+                ? DocumentFilter.TryCreate(Fold(condition!), column) : null;
+            StoredField[] own = [.. stored.Where(each => read is null
+                ? !each.IsDocument || MayUse(each.Slot) : read.Contains(each.Slot) && each != document?.Column)];
+            stored.RemoveAll(each => own.Contains(each));
+            steps.Add(new Step(new RowDecoder(Decoder.PrefixBytes, readsKey ? key : [], own) { XminSlot = xmin }, condition, document));
             (key, xmin) = (readsKey ? [] : key, -1);
         }
 
         return [.. steps];
     }
+
+    private bool MayUse(int slot) => Stage is PartialAggregateStage { Keys: [] } totals
+        ? SlotFinder.All(totals.Calls.SelectMany(static call => call.Reads).OfType<BoundExpression>()).Contains(slot) : Stage is not null;
 
     private byte[]? TryEncodeFilter(BoundExpression[] filter) =>
         PushdownCodec.TryEncode(new PushdownProgram(Decoder, filter, CollectStage.Instance, Seed, Run), CollectStage.Instance);
@@ -118,7 +125,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         }
     }
 
-    private sealed record Step(RowDecoder Decoder, BoundExpression? Condition);
+    private sealed record Step(RowDecoder Decoder, BoundExpression? Condition, DocumentFilter? Document);
 
     private sealed record Traveller(byte[]? Bytes, RowStage? Stage);
 
@@ -134,6 +141,7 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
         // The rows from the first one that needs a large value on. Only the statement can read that, so they bypass the sink.
         private List<SqlValue[]>? _deferred;
         private long _deferredBytes;
+        private DocumentFilter.Scratch? _scratch;
 
         public PushdownProgram Program { get; } = program;
 
@@ -185,18 +193,36 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
             Count++;
             if (_deferred is not null || Program.Decoder.NeedsLargeValues(value))
             {
-                Defer(entry is null ? key : entry.Key, value);
+                if (!FailsWithoutLargeValues(entry is null ? key : entry.Key, value))
+                    Defer(entry is null ? key : entry.Key, value);
                 return;
             }
 
             foreach (Step step in _steps)
             {
                 step.Decoder.Read(entry is null || step.Decoder.Key.Length == 0 ? key : entry.Key, value, _row);
-                if (step.Condition is { } condition && condition.Evaluate(_row, _run) is not { IsNull: false, Boolean: true })
+                if (step.Document is { } document ? !document.Holds(value, _scratch ??= new(_row, _run))
+                    : step.Condition is { } condition && condition.Evaluate(_row, _run) is not { IsNull: false, Boolean: true })
+                {
                     return;
+                }
             }
 
             _sink.Add(_givesEntries ? EntryOf(entry is null ? key : entry.Key, value) : _row);
+        }
+
+        private bool FailsWithoutLargeValues(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+        {
+            foreach (Step step in _steps)
+            {
+                if (step.Condition is null || step.Document is not null || step.Decoder.NeedsLargeValues(value))
+                    break;
+                step.Decoder.Read(key, value, _row);
+                if (step.Condition.Evaluate(_row, _run) is not { IsNull: false, Boolean: true })
+                    return true;
+            }
+
+            return false;
         }
 
         // An entry that cannot be filtered here is passed on, and its reader filters it.

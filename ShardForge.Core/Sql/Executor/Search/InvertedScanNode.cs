@@ -5,6 +5,7 @@ using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Monitoring;
@@ -70,6 +71,22 @@ internal sealed class InvertedScanNode(
 
     /// <summary>Estimates the fraction of the table's rows that this execution would fetch.</summary>
     public double EstimateFraction(StatementRun run, SqlValue[] seed) => FractionOf(Evaluate(run, seed));
+
+    /// <summary>Returns keys among which are those of all rows that pass, or null if each inverted index finds too many.</summary>
+    public async ValueTask<List<byte[]>?> TryFindKeysAsync(long countMax, StatementRun run, SqlValue[] seed)
+    {
+        IRowStore store = run.Store.Freeze() ?? run.Store;
+        foreach (InvertedScanNode search in (InvertedScanNode[])[this, .. Alternatives?.Searches ?? []])
+        {
+            if (search.Evaluate(run, seed) is { } tokens && await InvertedScan
+                .TryFindKeysAsync(store, search._layout, tokens.Query, countMax, run.Cancellation).ConfigureAwait(false) is { } keys)
+            {
+                return keys;
+            }
+        }
+
+        return null;
+    }
 
     public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {

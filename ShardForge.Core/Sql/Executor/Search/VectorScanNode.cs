@@ -15,6 +15,7 @@ namespace ShardForge.Sql.Executor.Search;
 /// <remarks>
 /// A row that the index finds late is returned late, and never dropped. When the index has no more rows or would cost more than a scan,
 /// the rest comes from <see cref="Exact"/>. So whatever filters and joins follow, a limit gets its rows, which a sort above then orders.
+/// Only the rows beyond a <see cref="DistanceThreshold"/> are left out, which the consumer would drop.
 /// </remarks>
 /// <param name="table">The table to read.</param>
 /// <param name="index">The vector index.</param>
@@ -24,6 +25,9 @@ internal sealed class VectorScanNode(Table table, TableIndex index, SortKey dist
 {
     // The first pass of the exact plan keeps this many rows more than are expected to be read.
     private const int SpareRows = 64;
+
+    // An inverted index that finds this many rows is faster than any search of the lists.
+    private const int MatchesMin = 200;
 
     /// <summary>A scan of the whole table, which decodes and filters the rows that the index finds.</summary>
     public required TableScanNode Rows { get; init; }
@@ -46,7 +50,10 @@ internal sealed class VectorScanNode(Table table, TableIndex index, SortKey dist
     public override IReadOnlyList<SortKey> Order => [distance];
 
     public override IEnumerable<BoundExpression?> Reads =>
-        [Distance, distance.Nearest!.Limit, distance.Nearest.Offset, .. Identity, .. Rows.Reads];
+    [
+        Distance, distance.Nearest!.Limit, distance.Nearest.Offset, .. distance.Nearest.Thresholds.SelectMany(static each => each.Reads),
+        .. Identity, .. Rows.Reads,
+    ];
 
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => Rows.Outputs;
 
@@ -62,16 +69,19 @@ internal sealed class VectorScanNode(Table table, TableIndex index, SortKey dist
         using StatementMemory.Share memory = run.Memory.Open();
         HashSet<SqlValue[]> returned = new(new RowComparer(Identity.Select(static each => each.Type)));
         if (Rows.FindOldRows(run) is null && run.Context.Server is { } server
-            && VectorSettings.BreadthOf(index, server.Session.Settings) is { } breadth && TryEvaluate(run, seed) is { } point)
+            && VectorSettings.BreadthOf(index, server.Session.Settings) is { } breadth && TryPrepare(run, seed) is { } search
+            && await TryFindMatchesAsync(MatchesMin, run, seed).ConfigureAwait(false) is null)
         {
             run.Tally?.Of(UsageKey.Of(table, index.Id)).Scans += 1;
-            await foreach (List<SqlValue[]> rows in new VectorSearch(this, point, run, seed).RunAsync(wanted, breadth, memory)
-                .ConfigureAwait(false))
+            await foreach (List<SqlValue[]> rows in search.RunAsync(wanted, breadth, memory).ConfigureAwait(false))
             {
                 rows.ForEach(row => IsNew(row));
                 run.Tally?.Of(UsageKey.Of(table, index.Id)).RowsRead += rows.Count;
                 yield return rows;
             }
+
+            if (search.HasPassedThreshold)
+                yield break;
         }
 
         // The shards can run a top-N sort, and it is nearly always enough. Only the second pass sorts all rows.
@@ -100,11 +110,22 @@ internal sealed class VectorScanNode(Table table, TableIndex index, SortKey dist
         }
     }
 
-    private float[]? TryEvaluate(StatementRun run, SqlValue[] seed)
+    /// <summary>Returns the keys that an inverted index finds for the conditions, or null if there is none or it finds more.</summary>
+    /// <remarks>One plan serves rare and common tags, so each execution asks.</remarks>
+    public ValueTask<List<byte[]>?> TryFindMatchesAsync(long countMax, StatementRun run, SqlValue[] seed) =>
+        Exact is InvertedScanNode tokens ? tokens.TryFindKeysAsync(countMax, run, seed) : default;
+
+    private VectorSearch? TryPrepare(StatementRun run, SqlValue[] seed)
     {
         try
         {
-            return Layout.PointOf(target.Evaluate(seed, run));
+            SqlValue vector = target.Evaluate(seed, run);
+            if (Layout.PointOf(vector) is not { } point)
+                return null;
+            double distanceMax = double.PositiveInfinity;
+            foreach (DistanceThreshold threshold in distance.Nearest!.Thresholds)
+                distanceMax = Math.Min(distanceMax, threshold.Solve(vector, seed, run));
+            return new VectorSearch(this, point, distanceMax, run, seed);
         }
         catch (SqlException)
         {

@@ -163,7 +163,7 @@ internal sealed class SpillCodec(StatementMemory.Share memory)
     {
         Tag.Inline => s_inline,
         Tag.Text => System.Text.Encoding.UTF8.GetString(ReadBytes(ref rest)),
-        Tag.Json => JsonValue.FromCanonicalText(System.Text.Encoding.UTF8.GetString(ReadBytes(ref rest))),
+        Tag.Json => JsonText.Read(ReadBytes(ref rest)),
         Tag.Bytes => ReadBytes(ref rest).ToArray(),
         Tag.Uuid => new Guid(ReadBytes(ref rest)),
         Tag.Interval => new SqlInterval(ReadNumber(ref rest), (int)ReadNumber(ref rest), (int)ReadNumber(ref rest)),

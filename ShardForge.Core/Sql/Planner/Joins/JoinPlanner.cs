@@ -30,6 +30,9 @@ internal sealed class JoinPlanner
     // Another order must be clearly cheaper to replace the order in which the query was written.
     private const double Tolerance = 0.98;
 
+    // A vector search is not forced on a join that is expected to keep a smaller share of the table's rows.
+    private const double JoinedShareMin = 0.05;
+
     private readonly PlanContext _plan;
     private readonly JoinGraph _graph;
     private readonly Dictionary<(JoinRelation, RelationSet), JoinStep> _steps = [];
@@ -53,6 +56,16 @@ internal sealed class JoinPlanner
             return table.Plan(plan, conditions, goal);
         foreach (TableItem item in items.OfType<TableItem>())
             item.TopOrder = double.IsFinite(goal.Rows) && goal.Order.All(key => item.IsOwn(key.Value)) ? goal.Order : [];
+        if (goal.Order is [{ Nearest: { } nearest } distance])
+        {
+            // A search needs the values of its thresholds when it starts, so their subqueries run first.
+            DistanceThreshold[] thresholds =
+                [.. conditions.Select(new ThresholdFinder(plan, items, distance.Value).Find).OfType<DistanceThreshold>()];
+            goal = goal with { Order = [distance with { Nearest = nearest with { Thresholds = [.. nearest.Thresholds, .. thresholds] } }] };
+            if (plan.Subqueries.ConditionSubqueries.NeededBy(thresholds.SelectMany(static each => each.Reads)) is [_, ..] needed)
+                return new JoinPlanner(plan, new JoinGraph(plan, items, conditions, needed, goal)).Plan(goal, Check([], needed).Node);
+        }
+
         JoinPlanner lazy = new(plan, new JoinGraph(plan, items, conditions, computed: [], goal));
         AccessPath access = lazy.Plan(goal);
 
@@ -87,13 +100,32 @@ internal sealed class JoinPlanner
         _plan.Estimates.AffectPlan |= _graph.Relations.Count > 1;
         JoinRelation[] firsts = [.. _graph.Relations.Where(static relation => relation.CanBeFirst)];
         AccessPath best = Search([.. firsts.Select(relation => Start(relation, RowGoal.All))], streams: false);
-        if (!goal.IsAll && PlanStreaming(firsts, goal, best) is { } streaming && Rank(streaming, goal) <= Rank(best, goal))
+        if (!goal.IsAll && PlanStreaming(firsts, goal, best) is { } streaming
+            && (Rank(streaming, goal) <= Rank(best, goal) || IsSafeSearch(streaming, best, goal)))
+        {
             best = streaming;
+        }
+
         if (_graph.Gates.Count > 0)
             best = best.After(Check(_graph.Gates, _graph.QueriesOf(_graph.Gates)).Node);
         best = start is null ? best : best.After(start);
         PlanVerifier.Verify(_plan.Layout, best, goal.Order);
         return best;
+    }
+
+    /// <summary>Whether a search of a vector index falls back on the very scan of the other plan, and so costs little more.</summary>
+    /// <remarks>The guesses for a pattern, a tag and a threshold multiply to almost no rows, although most rows may pass them.</remarks>
+    private bool IsSafeSearch(AccessPath streaming, AccessPath other, RowGoal goal)
+    {
+        if (goal.Order is not [{ Nearest: not null }] || !streaming.IsOrdered
+            || streaming.Node.AndAllBelow().OfType<VectorScanNode>().FirstOrDefault() is not { Exact.Estimate: { } exact } search)
+        {
+            return false;
+        }
+
+        return _graph.Items.Count == 1 || (other.Rows >= exact.Rows * JoinedShareMin && other.Node.AndAllBelow().Any(node =>
+            ((node as TableScanNode)?.Names ?? (node as InvertedScanNode)?.Names) == search.Rows.Names
+            && node.Estimate?.Cost >= exact.Cost));
     }
 
     /// <summary>Looks for a plan that needs no sort, and so stops reading its first relation when the consumer has enough rows.</summary>
@@ -112,7 +144,7 @@ internal sealed class JoinPlanner
                 continue;
 
             // In "from t, to_tsquery($1) q where words @@ q order by id limit 10", reading t in order takes long if few rows match.
-            if (!isAlone && goal.Order.Count > 0 && first.Node is not InvertedScanNode && relation.Item is TableItem table
+            if (!isAlone && goal.Order is [{ Nearest: null }, ..] && first.Node is not InvertedScanNode && relation.Item is TableItem table
                 && whole.Node.AndAllBelow().Any(node => node is InvertedScanNode search && search.Names == table.Names))
             {
                 continue;

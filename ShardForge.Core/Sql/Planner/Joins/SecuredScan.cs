@@ -17,9 +17,10 @@ internal static class SecuredScan
     {
         ILookup<bool, BoundExpression> byLeak = conditions.ToLookup(condition => IsLeakproof(condition, item));
         BoundExpression[] later = [.. byLeak[false]];
-        AccessPath access = JoinPlanner.Plan(
-            plan, [item.WithoutLastBarrier()], [.. item.Barriers[^1], .. byLeak[true]], later.Length > 0 ? new RowGoal(goal.Order) : goal);
-        return access.Filter(later, new Selectivity(plan, [item]).Of(later));
+        double fraction = new Selectivity(plan, [item]).Of(later);
+        RowGoal inner = later.Length == 0 ? goal
+            : goal.Order is [{ Nearest: not null }] ? goal with { Rows = goal.Rows / fraction } : new(goal.Order);
+        return JoinPlanner.Plan(plan, [item.WithoutLastBarrier()], [.. item.Barriers[^1], .. byLeak[true]], inner).Filter(later, fraction);
     }
 
     private static bool IsLeakproof(BoundExpression value, TableItem item) => item.IsKnownBeforeScan(value) || (value switch

@@ -16,18 +16,22 @@ internal sealed record VectorPath(TableItem Item, IndexMatch Match, SortKey Dist
     // The cost of reading the lists of one search, and of each row that is then fetched. About twice the rows that pass are needed.
     private const double SearchCost = 1_000, FetchCost = 2 * (1 + CostModel.KeyRead);
 
-    /// <summary>Returns the search of an index that serves the distance and has all rows that pass the conditions, or null.</summary>
-    public static VectorPath? Find(PlanContext plan, TableItem item, IReadOnlyList<BoundExpression> conditions, SortKey distance)
-    {
-        if (distance.Value is not FunctionValue { Function.Extension: VectorExtension.Name, Operands: [var left, var right] } call)
-            return null;
-        VectorMetric metric = call.Function.Name switch
+    /// <summary>Returns the distance that an expression computes, if an index can serve it.</summary>
+    public static VectorMetric MetricOf(BoundExpression value) =>
+        (value is FunctionValue { Function.Extension: VectorExtension.Name, Operands: [_, _] } call ? call.Function.Name : "") switch
         {
             "<->" or "l2_distance" => VectorMetric.Euclidean,
             "<=>" or "cosine_distance" => VectorMetric.Cosine,
             "<#>" => VectorMetric.InnerProduct,
             _ => VectorMetric.None,
         };
+
+    /// <summary>Returns the search of an index that serves the distance and has all rows that pass the conditions, or null.</summary>
+    public static VectorPath? Find(PlanContext plan, TableItem item, IReadOnlyList<BoundExpression> conditions, SortKey distance)
+    {
+        VectorMetric metric = MetricOf(distance.Value);
+        if (metric == VectorMetric.None || distance.Value.Operands is not [var left, var right])
+            return null;
         (BoundExpression column, BoundExpression target) = item.IsKnownBeforeScan(right) ? (left, right) : (right, left);
         foreach (TableIndex index in item.Table.Indexes.Where(index => plan.Catalog.UnreadableIndexes?.Contains(index) != true))
         {
@@ -48,14 +52,18 @@ internal sealed record VectorPath(TableItem Item, IndexMatch Match, SortKey Dist
     public AccessPath? TryPlan(PlanContext plan, IReadOnlyList<BoundExpression> conditions, AccessPath scan, AccessPath exact)
     {
         plan.Estimates.AffectPlan = true;
-        double fraction = new Selectivity(plan, [Item]).Of(conditions.Where(condition => !Match.Guarantees(condition)));
-        if (exact.Cost < scan.Cost && exact.Cost * fraction <= (SearchCost * fraction) + (FetchCost * Distance.Nearest!.Rows))
+
+        // A threshold ends a search, and does not prolong it. What an inverted index finds is known only to an execution, which asks it.
+        double fraction = new Selectivity(plan, [Item]).Of(conditions.Where(condition => !Match.Guarantees(condition))
+            .Except(Distance.Nearest!.Thresholds.Select(static each => each.Condition)));
+        double exactCost = exact.Node is InvertedScanNode tokens ? tokens.Alternatives?.Narrow?.Cost ?? scan.Cost : exact.Cost;
+        if (exactCost < scan.Cost && exactCost * fraction <= (SearchCost * fraction) + (FetchCost * Distance.Nearest.Rows))
             return null;
         VectorScanNode node = new(Item.Table, Match.Layout.Index, Distance, Target)
         {
             Rows = (TableScanNode)scan.Node,
             Exact = exact.Node,
-            ExactShare = Math.Min(exact.Cost / scan.Cost, 1),
+            ExactShare = Math.Min(exactCost / scan.Cost, 1),
             Identity = [.. Item.ReadIdentity()],
             Alias = Item.Names.Name,
         };

@@ -20,6 +20,9 @@ internal readonly record struct LargeValue(int ColumnId, int Length, UInt128 Has
 
     public const int InlineBytesMax = 16 * 1024, BytesMax = 256 * 1024 * 1024, PointerBytes = sizeof(int) + HashBytes;
 
+    /// <summary>As in PostgreSQL, a longer vector is stored apart, so that an update of another column does not write it again.</summary>
+    public const int InlineVectorBytesMax = 2_000;
+
     /// <summary>A chunk stays off the large object heap.</summary>
     public const int ChunkBytes = 64 * 1024;
 

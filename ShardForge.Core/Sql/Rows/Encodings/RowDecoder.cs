@@ -25,6 +25,8 @@ internal sealed record StoredField(int Id, SqlType Type, int Slot, SqlValue Miss
 
     public bool IsNumeric { get; } = Type.Format is NumericFormat;
 
+    public bool IsDocument => Type.Format is JsonbFormat;
+
     /// <summary>The texts that a large scan has decoded so far, or null in any other read.</summary>
     public RepeatedTexts? Repeated { get; init; }
 }

@@ -34,7 +34,7 @@ internal static class RowEncoding
     /// <summary>Encodes a row. <paramref name="columnIds"/> must be in ascending order.</summary>
     /// <remarks>Large values are replaced by pointers and added to <paramref name="moved"/>, unless that is null.</remarks>
     public static byte[] Encode(uint transaction, ReadOnlySpan<int> columnIds, ReadOnlySpan<SqlType> types, ReadOnlySpan<SqlValue> values,
-        List<MovedValue>? moved = null)
+        MovedValues? moved = null)
     {
         byte[]? marks = null;
         ArrayBufferWriter<byte> body = s_body ?? new();
@@ -92,7 +92,7 @@ internal static class RowEncoding
 
     // A large value is not copied. It keeps its own array or the buffer to which it was written, and the row goes on in a new one.
     private static LargeValue? WriteUnlessLarge(
-        ref ArrayBufferWriter<byte> body, int id, SqlType type, SqlValue value, List<MovedValue>? moved)
+        ref ArrayBufferWriter<byte> body, int id, SqlType type, SqlValue value, MovedValues? moved)
     {
         if (value.Reference is UnreadValue kept)
             return kept.Pointer;
@@ -101,8 +101,12 @@ internal static class RowEncoding
         {
             int start = body.WrittenCount;
             StoredValue.Write(body, type, value);
-            if (moved is null || body.WrittenCount - start <= LargeValue.InlineBytesMax)
+            if (moved is null || body.WrittenCount - start <= LargeValue.InlineVectorBytesMax
+                || body.WrittenCount - start <= moved.InlineBytesMaxOf(type))
+            {
                 return null;
+            }
+
             ReadOnlyMemory<byte> all = body.WrittenMemory;
             (bytes, body) = (all[start..], new ArrayBufferWriter<byte>());
             body.Write(all.Span[..start]);
@@ -153,6 +157,7 @@ internal readonly ref struct RowReader
             throw Corrupt();
         _valueCount = Number(0);
         _nullCount = Number(1);
+        ValuesAt = RowEncoding.HeaderBytes + ((long)_width * (EndsAt + (long)_valueCount));
         if (_valueCount < 0 || _nullCount < 0 || ValuesAt > row.Length
             || (_valueCount > 0 && ValuesAt + Number(EndsAt + _valueCount - 1) > row.Length))
             throw Corrupt();
@@ -169,17 +174,25 @@ internal readonly ref struct RowReader
 
     private int EndsAt => 2 + _valueCount + _nullCount;
 
-    private long ValuesAt => RowEncoding.HeaderBytes + ((long)_width * (EndsAt + (long)_valueCount));
+    private long ValuesAt { get; }
 
     public StoredColumn Read(int columnId, SqlType type, out SqlValue value)
     {
-        value = SqlValue.Null;
+        StoredColumn found = ReadBytes(columnId, out ReadOnlySpan<byte> bytes);
+        value = found == StoredColumn.Value ? StoredValue.Read(bytes, type) : SqlValue.Null;
+        return found;
+    }
+
+    /// <summary>Finds the stored form of a column's value. It is empty if the row has no value.</summary>
+    public StoredColumn ReadBytes(int columnId, out ReadOnlySpan<byte> bytes)
+    {
+        bytes = [];
         int index = Find(columnId, 2, _valueCount);
         if (index < 0)
             return Find(columnId, 2 + _valueCount, _nullCount) < 0 ? StoredColumn.Missing : StoredColumn.Null;
         if (IsPointer(index))
             throw new CorruptionException("a row of a table", 0, "it has a pointer in the place of a value.");
-        value = StoredValue.Read(BytesAt(index), type);
+        bytes = BytesAt(index);
         return StoredColumn.Value;
     }
 

@@ -38,7 +38,7 @@ internal static class StoredValue
                 WriteNumeric(output, value.Numeric);
                 break;
             case JsonbFormat:
-                output.Write(Texts.ToUtf8(value.Json.ToString()));
+                value.Json.WriteUtf8(output);
                 break;
             case TsVectorFormat:
                 output.Write(value.Bytes);
@@ -66,7 +66,7 @@ internal static class StoredValue
             case TextFormat and not InternalCharFormat:
                 return SqlValue.From(System.Text.Encoding.UTF8.GetString(bytes));
             case JsonbFormat:
-                return SqlValue.From(JsonValue.FromCanonicalText(System.Text.Encoding.UTF8.GetString(bytes)));
+                return SqlValue.From(JsonText.Read(bytes));
             case TsVectorFormat:
                 return SqlValue.From(bytes.ToArray());
             case EnumFormat labels:

@@ -51,6 +51,28 @@ internal static class InvertedScan
         }
     }
 
+    /// <summary>Returns the keys of the rows that satisfy a query, or null if there are too many. It reads only posting lists.</summary>
+    public static async ValueTask<List<byte[]>?> TryFindKeysAsync(
+        IRowStore store, InvertedLayout layout, TokenQuery query, long countMax, CancellationToken cancellationToken)
+    {
+        List<byte[]> keys = [];
+        PostingMerge merge = new(query, layout.Head, layout.RowHead.Length, layout.RowHead, BlockMin, cancellationToken);
+        TimeSlice turn = new(unwatchedSteps: 64);
+        for (MergeOutcome outcome; keys.Count <= countMax && (outcome = merge.Step()) != MergeOutcome.End;)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            await turn.YieldIfOver();
+            if (outcome == MergeOutcome.Starved)
+                await LoadAsync(merge, layout.Home, store, cancellationToken).ConfigureAwait(false);
+            if (outcome != MergeOutcome.Match)
+                continue;
+            keys.Add(merge.RowKey.ToArray());
+            merge.Pass();
+        }
+
+        return keys.Count <= countMax ? keys : null;
+    }
+
     private static async ValueTask LoadAsync(PostingMerge merge, SlotRange home, IRowStore store, CancellationToken cancellationToken)
     {
         foreach (PostingList list in merge.Starved)

@@ -2,7 +2,6 @@ using System.Buffers;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
-using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Tables;
 
@@ -21,15 +20,17 @@ internal sealed class LargeValueLayout(TableStorage storage)
 
     private Table Table => storage.Table;
 
-    private bool[] Indexed => field ??= [.. Table.Columns.Select((column, ordinal) => IsKey(ordinal)
-        || Table.Indexes.Any(index => storage.LayoutOf(index).DependsOn(ordinal))
-        || (Table.Parent != 0 && Table.Catalog!.LineOf(Table).Skip(1).Any(
-            parent => !column.IsHidden && parent.GetPartitionKey().DependsOn(parent.Columns[column.OrdinalIn(parent)]))))];
+    private bool[] Indexed => field ??= [.. Table.Columns.Select((column, ordinal) => IsKey(ordinal) || IsPartitionKey(column)
+        || Table.Indexes.Any(index => storage.LayoutOf(index).DependsOn(ordinal)))];
 
-    /// <summary>Returns the length of the longest key whose row can have chunks, or 0 if all values have to stay in their rows.</summary>
-    public static int RowKeyBytesMaxOf(TransactionContext context) =>
-        !context.StoresAsRelease03 && context.Limits.ValueBytesMax >= LargeValue.ChunkBytes
-            ? context.Limits.KeyBytesMax - LargeValue.ExtraKeyBytes : 0;
+    /// <summary>Whether an update that keeps its row's key and some columns must read a column for an index or a constraint.</summary>
+    /// <remarks>An inverted or vector index does not look at a row whose indexed columns are untouched.</remarks>
+    public bool IsIndexedInUpdate(int ordinal, Func<int, bool> keepsColumnId) => IsKey(ordinal) || IsPartitionKey(Table.Columns[ordinal])
+        || Table.Indexes.Any(index => storage.LayoutOf(index).DependsOn(ordinal) && (storage.InvertedOf(index) is null || index.IsExclusion
+            || Table.Columns.Where((_, other) => storage.LayoutOf(index).DependsOn(other)).Any(column => !keepsColumnId(column.Id))));
+
+    private bool IsPartitionKey(Column column) => Table.Parent != 0 && Table.Catalog!.LineOf(Table).Skip(1).Any(
+        parent => !column.IsHidden && parent.GetPartitionKey().DependsOn(parent.Columns[column.OrdinalIn(parent)]));
 
     /// <summary>Returns the chunks to delete and to write when the row under a key changes. A value that stays has none.</summary>
     /// <param name="key">The row's key.</param>
@@ -54,11 +55,11 @@ internal sealed class LargeValueLayout(TableStorage storage)
         }
     }
 
-    /// <summary>Encodes a new row, and returns it with its chunks. For the last parameter, see <see cref="RowKeyBytesMaxOf"/>.</summary>
-    public (StoredEntry Row, IEnumerable<StoredEntry> Chunks) EntriesOf(SqlValue[] row, uint transaction, int keyBytesMax)
+    /// <summary>Encodes a new row, and returns it with its chunks.</summary>
+    public (StoredEntry Row, IEnumerable<StoredEntry> Chunks) EntriesOf(SqlValue[] row, uint transaction, LargeValueRule rule)
     {
-        (byte[] key, List<MovedValue> moved) = (storage.KeyOf(row), []);
-        byte[] value = storage.ValueOf(row, transaction, keyUpdates: 0, key.Length <= keyBytesMax ? moved : null);
+        (byte[] key, MovedValues moved) = (storage.KeyOf(row), new(rule));
+        byte[] value = storage.ValueOf(row, transaction, keyUpdates: 0, moved.For(key));
         return (new StoredEntry(key, value), RowEncoding.HasLargeValues(value) ? ChangesOf(key, old: null, value, moved) : []);
     }
 

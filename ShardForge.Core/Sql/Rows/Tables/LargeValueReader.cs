@@ -49,6 +49,34 @@ internal readonly struct LargeValueReader
         return row;
     }
 
+    /// <summary>Reads the wanted values that are short, as vectors are, for many rows of one table in one request.</summary>
+    /// <remarks>A value that is not found stays unread, and <see cref="LoadAsync"/> looks further for it.</remarks>
+    public async ValueTask LoadShortAsync(IEnumerable<SqlValue[]> rows, Func<int, bool> isWanted)
+    {
+        (List<ReadOnlyMemory<byte>> keys, List<(SqlValue[], int)> places) = ([], []);
+        foreach (SqlValue[] row in rows)
+        {
+            for (int i = 0; i < row.Length; i++)
+            {
+                if (row[i].Reference is not UnreadValue { Pointer.Length: <= LargeValue.InlineBytesMax } unread || !isWanted(i))
+                    continue;
+                keys.Add(unread.Pointer.ChunkKeyOf(unread.RowKey, 0));
+                places.Add((row, i));
+            }
+        }
+
+        if (keys.Count == 0)
+            return;
+        byte[]?[] chunks = await (_snapshot?.GetManyAsync(keys, _cancellation)
+            ?? ((StoreView)_store!).WithoutValidation().GetManyAsync(keys, _cancellation)).ConfigureAwait(false);
+        for (int i = 0; i < chunks.Length; i++)
+        {
+            (SqlValue[] row, int place) = places[i];
+            if (row[place].Reference is UnreadValue unread && chunks[i] is { } chunk && chunk.Length == unread.StoredBytes)
+                row[place] = StoredValue.Read(chunk, unread.Type);
+        }
+    }
+
     /// <summary>Returns the unread value with a range of its bytes. Only the chunks of that range are read.</summary>
     public async ValueTask<UnreadValue> LoadRangeAsync(UnreadValue unread, int first, int end) => unread.Has(first, end) ? unread
         : unread with { Parts = [.. unread.Parts, (first, await ReadBytesAsync(unread, first, end).ConfigureAwait(false))] };

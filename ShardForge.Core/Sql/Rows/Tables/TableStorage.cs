@@ -125,7 +125,7 @@ internal sealed class TableStorage
     /// <summary>Returns the storage key for the encoded columns of a primary key.</summary>
     public byte[] KeyOfPrimary(ReadOnlySpan<byte> primaryKey) => _primary.KeyOf(primaryKey);
 
-    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction, long keyUpdates = 0, List<MovedValue>? moved = null)
+    public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction, long keyUpdates = 0, MovedValues? moved = null)
     {
         InlineArray16<SqlValue> few = default;
         Span<SqlValue> stored = _storedOrdinals.Length <= 16 ? few[.._storedOrdinals.Length] : new SqlValue[_storedOrdinals.Length];

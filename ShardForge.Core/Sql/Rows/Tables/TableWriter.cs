@@ -33,8 +33,7 @@ internal sealed class TableWriter
     private readonly IWriteRun _run;
     private readonly TransactionStore _store;
     private readonly bool _leavesTraces;
-    private readonly List<MovedValue> _moved = [];
-    private readonly int _largeKeyBytesMax;
+    private readonly MovedValues _moved;
     private readonly JournalMode _journal;
     private UniqueKeys? _keys;
 
@@ -44,7 +43,7 @@ internal sealed class TableWriter
         Invariant.Require(_store.Tables!.MayWrite(table));
         _store.Schema?.NoteWrite(table);
         Exclusions = table.Storage.Exclusions is [_, ..] rules ? new ExclusionRound(table, rules, run) : null;
-        _largeKeyBytesMax = LargeValueLayout.RowKeyBytesMaxOf(_store.Client.Context);
+        _moved = new MovedValues(LargeValueRule.Of(_store.Client.Context));
         _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
         _journal = TransactionJournal.ModeOf(_store, run.Context.Server?.Catalog, table);
     }
@@ -246,7 +245,8 @@ internal sealed class TableWriter
         {
             if (Storage.InvertedOf(index) is { } inverted)
             {
-                if (Storage.LayoutOf(index).Vectors is { } vectors && (replaced is null || !inverted.IsUntouched(row.Old, row.New)))
+                if (Storage.LayoutOf(index).Vectors is { } vectors
+                    && (replaced is null || (!inverted.IsUntouched(row.Old, row.New) && !vectors.HaveSameVector(row.Old, row.New))))
                 {
                     // One note tells of both the old vector and the new one, unless the row has moved.
                     if (!NoteVector(vectors, key, row.New) || replaced is null)
@@ -312,8 +312,7 @@ internal sealed class TableWriter
 
     private byte[]? PutRow(byte[] key, byte[]? old, SqlValue[]? row, long keyUpdates = 0)
     {
-        List<MovedValue>? moved = key.Length <= _largeKeyBytesMax ? _moved : null;
-        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId, keyUpdates, moved);
+        byte[]? value = row is null ? null : Storage.ValueOf(row, _run.TransactionId, keyUpdates, _moved.For(key));
         if (RowEncoding.HasLargeValues(old) || RowEncoding.HasLargeValues(value))
         {
             foreach (StoredEntry chunk in LargeValueLayout.ChangesOf(key, old, value, _moved))

@@ -30,13 +30,13 @@ internal static class Bisection
         return cut;
     }
 
-    /// <summary>Returns the mean. If all points are equally long, as embeddings usually are, it gets that length too.</summary>
+    /// <summary>Returns the mean. If all points are about equally long, as embeddings usually are, it gets that length too.</summary>
     /// <remarks>On a sphere, the mean of a wide cluster is near the origin, and would attract the points of all others.</remarks>
-    public static float[] CentreOf(PlacedMember[] members)
+    public static float[] CentreOf(PlacedMember[] members, bool areAlikeInLength)
     {
         float[] mean = MeanOf(members), squares = Array.ConvertAll(members, static each => VectorMath.Dot(each.Point, each.Point));
         float own = VectorMath.Dot(mean, mean);
-        if (squares.Min() > 0.98f * squares.Max() && own > 1e-6f * squares[0])
+        if ((areAlikeInLength || squares.Min() > 0.98f * squares.Max()) && own > 1e-6f * squares[0])
             TensorPrimitives.Multiply(mean, MathF.Sqrt(squares.Average() / own), mean);
         return mean;
     }

@@ -26,8 +26,14 @@ internal sealed class VectorCheck(
                 return null;
         }
 
-        if ((await _store.ReadRootAsync().ConfigureAwait(false)).Root is { } root)
-            await CheckListAsync(root).ConfigureAwait(false);
+        foreach (long id in (await _store.ReadTotalsAsync().ConfigureAwait(false)).Roots)
+        {
+            if (await TryReadAsync(id).ConfigureAwait(false) is { } root)
+                await CheckListAsync(root).ConfigureAwait(false);
+            else
+                report("list is missing or does not match its parent", layout.ListKeyOf(id, isTail: false));
+        }
+
         await foreach (KeyValuePair<byte[], byte[]>[] rows in snapshot.ScanAsync(RowSnapshot.RowsOf(layout.Table), cancellationToken)
             .Where(row => !_noted.Contains(layout.MemberOfRow(row.Key))).Chunk(RowsAtOnce).ConfigureAwait(false))
         {

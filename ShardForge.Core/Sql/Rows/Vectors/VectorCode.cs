@@ -80,17 +80,26 @@ internal static class VectorCode
         private int _bits;
 
         /// <summary>Prepares for the codes of a list.</summary>
+        [MethodImpl(MethodImplOptions.AggressiveOptimization)]
         public void Enter(float[] centre, int bits)
         {
-            TensorPrimitives.Subtract(point, centre, _offset);
+            ReadOnlySpan<Vector256<float>> points = MemoryMarshal.Cast<float, Vector256<float>>(point.AsSpan());
+            ReadOnlySpan<Vector256<float>> centres = MemoryMarshal.Cast<float, Vector256<float>>(centre.AsSpan());
+            Span<Vector256<float>> offsets = MemoryMarshal.Cast<float, Vector256<float>>(_offset.AsSpan());
+            for (int i = 0; i < offsets.Length; i++)
+                offsets[i] = points[i] - centres[i];
             float square = VectorMath.Dot(_offset, _offset);
             (_ofCentre, _length) = (isOfProducts ? -VectorMath.Dot(point, centre) : square, MathF.Sqrt(square));
 
             // After the rotation, hardly any number is more than four standard deviations from zero.
             _step = 4 * MathF.Sqrt(square / point.Length) / sbyte.MaxValue;
             Quantize(_offset, _step > 0 ? 1 / _step : 0, middle: 128, top: byte.MaxValue, _offset, _steps);
-            TensorPrimitives.Xor<byte>(_steps, 128, _steps);
-            (_ofMiddle, _bits) = (MiddleOf(bits) * TensorPrimitives.Sum<float>(_offset), bits);
+            foreach (ref Vector256<byte> steps in MemoryMarshal.Cast<byte, Vector256<byte>>(_steps.AsSpan()))
+                steps ^= Vector256.Create((byte)128);
+            Vector256<float> sum = default;
+            foreach (Vector256<float> rounded in offsets)
+                sum += rounded;
+            (_ofMiddle, _bits) = (MiddleOf(bits) * Vector256.Sum(sum), bits);
         }
 
         public float ScoreExactly(float[] other) => isOfProducts ? -VectorMath.Dot(point, other) : VectorMath.SquaredDistance(point, other);

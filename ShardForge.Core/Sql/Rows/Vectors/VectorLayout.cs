@@ -17,7 +17,7 @@ namespace ShardForge.Sql.Rows.Vectors;
 /// list     table | index | 2 | id | 0 or 1 | slot                            the body or the tail of a VectorList
 /// place    table | index | 3 | member | slot                                 the id of the member's list, or minus that of its twins
 /// twin     table | index | 4 | id of the twins | member | slot               empty
-/// totals   table | index | 5 | slot                                          the next id, and the number of rows in lists
+/// totals   table | index | 5 | slot                                          VectorTotals
 /// </code>
 /// A writer only adds a note, under a key that no other transaction writes. <see cref="VectorUpkeep"/> deletes the committed notes and
 /// writes all other keys. So neither ever conflicts with the other. In every snapshot, a row that has a vector has a note or is in a list
@@ -61,6 +61,11 @@ internal sealed class VectorLayout
     /// <summary>Returns a row's vector, or NULL if the index excludes the row.</summary>
     public SqlValue VectorOf(SqlValue[] row) => _layout.Includes(row) ? _layout.ValueOf(0, row) : SqlValue.Null;
 
+    /// <summary>Whether an update has assigned the vector that the row had, as libraries do that always write whole records.</summary>
+    public bool HaveSameVector(SqlValue[] old, SqlValue[] row) =>
+        VectorOf(old) is { IsNull: false } before && VectorOf(row) is { IsNull: false } after
+        && before.Bytes.AsSpan().SequenceEqual(after.Bytes);
+
     public bool DependsOn(int ordinal) => _layout.DependsOn(ordinal);
 
     /// <summary>Returns a vector as the lists have it: rotated, and for the cosine of length 1. Null if it has no distances.</summary>
@@ -89,7 +94,7 @@ internal sealed class VectorLayout
     public byte[] NoteKeyOf(ReadOnlySpan<byte> rowKey, Guid stamp) =>
         [.. _head, Note, .. stamp.ToByteArray(bigEndian: true), .. rowKey[_primary.HeadBytes..]];
 
-    /// <summary>Adds the note of a row of an index that is being built. It has no stamp, so that a catch-up can delete it again.</summary>
+    /// <summary>Adds the note of a row of an index that is being built. It has no stamp, so each catch-up writes the same key.</summary>
     public void AddFirstNote(SqlValue[] row, ReadOnlySpan<byte> rowKey, EntrySink sink)
     {
         if (!VectorOf(row).IsNull)

@@ -14,6 +14,7 @@ namespace ShardForge.Sql.Rows.Vectors;
 /// </code></remarks>
 internal sealed class VectorList
 {
+    /// <summary>The root of the tree for points of any length; see <see cref="LengthBands"/> for the others.</summary>
     public const long RootId = 0;
 
     /// <summary>A list that shrinks below this is dissolved.</summary>
@@ -61,6 +62,7 @@ internal sealed class VectorList
 
     private int CodeBytes => VectorCode.BytesOf(Centre.Length, Bits);
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public Enumerator GetEnumerator() => new(_body.Span, CollectionsMarshal.AsSpan(_removed), _tail.Span, CodeBytes);
 
     public void Add(byte[] member, float[] point)

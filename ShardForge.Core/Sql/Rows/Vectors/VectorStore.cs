@@ -1,17 +1,9 @@
 using System.Buffers.Binary;
-using System.Runtime.InteropServices;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Vectors;
-
-/// <summary>The id for the next list of a vector index, and the number of rows in its lists.</summary>
-internal readonly record struct VectorTotals(long NextId, long Rows)
-{
-    public static VectorTotals Read(byte[]? value) => value is null ? new(VectorList.RootId + 1, 0)
-        : new(BinaryPrimitives.ReadInt64LittleEndian(value), BinaryPrimitives.ReadInt64LittleEndian(value.AsSpan(sizeof(long))));
-}
 
 /// <summary>Reads the keys of a vector index and its rows' vectors at one snapshot, and collects changes to those keys.</summary>
 internal sealed class VectorStore
@@ -34,14 +26,8 @@ internal sealed class VectorStore
 
     public static CorruptionException Corrupt() => new("a vector index", 0, "one of its lists is missing. Rebuild it with REINDEX.");
 
-    /// <returns>The root, which is null until the first row has entered a list.</returns>
-    public async ValueTask<(VectorList? Root, VectorTotals Totals)> ReadRootAsync()
-    {
-        byte[]?[] values = await _getMany(
-            [_layout.ListKeyOf(VectorList.RootId, isTail: false), _layout.ListKeyOf(VectorList.RootId, isTail: true), _layout.TotalsKey],
-            _cancellation).ConfigureAwait(false);
-        return (values[0] is { } body ? new VectorList(VectorList.RootId, body, values[1]) : null, VectorTotals.Read(values[2]));
-    }
+    public async ValueTask<VectorTotals> ReadTotalsAsync() =>
+        VectorTotals.Read((await _getMany([_layout.TotalsKey], _cancellation).ConfigureAwait(false))[0]);
 
     /// <exception cref="CorruptionException">A list does not exist.</exception>
     public async ValueTask<VectorList[]> ReadListsAsync(IReadOnlyList<long> ids)
@@ -65,16 +51,20 @@ internal sealed class VectorStore
         {
             byte[]?[] rows =
                 await _getMany(Array.ConvertAll(keys, static key => (ReadOnlyMemory<byte>)key), _cancellation).ConfigureAwait(false);
-            for (int i = 0; i < keys.Length; i++)
-                points.Add(rows[i] is { } row ? await ReadPointAsync(keys[i], row).ConfigureAwait(false) : null);
+            SqlValue[]?[] decoded = [.. keys.Zip(rows, (key, row) => row is null ? null : _layout.Table.Storage.Read(key, row))];
+            await _rows.LoadShortAsync(decoded.OfType<SqlValue[]>(), _layout.DependsOn).ConfigureAwait(false);
+            foreach (SqlValue[]? row in decoded)
+                points.Add(row is null ? null : PointOf(await _rows.LoadAsync(row, _layout.DependsOn).ConfigureAwait(false)));
         }
 
         return [.. points];
     }
 
-    public async ValueTask<float[]?> ReadPointAsync(byte[] key, byte[] value)
+    public async ValueTask<float[]?> ReadPointAsync(byte[] key, byte[] value) =>
+        PointOf(await _rows.ReadAsync(_layout.Table, key, value, _layout.DependsOn).ConfigureAwait(false));
+
+    private float[]? PointOf(SqlValue[] row)
     {
-        SqlValue[] row = await _rows.ReadAsync(_layout.Table, key, value, _layout.DependsOn).ConfigureAwait(false);
         try
         {
             using Interrupts.Scope interrupts = Interrupts.Watch(_cancellation);
@@ -103,6 +93,5 @@ internal sealed class VectorStore
     public void WriteTwin(long id, byte[] member, bool exists) =>
         Writes.Add(new StoredEntry(_layout.TwinKeyOf(id, member), exists ? [] : null));
 
-    public void WriteTotals(VectorTotals totals) =>
-        Writes.Add(new StoredEntry(_layout.TotalsKey, MemoryMarshal.AsBytes<long>([totals.NextId, totals.Rows]).ToArray()));
+    public void WriteTotals(VectorTotals totals) => Writes.Add(new StoredEntry(_layout.TotalsKey, totals.Encode()));
 }

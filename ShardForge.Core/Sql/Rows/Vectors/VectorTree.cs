@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using ShardForge.Sql.Types.Embeddings;
+using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Rows.Vectors;
 
@@ -10,20 +11,25 @@ namespace ShardForge.Sql.Rows.Vectors;
 /// the nearest centre. A full list is divided, and then exchanges members with its neighbours, as in SPFresh (Xu et al., SOSP 2023). A list
 /// that is nearly empty gives its members to others. A root above level 0 always has at least two members.
 /// </remarks>
-internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTotals totals)
+/// <param name="store">The index at the transaction's snapshot.</param>
+/// <param name="metric">The index's distance.</param>
+/// <param name="totals">The totals to go on from, with the version to write. Without one there are no <see cref="LengthBands"/>.</param>
+internal sealed class VectorTree(VectorStore store, VectorMetric metric, VectorTotals totals)
 {
     private const int Neighbours = 16, TwinsMin = 16;
 
     // Null stands for a list that was deleted, or for a member that is in no list.
-    private readonly Dictionary<long, VectorList?> _lists = new() { [VectorList.RootId] = root };
+    private readonly Dictionary<long, VectorList?> _lists = [];
     private readonly Dictionary<byte[], long?> _places = new(ByteOrder.Instance);
     private readonly HashSet<long> _changed = [];
+    private readonly List<long> _roots = [.. totals.Roots];
+
+    // The root of the tree that the current row enters or leaves.
+    private long _rootId;
     private long _nextId = totals.NextId, _rowCount = totals.Rows;
 
     /// <summary>The approximate memory of the lists that were read or made.</summary>
     public long Bytes { get; private set; }
-
-    private VectorList Root => _lists[VectorList.RootId]!;
 
     /// <summary>Replaces the entries of distinct rows with those of their current vectors, if they still have any.</summary>
     public async ValueTask UpdateAsync(byte[][] members)
@@ -36,8 +42,9 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
                 await RemoveRowAsync(members[i], place).ConfigureAwait(false);
             if (points[i] is not { } point)
                 continue;
-            if (_lists[VectorList.RootId] is null)
-                Create(VectorList.RootId, level: 0, point);
+            _rootId = totals.Version == 0 ? VectorList.RootId : LengthBands.RootOf(metric, point);
+            if (!_roots.Contains(_rootId))
+                _roots.Add(Create(_rootId, level: 0, point).Id);
             _rowCount++;
             await InsertAsync(new PlacedMember(members[i], point), level: 0).ConfigureAwait(false);
         }
@@ -50,7 +57,7 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
             store.WriteList(id, _lists[id]);
         foreach ((byte[] member, long? place) in _places)
             store.WritePlace(member, place);
-        store.WriteTotals(new VectorTotals(_nextId, _rowCount));
+        store.WriteTotals(new VectorTotals(_nextId, _rowCount, totals.Version, [.. _roots]));
     }
 
     private async ValueTask RemoveRowAsync(byte[] member, long place)
@@ -64,6 +71,10 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
 
         VectorList list = (await ReadAsync([place]).ConfigureAwait(false))[0];
         Remove(list, member);
+        if (list.Count >= VectorList.EntriesMin)
+            return;
+        for (_rootId = list.Id; !LengthBands.IsRoot(_rootId);)
+            _rootId = await FindParentAsync(_rootId).ConfigureAwait(false);
         await ShrinkAsync(list).ConfigureAwait(false);
     }
 
@@ -86,14 +97,14 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
 
         int cut = Bisection.Divide(members);
         (PlacedMember[] first, PlacedMember[] second) = (members[..cut], members[cut..]);
-        bool isRoot = full.Id == VectorList.RootId;
+        bool isRoot = full.Id == _rootId;
         VectorList[] halves =
         [
-            Fill(Create(isRoot ? _nextId++ : full.Id, full.Level, Bisection.CentreOf(first)), first, from: full.Id),
-            Fill(Create(_nextId++, full.Level, Bisection.CentreOf(second)), second, from: full.Id),
+            Fill(Create(isRoot ? _nextId++ : full.Id, full.Level, CentreOf(first)), first, from: full.Id),
+            Fill(Create(_nextId++, full.Level, CentreOf(second)), second, from: full.Id),
         ];
         if (isRoot)
-            Create(VectorList.RootId, full.Level + 1, Bisection.CentreOf(members));
+            Create(_rootId, full.Level + 1, CentreOf(members));
         else
             await DetachAsync(full).ConfigureAwait(false);
         foreach (VectorList half in halves)
@@ -108,6 +119,9 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
                 Move(await LocateAsync(leaving).ConfigureAwait(false), other, halves);
         }
     }
+
+    private float[] CentreOf(PlacedMember[] members) =>
+        Bisection.CentreOf(members, areAlikeInLength: metric == VectorMetric.InnerProduct && _rootId != VectorList.RootId);
 
     /// <summary>Moves each member to the nearest of some lists. No list becomes full or nearly empty by that.</summary>
     private void Move(PlacedMember[] members, VectorList from, VectorList[] targets)
@@ -177,7 +191,7 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
     /// <summary>Dissolves a list that has become too small, or replaces a root that has one member left with that member.</summary>
     private async ValueTask ShrinkAsync(VectorList list)
     {
-        bool isRoot = list.Id == VectorList.RootId;
+        bool isRoot = list.Id == _rootId;
         if (isRoot ? list.Level == 0 || list.Count > 1 : list.Count >= VectorList.EntriesMin)
             return;
         VectorList gone = isRoot ? (await ReadAsync([ListMember.IdOf(list.ListMembers()[0])]).ConfigureAwait(false))[0] : list;
@@ -187,7 +201,7 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
         _changed.Add(gone.Id);
         if (isRoot)
         {
-            Fill(Create(VectorList.RootId, gone.Level, gone.Centre), members, from: gone.Id);
+            Fill(Create(_rootId, gone.Level, gone.Centre), members, from: gone.Id);
             return;
         }
 
@@ -199,12 +213,13 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
     /// <summary>Removes a list from its parent, and returns the parent.</summary>
     private async ValueTask<VectorList> DetachAsync(VectorList list)
     {
-        byte[] member = ListMember.OfList(list.Id);
-        long? place = _places.GetValueOrDefault(member) ?? (await store.ReadPlacesAsync([member]).ConfigureAwait(false))[0];
-        VectorList parent = (await ReadAsync([place ?? throw VectorStore.Corrupt()]).ConfigureAwait(false))[0];
-        Remove(parent, member);
+        VectorList parent = (await ReadAsync([await FindParentAsync(list.Id).ConfigureAwait(false)]).ConfigureAwait(false))[0];
+        Remove(parent, ListMember.OfList(list.Id));
         return parent;
     }
+
+    private async ValueTask<long> FindParentAsync(long id) => _places.GetValueOrDefault(ListMember.OfList(id))
+        ?? (await store.ReadPlacesAsync([ListMember.OfList(id)]).ConfigureAwait(false))[0] ?? throw VectorStore.Corrupt();
 
     /// <summary>Returns the members of a list that is about to be replaced. A row that has lost its vector leaves the index now.</summary>
     private async ValueTask<PlacedMember[]> TakeMembersAsync(VectorList list)
@@ -229,8 +244,12 @@ internal sealed class VectorTree(VectorStore store, VectorList? root, VectorTota
         ];
     }
 
-    private ValueTask<VectorList[]> FindNearestAsync(float[] point, int level, int count) =>
-        new ListWalk(Root, ReadAsync, new VectorCode.Estimator(point, isOfProducts: false)).NextAsync(level, count);
+    private async ValueTask<VectorList[]> FindNearestAsync(float[] point, int level, int count)
+    {
+        VectorList root = _lists.GetValueOrDefault(_rootId) ?? (await ReadAsync([_rootId]).ConfigureAwait(false))[0];
+        ListWalk walk = new(root, ReadAsync, new VectorCode.Estimator(point, isOfProducts: false));
+        return await walk.NextAsync(level, count).ConfigureAwait(false);
+    }
 
     private async ValueTask<VectorList[]> ReadAsync(IReadOnlyList<long> ids)
     {

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -78,6 +79,21 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         return caughtUp;
     }
 
+    /// <summary>Moves all notes of an index that is being built, whose keys no other transaction knows.</summary>
+    /// <param name="layout">The index.</param>
+    /// <param name="builder">The transaction that builds it. The lists get the rows as that sees them.</param>
+    /// <param name="cancellationToken">Cancels the work.</param>
+    public async Task FillAsync(VectorLayout layout, ClientTransaction builder, CancellationToken cancellationToken)
+    {
+        for (bool hasMore = true; hasMore;)
+        {
+            builder.CheckInTime();
+            (_, hasMore) = await client.RunSystemTransactionAsync(
+                (transaction, cancellation) => MoveAsync(layout, transaction, builder.Writes.View, cancellation),
+                SystemTransactions.Options, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
     // The tables take turns, so that a large load into one does not hold up the others.
     private async Task RunAsync()
     {
@@ -135,8 +151,8 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         foreach (VectorLayout layout in table?.Storage.VectorIndexes ?? [])
         {
             (int count, bool isCut) = await client.RunSystemTransactionAsync(
-                (transaction, cancellation) => MoveAsync(layout, transaction, cancellation), SystemTransactions.Options, _context.Stopping)
-                .ConfigureAwait(false);
+                (transaction, cancellation) => MoveAsync(layout, transaction, OwnWrites.None, cancellation), SystemTransactions.Options,
+                _context.Stopping).ConfigureAwait(false);
             (moved, hasMore) = (moved + count, hasMore || isCut);
         }
 
@@ -144,7 +160,7 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
     }
 
     private async Task<(int Moved, bool HasMore)> MoveAsync(
-        VectorLayout layout, ClientTransaction transaction, CancellationToken cancellationToken)
+        VectorLayout layout, ClientTransaction transaction, OwnWrites own, CancellationToken cancellationToken)
     {
         // Queries also count notes that are not committed, or that only their old snapshots have. That must not cost a write.
         if ((await ReadNotesAsync(count: 1).ConfigureAwait(false)).Length == 0)
@@ -154,8 +170,10 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         await transaction.GetForUpdateAsync([layout.TotalsKey], cancellationToken).ConfigureAwait(false);
         byte[][] notes = await ReadNotesAsync(NotesPerCommit).ConfigureAwait(false);
         VectorStore store = new(layout, Snapshot(), cancellationToken);
-        (VectorList? root, VectorTotals totals) = await store.ReadRootAsync().ConfigureAwait(false);
-        VectorTree tree = new(store, root, totals);
+        VectorTotals totals = await store.ReadTotalsAsync().ConfigureAwait(false);
+        if (totals.Version != 0 || _context.Features.IsAgreed(FeatureLevels.VectorBands))
+            totals = totals with { Version = Math.Max(totals.Version + 1, (long)transaction.Start.Value) };
+        VectorTree tree = new(store, layout.Metric, totals);
         long bytesMax = Math.Min(Math.Min(BytesMax, _context.Limits.TransactionBytesMax / 2), _context.Memory.BytesMax / 8);
         using MemoryAccount.Reservation memory = _context.IndexBuildMemory.Reserve();
         int moved = 0;
@@ -174,7 +192,7 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         store.Writes.ForEach(write => transaction.PutOwned(write.Key, write.Value));
         return (moved, moved < notes.Length || moved == NotesPerCommit);
 
-        RowSnapshot Snapshot() => new(_context.Reads, transaction.Start, OwnWrites.None);
+        RowSnapshot Snapshot() => new(_context.Reads, transaction.Start, own);
 
         ValueTask<byte[][]> ReadNotesAsync(int count) => _context.Reads
             .ScanAsync(layout.Notes, transaction.Start, OwnWrites.None, new ScanOptions { Limit = count }, cancellationToken)

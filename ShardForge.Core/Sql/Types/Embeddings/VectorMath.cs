@@ -1,25 +1,35 @@
 using System.Numerics;
-using System.Numerics.Tensors;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
 namespace ShardForge.Sql.Types.Embeddings;
 
 /// <summary>The distances between vectors of equal length. As in pgvector, they are summed in single precision.</summary>
+/// <remarks>These loops skip tiered compilation, which would leave them many times slower in a new process.</remarks>
 internal static class VectorMath
 {
-    public static float Dot(ReadOnlySpan<float> left, ReadOnlySpan<float> right) => TensorPrimitives.Dot(left, right);
+    private enum Term
+    {
+        Product,
+        SquaredDifference,
+        AbsoluteDifference,
+    }
 
-    // TensorPrimitives.Distance would round the square root to single precision, and it has no taxicab distance.
-    public static float SquaredDistance(ReadOnlySpan<float> left, ReadOnlySpan<float> right) => SumDifferences(left, right, squares: true);
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public static float Dot(ReadOnlySpan<float> left, ReadOnlySpan<float> right) => Sum(left, right, Term.Product);
 
-    public static float TaxicabDistance(ReadOnlySpan<float> left, ReadOnlySpan<float> right) => SumDifferences(left, right, squares: false);
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public static float SquaredDistance(ReadOnlySpan<float> left, ReadOnlySpan<float> right) => Sum(left, right, Term.SquaredDifference);
+
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
+    public static float TaxicabDistance(ReadOnlySpan<float> left, ReadOnlySpan<float> right) => Sum(left, right, Term.AbsoluteDifference);
 
     /// <summary>Returns a number from 0 to 2, or NaN if a vector is zero.</summary>
     public static double CosineDistance(ReadOnlySpan<float> left, ReadOnlySpan<float> right) =>
         1 - Math.Clamp(Dot(left, right) / Math.Sqrt((double)Dot(left, left) * Dot(right, right)), -1, 1);
 
     /// <summary>Returns the length. It is summed in double precision and in one order, so it is the same on every CPU.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     public static double Norm(ReadOnlySpan<float> vector)
     {
         double sum = 0;
@@ -29,7 +39,7 @@ internal static class VectorMath
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static float SumDifferences(ReadOnlySpan<float> left, ReadOnlySpan<float> right, bool squares)
+    private static float Sum(ReadOnlySpan<float> left, ReadOnlySpan<float> right, Term term)
     {
         ReadOnlySpan<Vector<float>> lefts = MemoryMarshal.Cast<float, Vector<float>>(left);
         ReadOnlySpan<Vector<float>> rights = MemoryMarshal.Cast<float, Vector<float>>(right)[..lefts.Length];
@@ -39,18 +49,22 @@ internal static class VectorMath
         int at = 0;
         for (; at + 1 < lefts.Length; at += 2)
         {
-            (Vector<float> first, Vector<float> second) = (lefts[at] - rights[at], lefts[at + 1] - rights[at + 1]);
-            even += squares ? first * first : Vector.Abs(first);
-            odd += squares ? second * second : Vector.Abs(second);
+            even += TermsOf(lefts[at], rights[at], term);
+            odd += TermsOf(lefts[at + 1], rights[at + 1], term);
         }
 
         float sum = Vector.Sum(even + odd);
         for (at *= Vector<float>.Count; at < left.Length; at++)
         {
             float difference = left[at] - right[at];
-            sum += squares ? difference * difference : Math.Abs(difference);
+            sum += term == Term.Product ? left[at] * right[at]
+                : term == Term.SquaredDifference ? difference * difference : Math.Abs(difference);
         }
 
         return sum;
     }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static Vector<float> TermsOf(Vector<float> left, Vector<float> right, Term term) =>
+        term == Term.Product ? left * right : term == Term.SquaredDifference ? (left - right) * (left - right) : Vector.Abs(left - right);
 }

@@ -105,7 +105,7 @@ internal sealed class JsonbFormat : TypeFormat
     public override void Write(SqlValue value, IBufferWriter<byte> output)
     {
         output.Write([Version]);
-        Encoding.UTF8.GetBytes(value.Json.ToString(), output);
+        value.Json.WriteUtf8(output);
     }
 
     public override SqlValue Read(ReadOnlySpan<byte> bytes) => bytes.Length > 0 && bytes[0] == Version

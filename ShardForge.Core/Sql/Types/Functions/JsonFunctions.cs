@@ -100,17 +100,17 @@ internal static class JsonFunctions
         catalog.AddOperator("->(jsonb, int4) jsonb",
             static (arguments, _) => ToJsonb(ElementAt(arguments[0].Json, arguments[1].Integer)));
         catalog.AddOperator("->>(jsonb, text) text",
-            static (arguments, _) => ToText((arguments[0].Json as JsonObject)?.Step(arguments[1].Text)));
+            static (arguments, _) => OrNull((arguments[0].Json as JsonObject)?.TextOf(arguments[1].Text)));
         catalog.AddOperator("->>(jsonb, int4) text",
             static (arguments, _) => ToText(ElementAt(arguments[0].Json, arguments[1].Integer)));
         catalog.AddOperator("#>(jsonb, text[]) jsonb",
             static (arguments, _) => ToJsonb(Follow(arguments[0].Json, arguments[1].Array.Elements)));
         catalog.AddOperator("#>>(jsonb, text[]) text",
-            static (arguments, _) => ToText(Follow(arguments[0].Json, arguments[1].Array.Elements)));
+            static (arguments, _) => TextAt(arguments[0].Json, arguments[1].Array.Elements));
         catalog.Add("jsonb_extract_path(jsonb, variadic text[]) jsonb",
             static (arguments, _) => ToJsonb(Follow(arguments[0].Json, arguments[1..])));
         catalog.Add("jsonb_extract_path_text(jsonb, variadic text[]) text",
-            static (arguments, _) => ToText(Follow(arguments[0].Json, arguments[1..])));
+            static (arguments, _) => TextAt(arguments[0].Json, arguments[1..]));
         catalog.Add("jsonb_typeof(jsonb) text", static (arguments, _) => SqlValue.From(arguments[0].Json.TypeName));
         catalog.Add("jsonb_array_length(jsonb) int4",
             static (arguments, _) => SqlValue.From((long)RequireArray(arguments[0].Json).Items.Count));
@@ -128,8 +128,14 @@ internal static class JsonFunctions
 
     private static SqlValue ToJsonb(JsonValue? value) => value is null ? SqlValue.Null : SqlValue.From(value);
 
-    private static SqlValue ToText(JsonValue? value) => value is null or { TypeName: "null" } ? SqlValue.Null
-        : SqlValue.From(value is JsonString text ? text.Value : value.ToString());
+    private static SqlValue ToText(JsonValue? value) => OrNull(value?.ToText());
+
+    private static SqlValue OrNull(string? text) => text is null ? SqlValue.Null : SqlValue.From(text);
+
+    private static SqlValue TextAt(JsonValue value, ReadOnlySpan<SqlValue> path) => path is not [.., { IsNull: false } last]
+        ? ToText(Follow(value, path))
+        : Follow(value, path[..^1]) is var parent && parent is JsonObject members ? OrNull(members.TextOf(last.Text))
+        : ToText(parent?.Step(last.Text));
 
     // ---- containment and existence
 
@@ -155,7 +161,7 @@ internal static class JsonFunctions
     private static bool HasKey(JsonValue value, string key) => value switch
     {
         JsonObject members => members.TryGet(key, out _),
-        JsonArray array => HasString(array, key),
+        JsonArray array => array.MayMention(key) && HasString(array, key),
         JsonString text => text.Value == key,
         _ => false,
     };
@@ -175,14 +181,24 @@ internal static class JsonFunctions
     /// <summary>
     /// Implements jsonb containment. At the top level only, an array also contains a bare scalar that is one of its elements.
     /// </summary>
-    private static bool Contains(JsonValue whole, JsonValue part, bool isTop) => (StackGuard.Descend(whole), part) switch
+    private static bool Contains(JsonValue whole, JsonValue part, bool isTop) => (whole, part) switch
     {
-        (JsonObject outer, JsonObject inner) => inner.Members.All(member =>
-            outer.TryGet(member.Key, out JsonValue? value) && Contains(value, member.Value, isTop: false)),
-        (JsonArray outer, JsonArray inner) => ContainsAll(outer, inner),
-        (JsonArray outer, _) when isTop && part is not JsonObject => outer.Items.Any(each => each.Equals(part)),
+        (JsonObject outer, JsonObject inner) => ContainsAll(StackGuard.Descend(outer), inner),
+        (JsonArray outer, JsonArray inner) => ContainsAll(StackGuard.Descend(outer), inner),
+        (JsonArray outer, _) when isTop && part is not JsonObject => HasContainer(outer, part),
         _ => whole is not (JsonObject or JsonArray) && whole.Equals(part),
     };
+
+    private static bool ContainsAll(JsonObject whole, JsonObject part)
+    {
+        foreach ((string key, JsonValue wanted) in part.Members)
+        {
+            if (!whole.TryGet(key, out JsonValue? value) || !Contains(value, wanted, isTop: false))
+                return false;
+        }
+
+        return true;
+    }
 
     /// <summary>
     /// Returns whether an array contains all items of another array. For many items, the scalars are first put in a sorted set.
@@ -192,10 +208,37 @@ internal static class JsonFunctions
         const int FewMax = 32;
         SortedSet<JsonValue>? scalars = part.Items.Count <= FewMax ? null
             : new(whole.Items.Where(IsScalar), Comparer<JsonValue>.Create(static (left, right) => left.CompareTo(right)));
-        return part.Items.All(item =>
-            scalars is not null && IsScalar(item) ? scalars.Contains(item) : whole.Items.Any(each => Contains(each, item, isTop: false)));
+        for (int i = 0; i < part.Items.Count; i++)
+        {
+            if (!(scalars is not null && IsScalar(part.Items[i]) ? scalars.Contains(part.Items[i]) : HasContainer(whole, part.Items[i])))
+                return false;
+        }
+
+        return true;
 
         static bool IsScalar(JsonValue value) => value is not (JsonObject or JsonArray);
+    }
+
+    /// <summary>Returns whether an element of an array contains a value.</summary>
+    private static bool HasContainer(JsonArray array, JsonValue part)
+    {
+        if (part is JsonString text && !array.MayMention(text.Value))
+            return false;
+        foreach ((_, JsonValue member) in (part as JsonObject)?.Members ?? [])
+        {
+            if (member is JsonString needed && !array.MayMention(needed.Value))
+                return false;
+        }
+
+        IReadOnlyList<JsonValue> items = array.Items;
+        for (int i = 0; i < items.Count; i++)
+        {
+            Interrupts.Check();
+            if (Contains(items[i], part, isTop: false))
+                return true;
+        }
+
+        return false;
     }
 
     // ---- changes

@@ -47,7 +47,7 @@ internal static class JsonPathFunctions
     private static (List<JsonValue> Found, bool HasFailed) Run(
         ReadOnlySpan<SqlValue> arguments, EvaluationContext context, bool usesZone, bool isSilent = false, int countMax = int.MaxValue)
     {
-        JsonValue variables = arguments.Length > 2 ? arguments[2].Json : new JsonObject([]);
+        JsonValue variables = arguments.Length > 2 ? arguments[2].Json : JsonObject.Empty;
         if (variables is not JsonObject)
         {
             throw new SqlException(SqlState.InvalidParameterValue, "\"vars\" argument is not an object")
@@ -59,9 +59,7 @@ internal static class JsonPathFunctions
         List<JsonValue> found = [];
         try
         {
-            foreach (JsonValue item in new PathEvaluator(arguments[1].JsonPath, arguments[0].Json, variables, context, usesZone).Run()
-                .Take(countMax))
-                found.Add(item);
+            new PathEvaluator(arguments[1].JsonPath, arguments[0].Json, variables, context, usesZone).Run(found, countMax);
             return (found, false);
         }
         catch (SqlException error) when ((isSilent || IsSilent(arguments)) && PathItems.IsAboutData(error))

@@ -30,7 +30,7 @@ internal sealed class FlatRecordWriter
                 JsonWriter.Write(text, record.Types[i], record.Values[i], context);
         }
 
-        return new JsonObject(text.Append('}').ToString());
+        return new JsonObject(Texts.ToUtf8(text.Append('}').ToString()));
     }
 
     private static int[]? FindOrder(SqlRecord record)

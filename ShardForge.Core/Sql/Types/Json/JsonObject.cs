@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
 using System.Text;
 using ShardForge.Sql.Syntax;
 
@@ -8,9 +9,9 @@ namespace ShardForge.Sql.Types.Json;
 internal sealed class JsonObject : JsonValue
 {
     // Each lookup in the unparsed text scans it from the start, so the object is parsed after this many lookups.
-    private const int SearchesOfTextMax = 8;
+    private const int SearchesOfTextMax = 64;
 
-    private readonly string? _text;
+    private readonly ReadOnlyMemory<byte> _source;
     private Parts? _parts;
     private int _searchCount;       // races are harmless, an approximate count is enough
 
@@ -23,21 +24,23 @@ internal sealed class JsonObject : JsonValue
         _parts = new(all, MeasureAround(all.Select(static member => member.Value)));
     }
 
-    /// <summary>Wraps canonical text without parsing it; see <see cref="JsonValue.FromCanonicalText"/>.</summary>
-    public JsonObject(string text) => _text = text;
+    /// <summary>Wraps canonical text without parsing it; see <see cref="JsonText.Read"/>.</summary>
+    public JsonObject(ReadOnlyMemory<byte> text) => _source = text;
 
     private JsonObject(Parts parts) => _parts = parts;
 
-    /// <summary>The length of the wrapped text, or null if the object was built from members.</summary>
-    public int? TextLength => _text?.Length;
+    public static JsonObject Empty { get; } = new(members: []);
 
-    public IEnumerable<KeyValuePair<string, JsonValue>> Members => Parsed.Members;
+    public override ReadOnlyMemory<byte> Source => _source;
+
+    /// <summary>The members in their order. The caller must not change the array.</summary>
+    public KeyValuePair<string, JsonValue>[] Members => Parsed.Members;
 
     public int Count => Parsed.Members.Length;
 
     protected override Extent Measured => Parsed.Measured;
 
-    private Parts Parsed => _parts ??= ((JsonObject)JsonParser.Parse(_text!)).Parsed;
+    private Parts Parsed => _parts ??= ((JsonObject)JsonParser.Parse(ToString())).Parsed;
 
     public override string TypeName => "object";
 
@@ -45,15 +48,31 @@ internal sealed class JsonObject : JsonValue
 
     public bool TryGet(string key, [NotNullWhen(true)] out JsonValue? value)
     {
-        if (_parts is null && ++_searchCount <= SearchesOfTextMax && JsonText.IsPlain(key))
+        if (TrySearch(key, out ReadOnlySpan<byte> member))
         {
-            value = JsonText.FindMember(_text, key) is [_, ..] member ? FromCanonicalText(member.ToString()) : null;
+            value = member.IsEmpty ? null : JsonText.Read(member);
             return value is not null;
         }
 
         int at = Parsed.Members.AsSpan().BinarySearch(new Place(key));
         value = at < 0 ? null : Parsed.Members[at].Value;
         return value is not null;
+    }
+
+    /// <summary>Returns a member as <see cref="JsonValue.ToText"/> converts it, or null if it is missing.</summary>
+    public string? TextOf(string key) =>
+        TrySearch(key, out ReadOnlySpan<byte> member) ? JsonText.ReadAsText(member) : Step(key)?.ToText();
+
+    /// <returns>False if the key has to be looked up among the parsed members.</returns>
+    [SkipLocalsInit]
+    private bool TrySearch(string key, out ReadOnlySpan<byte> member)
+    {
+        member = [];
+        Span<byte> bytes = stackalloc byte[JsonText.NeedleBytesMax];
+        if (_parts is not null || ++_searchCount > SearchesOfTextMax || JsonText.TryEncode(key, bytes) is not (>= 0 and int length))
+            return false;
+        member = JsonText.FindMember(_source.Span, bytes[..length]);
+        return true;
     }
 
     /// <summary>Adds the members of another object, which replace those with the same keys. Nothing has to be sorted again.</summary>
@@ -75,8 +94,6 @@ internal sealed class JsonObject : JsonValue
             : MeasureAround(merged.Select(static member => member.Value))));
     }
 
-    public override string ToString() => _text ?? base.ToString();
-
     protected override int CompareSame(JsonValue other)
     {
         StackGuard.Check();
@@ -94,9 +111,9 @@ internal sealed class JsonObject : JsonValue
 
     public override void Write(StringBuilder text)
     {
-        if (_text is not null)
+        if (!_source.IsEmpty)
         {
-            text.Append(_text);
+            text.Append(ToString());
             return;
         }
 

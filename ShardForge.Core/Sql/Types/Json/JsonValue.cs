@@ -1,4 +1,6 @@
+using System.Buffers;
 using System.Globalization;
+using System.Runtime.CompilerServices;
 using System.Text;
 using ShardForge.Sql.Syntax;
 
@@ -23,8 +25,20 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     protected abstract int Rank { get; }
 
-    /// <summary>Reads canonical text from <see cref="ToString"/>. An object is parsed lazily, only as far as it is accessed.</summary>
-    public static JsonValue FromCanonicalText(string text) => text.StartsWith('{') ? new JsonObject(text) : JsonParser.Parse(text);
+    /// <summary>The canonical text in UTF-8 from which an object or an array was read. It is empty for any other value.</summary>
+    public virtual ReadOnlyMemory<byte> Source => default;
+
+    /// <summary>Writes the canonical text, which <see cref="JsonText"/> reads.</summary>
+    public void WriteUtf8(IBufferWriter<byte> output)
+    {
+        if (Source.IsEmpty)
+            Encoding.UTF8.GetBytes(ToString(), output);
+        else
+            output.Write(Source.Span);
+    }
+
+    /// <summary>Converts the value for <c>->></c>: a string loses its quotes, and JSON null gives null.</summary>
+    public string? ToText() => this is JsonString text ? text.Value : this is JsonNull ? null : ToString();
 
     protected abstract int CompareSame(JsonValue other);
 
@@ -63,6 +77,8 @@ internal abstract class JsonValue : IComparable<JsonValue>
 
     public override string ToString()
     {
+        if (!Source.IsEmpty)
+            return Texts.FromUtf8(Source.Span);
         StringBuilder text = new();
         Write(text);
         return text.ToString();
@@ -153,13 +169,48 @@ internal sealed class JsonBoolean(bool value) : JsonValue
 
 internal sealed class JsonArray : JsonValue
 {
-    public JsonArray(IReadOnlyList<JsonValue> items) => (Items, Measured) = (items, MeasureAround(items));
+    private readonly ReadOnlyMemory<byte> _source;
+    private IReadOnlyList<JsonValue>? _items;
 
-    private JsonArray(IReadOnlyList<JsonValue> items, Extent measured) => (Items, Measured) = (items, measured);
+    // An array that was read from text is measured when that is first needed. The flag is written last, for other threads.
+    private Extent _measured;
+    private volatile bool _isMeasured;
 
-    public IReadOnlyList<JsonValue> Items { get; }
+    public JsonArray(IReadOnlyList<JsonValue> items) : this(items, MeasureAround(items))
+    {
+    }
 
-    protected override Extent Measured { get; }
+    /// <summary>Wraps canonical text without parsing it; see <see cref="JsonText.Read"/>.</summary>
+    public JsonArray(ReadOnlyMemory<byte> text) => _source = text;
+
+    private JsonArray(IReadOnlyList<JsonValue> items, Extent measured) => (_items, _measured, _isMeasured) = (items, measured, true);
+
+    public IReadOnlyList<JsonValue> Items => _items ??= JsonText.ReadElements(_source.Span);
+
+    public override ReadOnlyMemory<byte> Source => _source;
+
+    protected override Extent Measured
+    {
+        get
+        {
+            if (!_isMeasured)
+            {
+                _measured = MeasureAround(Items);
+                _isMeasured = true;
+            }
+
+            return _measured;
+        }
+    }
+
+    /// <summary>Returns false if a string certainly occurs nowhere in the array. That is found out without reading its elements.</summary>
+    [SkipLocalsInit]
+    public bool MayMention(string text)
+    {
+        Span<byte> bytes = stackalloc byte[JsonText.NeedleBytesMax];
+        return _items is not null || JsonText.TryEncode(text, bytes) is not (>= 0 and int length)
+            || _source.Span.IndexOf(bytes[..length]) >= 0;
+    }
 
     /// <summary>Appends items, in amortized constant time for each.</summary>
     public JsonArray Extend(IReadOnlyList<JsonValue> added)
@@ -190,6 +241,12 @@ internal sealed class JsonArray : JsonValue
 
     public override void Write(StringBuilder text)
     {
+        if (!_source.IsEmpty)
+        {
+            text.Append(ToString());
+            return;
+        }
+
         StackGuard.Check();
         text.Append('[');
         for (int i = 0; i < Items.Count; i++)

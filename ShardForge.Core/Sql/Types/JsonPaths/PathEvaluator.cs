@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.Patterns;
@@ -8,6 +9,7 @@ namespace ShardForge.Sql.Types.JsonPaths;
 /// <remarks>
 /// In lax mode, an array is unwrapped where a step needs its elements, a non-array is wrapped where a step needs an array, and a missing
 /// item gives no result. In strict mode, all of these are errors. An error inside a predicate makes the predicate unknown.
+/// <para>Intermediate results are on one stack. Evaluating a node pushes its items, and whoever has used them drops them.</para>
 /// </remarks>
 internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonValue variables, EvaluationContext context, bool usesZone)
 {
@@ -16,6 +18,7 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     private readonly bool _isStrict = path.IsStrict;
     private readonly JsonValue _root = root;
     private readonly PathItems _items = new(context, usesZone);
+    private readonly List<JsonValue> _stack = new(capacity: 4);
     private JsonValue? _current;
     private int _lastIndex = -1;
     private long _work;
@@ -23,75 +26,142 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
     /// <summary>Whether structural errors are suppressed, as they are in lax mode and after <c>.**</c>.</summary>
     private bool _ignoresMissing = !path.IsStrict;
 
-    /// <summary>
-    /// Returns the items lazily, so items before an error are returned, and a consumer that stops early sees no later error.
-    /// </summary>
+    /// <summary>Adds the items one by one, so those before an error are there, and no error after the last wanted one is raised.</summary>
     /// <exception cref="SqlException">The path does not fit the value's structure or types.</exception>
-    public IEnumerable<JsonValue> Run() => Stream(path.Body);
-
-    private IEnumerable<JsonValue> Stream(PathNode node) => StackGuard.Descend(node) switch
+    public void Run(List<JsonValue> found, int countMax)
     {
-        PathSign sign => EvaluateOpened(sign.Operand).Select(item => PathItems.Sign(sign.Operator, item)),
-        PathStep step => Stream(step.Source).SelectMany(item => Open(step, item)).SelectMany(item =>
+        (PathNode start, int count) = (path.Body, 0);
+        for (; start is PathStep step; start = step.Source)
+            count++;
+        PathStep[] steps = count == 0 ? [] : new PathStep[count];
+        for (PathNode node = path.Body; node is PathStep step; node = step.Source)
+            steps[--count] = step;
+        if (start is PathSign operand)
+            PushOpened(operand.Operand);
+        else
+            Push(start);
+        for (int i = 0, end = _stack.Count; i < end && found.Count < countMax; i++)
+            Follow(start is PathSign sign ? PathItems.Sign(sign.Operator, _stack[i]) : _stack[i], steps, found, countMax);
+    }
+
+    /// <summary>Takes an item through the remaining steps, depth first.</summary>
+    private void Follow(JsonValue item, ReadOnlySpan<PathStep> steps, List<JsonValue> found, int countMax)
+    {
+        if (steps is not [var step, .. var rest])
         {
-            List<JsonValue> found = [];
-            _ignoresMissing = !_isStrict || HasDescendants(step.Source);
-            Take(step, item, found);
-            return found;
-        }),
-        _ => Evaluate(node),
-    };
+            found.Add(item);
+            return;
+        }
 
-    private List<JsonValue> Evaluate(PathNode node)
-    {
         StackGuard.Check();
-        switch (node)
+        IReadOnlyList<JsonValue>? elements = Open(step, item);
+        for (int i = 0, first = _stack.Count; i < (elements?.Count ?? 1) && found.Count < countMax; i++)
         {
-            case PathLiteral literal:
-                return [literal.Value];
-            case PathVariable variable:
-                return variables is JsonObject known && known.TryGet(variable.Name, out JsonValue? value) ? [value]
-                    : throw new SqlException(SqlState.UndefinedObject, $"could not find jsonpath variable \"{variable.Name}\"");
-            case PathRoot:
-                return [_root];
-            case PathCurrent:
-                return [_current!];
-            case PathLast:
-                return [new JsonNumber(SqlNumeric.From(_lastIndex))];
-            case PathSign sign:
-                return [.. EvaluateOpened(sign.Operand).Select(item => PathItems.Sign(sign.Operator, item))];
-            case PathArithmetic sum:
-                return [PathItems.Combine(sum.Operator, EvaluateOpened(sum.Left), EvaluateOpened(sum.Right))];
-            case PathPredicate predicate:
-                return [Test(predicate) is { } holds ? holds ? JsonValue.True : JsonValue.False : JsonValue.Null];
-            default:
-                return EvaluateStep((PathStep)node);
+            _ignoresMissing = !_isStrict || HasDescendants(step.Source);
+            Take(step, elements?[i] ?? item, _stack);
+            for (int next = first, end = _stack.Count; next < end && found.Count < countMax; next++)
+                Follow(_stack[next], rest, found, countMax);
+            DropFrom(first);
         }
     }
 
-    private List<JsonValue> EvaluateStep(PathStep step)
+    private void DropFrom(int first) => CollectionsMarshal.SetCount(_stack, first);
+
+    /// <summary>Evaluates a node, and takes its items off the stack.</summary>
+    private List<JsonValue> Evaluate(PathNode node, bool opens = false)
     {
-        bool ignoredMissing = _ignoresMissing;
-        List<JsonValue> found = [];
-        foreach (JsonValue item in Evaluate(step.Source).SelectMany(item => Open(step, item)))
-            Take(step, item, found);
+        int first = _stack.Count;
+        if (opens)
+            PushOpened(node);
+        else
+            Push(node);
+        List<JsonValue> items = _stack.GetRange(first, _stack.Count - first);
+        DropFrom(first);
+        return items;
+    }
+
+    private void Push(PathNode node)
+    {
+        switch (node)
+        {
+            case PathLiteral literal:
+                _stack.Add(literal.Value);
+                break;
+            case PathRoot:
+                _stack.Add(_root);
+                break;
+            case PathCurrent:
+                _stack.Add(_current!);
+                break;
+            case PathStep step:
+                PushStep(StackGuard.Descend(step));
+                break;
+            case PathSign sign:
+                foreach (JsonValue item in Evaluate(StackGuard.Descend(sign.Operand), opens: true))
+                    _stack.Add(PathItems.Sign(sign.Operator, item));
+                break;
+            default:
+                _stack.Add(Compute(StackGuard.Descend(node)));
+                break;
+        }
+    }
+
+    private JsonValue Compute(PathNode node) => node switch
+    {
+        PathVariable variable => variables is JsonObject known && known.TryGet(variable.Name, out JsonValue? value) ? value
+            : throw new SqlException(SqlState.UndefinedObject, $"could not find jsonpath variable \"{variable.Name}\""),
+        PathLast => new JsonNumber(SqlNumeric.From(_lastIndex)),
+        PathArithmetic sum => PathItems.Combine(sum.Operator, Evaluate(sum.Left, opens: true), Evaluate(sum.Right, opens: true)),
+        _ => Test((PathPredicate)node) is { } holds ? holds ? JsonValue.True : JsonValue.False : JsonValue.Null,
+    };
+
+    private void PushStep(PathStep step)
+    {
+        (bool ignoredMissing, int first) = (_ignoresMissing, _stack.Count);
+        Push(step.Source);
+        int end = _stack.Count;
+        for (int next = first; next < end; next++)
+        {
+            IReadOnlyList<JsonValue>? elements = Open(step, _stack[next]);
+            for (int i = 0; i < (elements?.Count ?? 1); i++)
+                Take(step, elements?[i] ?? _stack[next], _stack);
+        }
+
+        _stack.RemoveRange(first, end - first);
 
         // Errors stay suppressed for the steps that follow .** in the same chain.
-        if (step is not DescendantsStep && !HasDescendants(step.Source))
+        if (_ignoresMissing != ignoredMissing && !HasDescendants(step))
             _ignoresMissing = ignoredMissing;
-        return found;
     }
 
     private static bool HasDescendants(PathNode node) =>
         StackGuard.Descend(node) is DescendantsStep || (node is PathStep step && HasDescendants(step.Source));
 
     /// <summary>Evaluates a node, and in lax mode unwraps the arrays in the result.</summary>
-    private List<JsonValue> EvaluateOpened(PathNode node) =>
-        _isStrict ? Evaluate(node) : [.. Evaluate(node).SelectMany(static item => item is JsonArray array ? array.Items : [item])];
+    private void PushOpened(PathNode node)
+    {
+        int first = _stack.Count;
+        Push(node);
+        int end = _stack.Count;
+        while (first < end && _stack[first] is not JsonArray)
+            first++;
+        if (_isStrict || first == end)
+            return;
+        for (int next = first; next < end; next++)
+        {
+            if (_stack[next] is JsonArray array)
+                _stack.AddRange(array.Items);
+            else
+                _stack.Add(_stack[next]);
+        }
 
-    private IReadOnlyList<JsonValue> Open(PathStep step, JsonValue item) =>
+        _stack.RemoveRange(first, end - first);
+    }
+
+    /// <summary>Returns the elements to which a step applies, or null if it applies to the item itself.</summary>
+    private IReadOnlyList<JsonValue>? Open(PathStep step, JsonValue item) =>
         !_isStrict && item is JsonArray array && step is MemberStep or FilterStep or MethodStep { Name: not ("type" or "size") }
-            ? array.Items : [item];
+            ? array.Items : null;
 
     private void Take(PathStep step, JsonValue item, List<JsonValue> found)
     {
@@ -220,36 +290,51 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
                 return !Test(not.Operand);
             case PathIsUnknown unknown:
                 return Test(unknown.Operand) is null;
-            case PathExists exists:
-                return TryEvaluate(exists.Operand, opens: false) is { } found ? found.Count > 0 : null;
-            case PathComparison comparison:
-                return TestPairs(comparison.Left, comparison.Right,
-                    (first, second) => _items.Compare(comparison.Operator, first, second));
-            case PathStartsWith start:
-                return TestPairs(start.Operand, start.Start, static (item, text) => item is JsonString whole && text is JsonString part
-                    ? whole.Value.StartsWith(part.Value, StringComparison.Ordinal) : null);
             default:
-                PathLikeRegex like = (PathLikeRegex)predicate;
-                return TestPairs(like.Operand, new PathLiteral(JsonValue.Null), (item, _) => item is JsonString text
-                    ? RegularExpression.Compile(like.Pattern, like.Options).IsMatch(text.Value, context.GetCancellation()) : null);
+                int first = _stack.Count;
+                bool? holds = TestItems(predicate, first);
+                DropFrom(first);
+                return holds;
         }
     }
+
+    /// <summary>Evaluates a predicate on the items of its operands, which it leaves on the stack from <paramref name="first"/>.</summary>
+    private bool? TestItems(PathPredicate predicate, int first)
+    {
+        if (predicate is PathExists exists)
+            return TryPush(exists.Operand, opens: false) ? _stack.Count > first : null;
+        (PathNode left, PathNode right) = predicate switch
+        {
+            PathComparison comparison => (comparison.Left, comparison.Right),
+            PathStartsWith start => (start.Operand, start.Start),
+            _ => (((PathLikeRegex)predicate).Operand, new PathLiteral(JsonValue.Null)),
+        };
+        return TryPush(left, opens: true) && _stack.Count is var middle && TryPush(right, opens: true)
+            ? TestPairs(predicate, first, middle) : null;
+    }
+
+    private bool? TestPair(PathPredicate predicate, JsonValue first, JsonValue second) => (predicate, first, second) switch
+    {
+        (PathComparison comparison, _, _) => _items.Compare(comparison.Operator, first, second),
+        (PathStartsWith, JsonString whole, JsonString part) => whole.Value.StartsWith(part.Value, StringComparison.Ordinal),
+        (PathLikeRegex like, JsonString text, _) =>
+            RegularExpression.Compile(like.Pattern, like.Options).IsMatch(text.Value, context.GetCancellation()),
+        _ => null,
+    };
 
     /// <summary>
     /// Returns whether a test is true for any pair of items. In strict mode, a single incomparable pair makes the result unknown.
     /// </summary>
-    private bool? TestPairs(PathNode left, PathNode right, Func<JsonValue, JsonValue, bool?> test)
+    private bool? TestPairs(PathPredicate predicate, int lefts, int rights)
     {
-        if (TryEvaluate(left, opens: true) is not { } lefts || TryEvaluate(right, opens: true) is not { } rights)
-            return null;
         bool? result = false;
         bool hasUnknown = false;
-        foreach (JsonValue first in lefts)
+        for (int left = lefts; left < rights; left++)
         {
-            foreach (JsonValue second in rights)
+            for (int right = rights; right < _stack.Count; right++)
             {
                 _work++;
-                bool? holds = test(first, second);
+                bool? holds = TestPair(predicate, _stack[left], _stack[right]);
                 if (holds is null && _isStrict)
                     return null;
                 if (holds == true && !_isStrict)
@@ -262,17 +347,21 @@ internal sealed class PathEvaluator(PathExpression path, JsonValue root, JsonVal
         return result == true ? true : hasUnknown ? null : false;
     }
 
-    /// <summary>Evaluates a node, or returns null if that raises a data error.</summary>
-    private List<JsonValue>? TryEvaluate(PathNode node, bool opens)
+    /// <summary>Evaluates a node, or returns false if that raises a data error. The caller drops what is on the stack then.</summary>
+    private bool TryPush(PathNode node, bool opens)
     {
         bool ignoredMissing = _ignoresMissing;
         try
         {
-            return opens ? EvaluateOpened(node) : Evaluate(node);
+            if (opens)
+                PushOpened(node);
+            else
+                Push(node);
+            return true;
         }
         catch (SqlException error) when (PathItems.IsAboutData(error))
         {
-            return null;
+            return false;
         }
         finally
         {
