@@ -5,6 +5,7 @@ using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Replication.CatchUp;
 using ShardForge.Benchmarks.Sql;
+using ShardForge.Benchmarks.Sql.Growth;
 using ShardForge.Benchmarks.Sql.Mapper;
 using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Benchmarks.Sql.Overload;
@@ -66,6 +67,10 @@ if (args is ["overload", .. string[] overloadArgs])
     return await new OverloadBenchmark(overloadArgs).RunAsync();
 if (args is [OverloadBenchmark.BusyArgument])
     return OverloadBenchmark.KeepBusy();
+if (args is ["growth", .. string[] growthArgs])
+    return await new GrowthBenchmark(growthArgs).RunAsync();
+if (args is ["life", .. string[] lifeArgs])
+    return await new LifeBenchmark(lifeArgs).RunAsync();
 if (args is [NodeProcesses.Argument])
     return await NodeProcesses.ServeAsync();
 if (args is ["mapper", .. string[] mapperArgs])

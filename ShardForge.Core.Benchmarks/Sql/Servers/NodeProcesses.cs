@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using Microsoft.Extensions.Configuration;
+using ShardForge.Benchmarks.Sql.Growth;
 using ShardForge.Benchmarks.Sql.Oltp;
 using ShardForge.Hosting;
 
@@ -57,9 +58,10 @@ internal sealed class NodeProcesses : SqlServers
         return node.WorkingSet64;
     });
 
-    /// <summary>The size of the files of all nodes.</summary>
-    public long DiskBytes =>
-        new DirectoryInfo(_folder).EnumerateFiles("*", SearchOption.AllDirectories).Sum(static file => file.Exists ? file.Length : 0);
+    /// <summary>The folder with the directories of all nodes.</summary>
+    public string Folder => _folder;
+
+    protected override IEnumerable<string> Folders => Enumerable.Range(0, _count).Select(DirectoryOf);
 
     protected override IEnumerable<int> ProcessIds => _nodes.Select(static node => node.Id);
 
@@ -113,6 +115,7 @@ internal sealed class NodeProcesses : SqlServers
             {
                 AskForLeader => node.LeaderConnectionString,
                 AskForElections => $"{elections.Count}",
+                _ when line.StartsWith(NodeCalls.Prefix, StringComparison.Ordinal) => $"{await NodeCalls.RunAsync(node, line)}",
                 _ => $"{await Keys.CallAsync(node, line)}",
             });
         }
@@ -127,12 +130,20 @@ internal sealed class NodeProcesses : SqlServers
         return await node.StandardOutput.ReadLineAsync();
     }));
 
-    /// <summary>Has all nodes run <see cref="Keys.CallAsync"/>, and returns their results.</summary>
-    public Task<long[]> AskAllAsync(string line) => Task.WhenAll(_nodes.Select(async node =>
+    /// <summary>Has all nodes run <see cref="Keys.CallAsync"/> or <see cref="NodeCalls.RunAsync"/>, and returns their results.</summary>
+    public Task<long[]> AskAllAsync(string line) => Task.WhenAll(Enumerable.Range(0, _count).Select(node => AskAsync(node, line)));
+
+    public async Task<long> AskAsync(int node, string line)
     {
-        await node.StandardInput.WriteLineAsync(line);
-        return long.Parse(await node.StandardOutput.ReadLineAsync() ?? "", CultureInfo.InvariantCulture);
-    }));
+        await _nodes[node].StandardInput.WriteLineAsync(line);
+        string answer = await _nodes[node].StandardOutput.ReadLineAsync() ?? throw new InvalidOperationException("The node has ended.");
+        return long.Parse(answer, CultureInfo.InvariantCulture);
+    }
+
+    public string DirectoryOf(int node) => Path.Combine(_folder, $"n{node}");
+
+    /// <summary>Adds a setting for the processes that are started from now on.</summary>
+    public void Set(string name, string value) => _settings = [.. _settings, (name, value)];
 
     /// <summary>Stops the nodes that run, and starts new processes on the same data. Those of a command are killed.</summary>
     /// <returns>The time from the start of the new processes until all are ready.</returns>
@@ -156,7 +167,7 @@ internal sealed class NodeProcesses : SqlServers
     /// <summary>Starts a new process for a node that has ended.</summary>
     public Task ReplaceAsync(int node)
     {
-        _nodes[node].Dispose();
+        using Process ended = _nodes[node];
         return UntilReadyAsync(_nodes[node] = Process.Start(Describe(node))!);
     }
 
@@ -180,7 +191,7 @@ internal sealed class NodeProcesses : SqlServers
     {
         ProcessStartInfo start = _command is null ? OwnProgram.With([Argument]) : new ProcessStartInfo(_command, Argument);
         start.RedirectStandardInput = start.RedirectStandardOutput = true;
-        start.Environment["ShardForge__DataDirectory"] = Path.Combine(_folder, $"n{node}");
+        start.Environment["ShardForge__DataDirectory"] = DirectoryOf(node);
         start.Environment["ShardForge__Postgres__EndPoint"] = $"127.0.0.1:{_ports[node]}";
         start.Environment["ShardForge__Postgres__TrustLocal"] = "true";
         foreach ((string name, string value) in _settings)

@@ -30,7 +30,7 @@ internal sealed class PostgresPeer : IDisposable
 
     private static bool IsRoot => Environment.UserName == "root";
 
-    private string Data => Path.Combine(_folder, "data");
+    public string Data => Path.Combine(_folder, "data");
 
     public int Port { get; }
 

@@ -20,6 +20,8 @@ internal sealed class PostgresProcesses : SqlServers
 
     protected override IEnumerable<int> ProcessIds => _servers.Select(static server => server.ProcessId);
 
+    protected override IEnumerable<string> Folders => _servers.Select(static server => server.Data);
+
     /// <param name="count">The number of servers, including the primary.</param>
     /// <param name="settings">Further settings, such as <c>work_mem=64MB</c>.</param>
     /// <returns>The running servers, or null if PostgreSQL is not installed.</returns>

@@ -35,7 +35,21 @@ internal abstract class SqlServers : IDisposable
     /// <summary>The resident memory of all server processes, in which a shared page counts once.</summary>
     public long ProportionalBytes => 1024 * Sum("smaps_rollup", static text => Field(text, "Pss:"));
 
+    /// <summary>The bytes that all server processes have read from files, including those that the page cache had.</summary>
+    public long ReadCallBytes => Sum("io", static text => Field(text, "rchar:"));
+
+    /// <summary>The bytes that all server processes have written to files, including those that never reached the disk.</summary>
+    public long WriteCallBytes => Sum("io", static text => Field(text, "wchar:"));
+
+    /// <summary>The resident memory of the largest main process.</summary>
+    public long LargestResidentBytes => 1024 * ProcessIds.Max(static id => Field(Read($"/proc/{id}/status") ?? "", "VmRSS:"));
+
+    /// <summary>The size of the files of all servers.</summary>
+    public long DiskBytes => Folders.Sum(static folder => SizeOf(new DirectoryInfo(folder)));
+
     protected abstract IEnumerable<int> ProcessIds { get; }
+
+    protected abstract IEnumerable<string> Folders { get; }
 
     /// <summary>The connection string for Npgsql. Clients with consecutive numbers are spread over the nodes.</summary>
     public string ConnectionString(int client = 0, string? database = null) =>
@@ -58,7 +72,7 @@ internal abstract class SqlServers : IDisposable
     private static long Number(string text) => long.Parse(text, CultureInfo.InvariantCulture);
 
     private static long Field(string text, string name) =>
-        text.Split([' ', '\n'], StringSplitOptions.RemoveEmptyEntries).SkipWhile(word => word != name).Skip(1).Take(1).Sum(Number);
+        text.Split([' ', '\t', '\n'], StringSplitOptions.RemoveEmptyEntries).SkipWhile(word => word != name).Skip(1).Take(1).Sum(Number);
 
     private static long CpuTicksOf(string stat) => stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11..15].Sum(Number);
 
@@ -72,6 +86,19 @@ internal abstract class SqlServers : IDisposable
         {
             // The process has just ended, and now counts towards its parent.
             return null;
+        }
+    }
+
+    private static long SizeOf(DirectoryInfo folder)
+    {
+        try
+        {
+            return folder.EnumerateFiles().Sum(static file => file.Exists ? file.Length : 0) + folder.EnumerateDirectories().Sum(SizeOf);
+        }
+        catch (IOException)
+        {
+            // The server has just deleted the folder.
+            return 0;
         }
     }
 
