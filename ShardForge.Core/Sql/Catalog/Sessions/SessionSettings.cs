@@ -132,6 +132,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
     private ImmutableSortedDictionary<string, string> _defaults = s_defaults;
     private SettingsView? _view;
 
+    // The values that were last parsed. A change of the role alone does not parse them again.
+    private (ImmutableSortedDictionary<string, string> Values, SettingsView View) _parsed = (s_defaults, s_defaultView);
+
     // As in PostgreSQL, a parameter of the application stays known, with an empty value, after a rollback or RESET ALL.
     private ImmutableHashSet<string> _introduced = [];
 
@@ -289,9 +292,12 @@ internal sealed class SessionSettings(DatabaseId database = default)
 
     private void Become(SessionIdentity identity)
     {
+        bool isParsed = _parsed.Values == _values;
         Identity = identity;
         Values = _values.SetItem("session_authorization", identity.SessionUser.Name).SetItem("role", identity.SetRole?.Name ?? NoRole)
             .SetItem("is_superuser", SettingParser.NameOf(identity.CurrentUser.IsSuperuser));
+        if (isParsed)
+            _parsed.Values = _values;
     }
 
     /// <summary>Runs RESET ALL, which resets everything except the session's identity.</summary>
@@ -324,7 +330,12 @@ internal sealed class SessionSettings(DatabaseId database = default)
 
     // This is kept apart so that View, which every point read uses, is small enough to be inlined.
     [MethodImpl(MethodImplOptions.NoInlining)]
-    private SettingsView CreateView() => _view = ForSession(_values == s_defaults ? s_defaultView : SettingsView.Create(_values));
+    private SettingsView CreateView()
+    {
+        if (_parsed.Values != _values)
+            _parsed = (_values, _values == s_defaults ? s_defaultView : SettingsView.Create(_values));
+        return _view = ForSession(_parsed.View);
+    }
 
     private SettingsView ForSession(SettingsView view) => view with
     {
