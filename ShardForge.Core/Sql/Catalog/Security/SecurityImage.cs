@@ -145,7 +145,8 @@ internal sealed record SecurityImage
     }
 
     /// <summary>Returns <see cref="GroupsOf"/> as a set, which is computed once for each version of the roles.</summary>
-    private HashSet<uint> Reach(uint role, MembershipOptions through) => Find(role) is null ? [role]
+    private HashSet<uint> Reach(uint role, MembershipOptions through) =>
+        Graph.Reached.TryGetValue((role, through), out HashSet<uint>? known) ? known : Find(role) is null ? [role]
         : Graph.Reached.GetOrAdd((role, through), static (key, image) => [.. image.GroupsOf(key.Role, key.Through)], this);
 
     public bool HasRolesOf(SecurityImage other) => Graph == other.Graph;

@@ -33,9 +33,13 @@ internal static class PrivilegeFunctions
 
             foreach (string other in (string[])["name", "oid"])
             {
-                Add(catalog, $"pg_has_role({role}{other}, text) bool", (arguments, server, _) =>
-                    Flag(HasRole(RoleOf(arguments, role, server), GetRole(arguments[^2], other == "oid", server), arguments[^1].Text,
-                        server.Catalog.Security)));
+                bool isOid = other == "oid";
+                catalog.Add($"pg_has_role({role}{other}, text) bool", (arguments, context) =>
+                {
+                    ServerView server = ServerOf(context);
+                    return Flag(HasRole(RoleOf(arguments, role, server), GetRole(arguments[^2], isOid, server), arguments[^1].Text,
+                        server.Catalog.Security));
+                }, Volatility.Stable);
             }
         }
     }
@@ -109,7 +113,7 @@ internal static class PrivilegeFunctions
             : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized privilege type: \"{name}\"");
     }
 
-    private static Role RoleOf(SqlValue[] arguments, string role, ServerView server) =>
+    private static Role RoleOf(ReadOnlySpan<SqlValue> arguments, string role, ServerView server) =>
         role.Length == 0 ? server.User : GetRole(arguments[0], role == "oid, ", server);
 
     private static Role GetRole(SqlValue value, bool isOid, ServerView server) =>
