@@ -19,6 +19,9 @@ public sealed class RecursionTests
         ["ObjectFinder.Missing"] = "one level",
         ["CharacterSet.FindClass"] = "one level",
         ["JsonObject.get_Parsed"] = "one level",
+        ["JsonArray.get_Measured"] = "one level, because the arrays in an unparsed array are parsed and measured at once",
+        ["JsonProbe"] = "a probe is built from at most JsonProbe.PartsMax parts of a constant, a path or a condition",
+        ["PathProbes."] = "it gives up after JsonProbe.PartsMax nodes",
         ["DdlParser.ParseSchema"] = "a schema holds no schemas",
     };
 
