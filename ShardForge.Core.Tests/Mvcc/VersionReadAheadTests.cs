@@ -45,9 +45,9 @@ internal sealed class VersionReadAheadTests
                 KeyRange range = KeyRange.Between(keys[random.Next(100)], keys[^random.Next(1, 100)]);
                 Timestamp readAt = new((ulong)random.Next(1, TimestampMax + 2));
                 Timestamp? after = random.Next(4) == 0 ? new(readAt.Value / 2) : null;
-                using MvccCursor ahead = new(tables, range, readAt, reverse: false, ofTables) { After = after };
-                using MvccCursor steps = new(model, range, readAt, reverse: false, ofModel) { After = after };
-                using MvccCursor back = new(tables, range, readAt, reverse: true, ofTables) { After = after };
+                using MvccCursor ahead = new(tables, range, readAt, reverse: false, ofTables, after: after);
+                using MvccCursor steps = new(model, range, readAt, reverse: false, ofModel, after: after);
+                using MvccCursor back = new(tables, range, readAt, reverse: true, ofTables, after: after);
                 string expected = string.Concat(Show(steps));
                 Assert.That(string.Concat(Show(ahead)), Is.EqualTo(expected), $"round {round}");
                 Assert.That(string.Concat(Show(back).Reverse()), Is.EqualTo(expected), $"round {round}, in reverse");

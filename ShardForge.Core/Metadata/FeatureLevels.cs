@@ -68,6 +68,9 @@ internal static class FeatureLevels
     /// <summary>Vectors of more than 2,000 bytes that are stored apart from their rows, as large values are (R147).</summary>
     public const int VectorsApart = Release06;
 
+    /// <summary>A page of a change feed that tells which changes replace a value (R251).</summary>
+    public const int ReplacedValues = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

@@ -30,7 +30,10 @@ internal sealed class MvccCursor : IDisposable
     private const int AbsentBeforeLook = 16, AbsentBeforeSurvey = 64;
 
     private readonly IStorageIterator _versions;
+    private readonly IStorageEngine _engine;
+    private readonly IStorageSnapshot? _snapshot;
     private readonly Timestamp _readAt;
+    private readonly Timestamp? _after;
     private readonly bool _reverse;
     private byte[] _absentFrom = [];
     private int _absentCount, _absentFromBytes;     // the run of deleted keys since the last value or vacant range
@@ -45,6 +48,7 @@ internal sealed class MvccCursor : IDisposable
     private int _seeksInARow;       // the keys that were left by a seek, since steps last sufficed
     private State _state;
     private ArrayBufferWriter<byte>? _copied;       // a copy of the current version, in reverse scans
+    private byte[]? _changed;                       // the current value, in scans of changes
     private VersionReadAhead _ahead;   // while this is on a version, it holds the current key, and _key is stale
 
     private enum State : byte
@@ -65,16 +69,21 @@ internal sealed class MvccCursor : IDisposable
     /// <param name="vacant">Ranges that may be skipped: <see cref="VacantRanges.Ranges"/>, read after the snapshot was taken. May be
     /// null.</param>
     /// <param name="passesCacheBy">See <see cref="StorageScanOptions.BypassesCache"/>.</param>
+    /// <param name="after">If set, the cursor returns only keys written or deleted after this timestamp, instead of the keys that have a
+    /// value (<see cref="ChangedVersions"/>).</param>
     public MvccCursor(
         IStorageEngine engine, KeyRange range, Timestamp readAt, bool reverse, IStorageSnapshot? snapshot, VacantRange[]? vacant = null,
-        bool passesCacheBy = false)
+        bool passesCacheBy = false, Timestamp? after = null)
     {
         Vacant = vacant ?? [];
         _readAt = readAt;
         _reverse = reverse;
-        _versions = engine.Scan(
-            MvccKey.VersionRange(range),
-            snapshot is null && !passesCacheBy ? null : new StorageScanOptions { Snapshot = snapshot, BypassesCache = passesCacheBy });
+        (_engine, _snapshot, _after) = (engine, snapshot, after);
+
+        // A key's visible version is either in the window, and so not skipped, or not wanted.
+        _versions = after is { } start && !reverse ? ChangedVersions.Find(engine, range, ChangedVersions.Between(start, readAt), snapshot)
+            : engine.Scan(MvccKey.VersionRange(range),
+                snapshot is null && !passesCacheBy ? null : new StorageScanOptions { Snapshot = snapshot, BypassesCache = passesCacheBy });
     }
 
     /// <summary>
@@ -93,7 +102,7 @@ internal sealed class MvccCursor : IDisposable
     }
 
     /// <summary>The current value, valid until the next move.</summary>
-    public ReadOnlySpan<byte> Value => Version[_headerBytes..];
+    public ReadOnlySpan<byte> Value => _changed ?? Version[_headerBytes..];
 
     /// <summary>Timestamp of the current version.</summary>
     public Timestamp Timestamp { get; private set; }
@@ -101,12 +110,7 @@ internal sealed class MvccCursor : IDisposable
     /// <summary>When the current value expires, or zero if it never does.</summary>
     public Timestamp Expiry { get; private set; }
 
-    /// <summary>
-    /// If set, the cursor returns only keys written or deleted after this timestamp, instead of the keys that have a value.
-    /// </summary>
-    public Timestamp? After { get; init; }
-
-    /// <summary>Whether the current version is a tombstone, which is possible only if <see cref="After"/> is set.</summary>
+    /// <summary>Whether the current version is a tombstone, which is possible only in a scan of changes.</summary>
     public bool IsDeleted { get; private set; }
 
     /// <summary>
@@ -143,7 +147,7 @@ internal sealed class MvccCursor : IDisposable
     /// <summary>Counts and passes those of the next keys that have been read ahead. Only a move may follow.</summary>
     /// <param name="countMax">The most keys to pass.</param>
     /// <param name="valueBytes">Is raised by the size of their versions.</param>
-    public int SkipReadAhead(int countMax, ref long valueBytes) => After is null ? _ahead.SkipPlain(countMax, ref valueBytes) : 0;
+    public int SkipReadAhead(int countMax, ref long valueBytes) => _after is null ? _ahead.SkipPlain(countMax, ref valueBytes) : 0;
 
     /// <summary>Makes a forward cursor continue at a user key of its range, which may lie before the current one.</summary>
     public void Seek(ReadOnlySpan<byte> userKey)
@@ -320,12 +324,24 @@ internal sealed class MvccCursor : IDisposable
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private bool IsPresent(out ReadOnlySpan<byte> value)
     {
+        if (_after is { } after)
+            return IsChanged(after, out value);
         value = Version;
         VersionHeader header = VersionHeader.IsPlain(value, out _headerBytes) ? default : VersionHeader.Read(value, out _headerBytes);
         value = value[_headerBytes..];
         Expiry = header.Expiry;
         IsDeleted = header.IsDeleted;
-        return After is { } after ? Timestamp > after : header.IsPresentAt(_readAt);
+        return header.IsPresentAt(_readAt);
+    }
+
+    private bool IsChanged(Timestamp after, out ReadOnlySpan<byte> value)
+    {
+        value = default;
+        if (Timestamp <= after || !ChangedVersions.TryRead(_engine, Key, Timestamp, _snapshot, out VersionRead version))
+            return false;
+        (Expiry, IsDeleted) = (version.Header.Expiry, version.Header.IsDeleted);
+        value = _changed = version.Value ?? [];
+        return true;
     }
 
     private bool IsOnKey(out Timestamp timestamp)

@@ -90,8 +90,10 @@ internal static class MvccReader
         IStorageEngine engine, KeyRange userKeys, Timestamp above, Timestamp upTo, IStorageSnapshot? snapshot = null,
             Func<ReadOnlySpan<byte>, bool>? isHidden = null, VacantRange[]? vacant = null)
     {
-        using IStorageIterator iterator = engine.Scan(
-            MvccKey.VersionRange(userKeys), snapshot is null ? null : new StorageScanOptions { Snapshot = snapshot });
+        // Rows never expire, so in a table only the versions of the interval matter.
+        bool skips = NamespaceKey.NamespaceOf(userKeys.Start.Span) == KeyNamespace.Tables;
+        using IStorageIterator iterator = skips ? ChangedVersions.Find(engine, userKeys, ChangedVersions.Between(above, upTo), snapshot)
+            : engine.Scan(MvccKey.VersionRange(userKeys), snapshot is null ? null : new StorageScanOptions { Snapshot = snapshot });
         int deletes = 0;
         bool any = iterator.MoveNext();
         while (any)
@@ -100,7 +102,8 @@ internal static class MvccReader
             Timestamp timestamp = MvccKey.ReadSuffix(key[^MvccKey.SuffixBytes..]);
             bool counts = timestamp > above
                 ? timestamp <= upTo
-                : VersionHeader.HasExpiry(value) && HasExpired(engine, key, VersionHeader.Read(value, out _), above, upTo, snapshot);
+                : !skips && VersionHeader.HasExpiry(value)
+                    && HasExpired(engine, key, VersionHeader.Read(value, out _), above, upTo, snapshot);
             if (counts && isHidden?.Invoke(key) != true)
                 return true;
             any = VersionHeader.IsTombstone(value) && ++deletes % DeletesBeforeLook == 0 && VacantRange.TrySkip(

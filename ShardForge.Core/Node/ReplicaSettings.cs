@@ -25,6 +25,7 @@ internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
             Replica = replica,
             NodeId = core.NodeId,
             Directory = core.Disks.PathOf(replica),
+            TemporaryDirectory = (core.Disks.Find(replica) ?? core.Disks.Home).TemporaryDirectory,
             Generation = generation,
             StorageEngine = core.Config.StorageEngine,
             Resources = core.Resources,

@@ -46,4 +46,7 @@ public readonly record struct KeyChange(byte[] Key, byte[]? Value)
 
     /// <summary>Whether the key was deleted. The key need not have existed before.</summary>
     public bool IsDelete => Value is null;
+
+    /// <summary>Whether the key is known to have had a value just before. False tells nothing.</summary>
+    internal bool Replaces { get; init; }
 }

@@ -93,6 +93,9 @@ public sealed record WatchOptions
 
     internal FeedDemand? Demand { get; init; }
 
+    /// <summary>Whether the consumer has a use for <see cref="KeyChange.Replaces"/>, which costs the shards some reads.</summary>
+    internal bool WantsReplaced { get; init; }
+
     internal void Validate()
     {
         if (ProgressInterval < TimeSpan.FromMilliseconds(1) || ProgressInterval > TimeSpan.FromHours(1))

@@ -244,6 +244,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         await _leadership.EndTakeOversAsync().ConfigureAwait(false);
         await Publisher.Running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await _core.Engine.CloseAsync().ConfigureAwait(false);
+        _feed.Close();
         _stopping.Dispose();
     }
 

@@ -24,6 +24,9 @@ internal sealed record ShardReplicaOptions
     /// </summary>
     public string? Directory { get; init; }
 
+    /// <summary>The directory in which feeds sort a large backlog. If null, they read it in several passes.</summary>
+    public string? TemporaryDirectory { get; init; }
+
     /// <summary>The current generation, as recorded in the node log (R33). The others are deleted.</summary>
     public long Generation { get; init; } = 1;
 

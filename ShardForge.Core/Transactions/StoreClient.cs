@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Feed;
 using ShardForge.Replication.Protocol;
@@ -235,6 +236,7 @@ internal sealed class StoreClient
             ProgressInterval = options.ProgressInterval,
             Demand = options.Demand,
             MayOmit = mayOmit,
+            TellsReplaced = options.WantsReplaced && _context.Features.IsAgreed(FeatureLevels.ReplacedValues),
             PageBytesMax = _context.Limits.ScanPageBytesMax,
         }, ranges);
         using OpenFeeds.Reader reader = _context.Feeds.Open();

@@ -84,49 +84,6 @@ internal sealed class ChangeBufferTests
     }
 
     [Test]
-    public async Task A_catch_up_from_the_engine_returns_the_same_changes_in_bounded_parts()
-    {
-        await using IStorageEngine engine = await StorageEngines.InMemory().OpenAsync(
-            new StorageEngineContext { VersionSuffixBytes = MvccKey.SuffixBytes });
-        System.Random random = new(7);
-        SortedDictionary<(ulong, string), string?> model = [];
-        StorageBatch batch = new();
-        for (int i = 0; i < 400; i++)
-        {
-            (ulong at, string key) = ((ulong)random.Next(1, 120), $"k{random.Next(40)}");
-            string? value = random.Next(4) == 0 ? null : $"v{i}";
-            if (!model.TryAdd((at, key), value))
-                continue;
-            Put(batch, at, key, value);
-        }
-
-        await engine.WriteAsync(batch, StorageDurability.Buffered);
-        foreach (int bytesMax in new[] { 100, 700, 1 << 20 })
-        {
-            List<string> read = [];
-            Timestamp after = new(20), upTo = new(100);
-            for (int guard = 0; after < upTo; guard++)
-            {
-                Assert.That(guard, Is.LessThan(200));
-                ChangeCatchUp run = new(s_all, after, upTo, bytesMax);
-                while (!run.IsComplete)
-                    run.Continue(engine, entriesMax: 37);
-                while (after < run.Cut)
-                {
-                    Assert.That(run.Serves(s_all, after));
-                    ChangePage page = new(120);
-                    Assert.That(run.TryRead(engine, after, page, out bool isCut));
-                    read.AddRange(ChangePage.Read(page.ToArray()).Select(Show));
-                    after = isCut ? page.Last : run.Cut;
-                }
-            }
-
-            Assert.That(read, Is.EqualTo(model.Where(static entry => entry.Key.Item1 is > 20 and <= 100)
-                .Select(static entry => $"{entry.Key.Item1}:{entry.Key.Item2}={entry.Value ?? "-"}")), $"{bytesMax} bytes");
-        }
-    }
-
-    [Test]
     public void A_page_never_ends_within_a_timestamp_and_a_corrupt_page_is_rejected()
     {
         ChangePage page = new(bytesMax: 1);

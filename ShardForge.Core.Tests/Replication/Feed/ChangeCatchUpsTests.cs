@@ -48,7 +48,11 @@ internal sealed class ChangeCatchUpsTests
         _catchUps.Return(first, isWhole: true);
         Assert.That(_catchUps.TryTake(new(2, 2), all, s_after.Next, s_upTo), Is.SameAs(first));
         Assert.That(_catchUps.TryTake(new(3, 3), all, s_after, s_upTo), Is.SameAs(first));
-        Assert.That(_catchUps.TryTake(new(4, 4), all, s_after.Previous, s_upTo), Is.Not.SameAs(first), "its window begins too late");
+        ChangeCatchUp earlier = _catchUps.TryTake(new(4, 4), all, s_after.Previous, s_upTo)!;
+        Assert.That(earlier, Is.Not.SameAs(first), "its window begins too late");
+        _catchUps.Return(first, isWhole: true);
+        _catchUps.Return(first, isWhole: true);
+        _catchUps.Return(earlier, isWhole: true);
         for (ulong watcher = 1; watcher <= 4; watcher++)
             _catchUps.End(new(watcher, watcher));
         Assert.That(_catchUps.Count, Is.Zero);

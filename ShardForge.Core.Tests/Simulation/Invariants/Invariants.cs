@@ -18,6 +18,7 @@ internal static class Invariants
     {
         (s_areOn, Store) = (true, new());
         RaftInvariants.Reset();
+        SkippingInvariants.Reset();
         TimestampInvariants.Reset();
     }
 

@@ -75,7 +75,7 @@ internal static partial class NodeFiles
         RegexOptions.None, MatchMillisecondsMax)]
     private static partial Regex TemporaryDirectory { get; }
 
-    [GeneratedRegex(@"\A(?:sql-[1-9][0-9]*\.rows|cold-cache)\z", RegexOptions.None, MatchMillisecondsMax)]
+    [GeneratedRegex(@"\A(?:sql-[1-9][0-9]*\.rows|feed-r[0-9]+-[0-9]+\.changes|cold-cache)\z", RegexOptions.None, MatchMillisecondsMax)]
     private static partial Regex TemporaryFile { get; }
 
     [GeneratedRegex(@"\A(?:[0-9]{16}\.(?:seg|free|new)|end|end\.new)\z", RegexOptions.None, MatchMillisecondsMax)]

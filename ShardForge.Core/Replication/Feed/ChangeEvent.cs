@@ -11,6 +11,9 @@ internal readonly record struct ChangeEvent(Timestamp Timestamp, byte[] Key, byt
     /// <summary>When the value expires, or zero if it never does.</summary>
     public Timestamp Expiry { get; init; }
 
+    /// <inheritdoc cref="KeyChange.Replaces"/>
+    public bool Replaces { get; init; }
+
     /// <summary>The approximate memory use, in bytes.</summary>
     public int ChargedBytes => Key.Length + (Value?.Length ?? 0) + OverheadBytes;
 

@@ -9,14 +9,14 @@ namespace ShardForge.Replication.Feed;
 /// <remarks><code>page | (timestamp 8 | key | value?) | ... |          little-endian; parts as in ShardCodec; travels in
 /// ShardResponse.Value</code>
 /// A value with an expiry has the tag 2 instead of 1 and is followed by its expiry (8 bytes). Such values occur only once the cluster has
-/// the feature level for them.
+/// the feature level for them. Another value has the tag 3 if it <see cref="ChangeEvent.Replaces"/> one, which only a request can ask for.
 /// </remarks>
 internal sealed class ChangePage(int bytesMax, bool mayOmit = false)
 {
     /// <summary>The size in bytes above which the changes of one timestamp may be cut short, unless pages are larger.</summary>
     private const int CommitBytesMax = 4 * 1024 * 1024;
 
-    private const byte ValueWithExpiry = 2;
+    private const byte ValueWithExpiry = 2, ReplacingValue = 3;
 
     private readonly ArrayBufferWriter<byte> _bytes = new();
 
@@ -27,6 +27,13 @@ internal sealed class ChangePage(int bytesMax, bool mayOmit = false)
 
     /// <summary>The commit timestamp of the last change, or zero if the page is empty.</summary>
     public Timestamp Last { get; private set; }
+
+    public int Bytes => _bytes.WrittenCount;
+
+    public ReadOnlySpan<byte> Written => _bytes.WrittenSpan;
+
+    /// <summary>Whether a commit of this size may be cut short.</summary>
+    public static bool IsLarge(long commitBytes) => commitBytes > CommitBytesMax;
 
     /// <summary>
     /// Adds a change. Returns false if the page is full; it then holds everything up to <see cref="Last"/>. Further changes of the last
@@ -53,7 +60,12 @@ internal sealed class ChangePage(int bytesMax, bool mayOmit = false)
         ShardWriter writer = new(_bytes);
         writer.UInt64(change.Timestamp.Value);
         writer.Bytes(change.Key);
-        if (change.Expiry.IsZero || change.Value is null)
+        if (change is { Replaces: true, Expiry.IsZero: true, Value: { } replacing })
+        {
+            writer.Byte(ReplacingValue);
+            writer.Bytes(replacing);
+        }
+        else if (change.Expiry.IsZero || change.Value is null)
         {
             writer.OptionalBytes(change.Value);
         }
@@ -80,6 +92,7 @@ internal sealed class ChangePage(int bytesMax, bool mayOmit = false)
             byte[] key = reader.Bytes();
             ChangeEvent change = reader.TryByte(ValueWithExpiry)
                 ? new ChangeEvent(commit, key, reader.Bytes()) { Expiry = reader.Timestamp() }
+                : reader.TryByte(ReplacingValue) ? new ChangeEvent(commit, key, reader.Bytes()) { Replaces = true }
                 : new ChangeEvent(commit, key, reader.OptionalBytes());
             if (changes.Count > 0 && change.CompareTo(changes[^1]) <= 0)
                 throw new InvalidDataException("A page of changes is not in order.");

@@ -17,7 +17,8 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
     // The number of versions that one catch-up request examines, which takes a few milliseconds.
     private const int CatchUpEntriesMax = 20_000;
 
-    private readonly ChangeCatchUps _catchUps = new(core.Options.TimeProvider);
+    private readonly ChangeCatchUps _catchUps = new(core.Options.TimeProvider, core.Options.TemporaryDirectory is not { } directory ? null
+        : number => new(core.Options.FileSystem, Path.Combine(directory, $"feed-{core.Options.Replica}-{number}.changes")));
 
     /// <summary>The memory held for feeds, in bytes, and the number of catch-up scans.</summary>
     public (long Bytes, int CatchUps) Held => (changes.HeldBytes, _catchUps.Count);
@@ -31,6 +32,9 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
         changes.EndSilent();
         _catchUps.EndSilent();
     }
+
+    /// <summary>Deletes the temporary files of feeds. Call it after the engine has closed.</summary>
+    public void Close() => _catchUps.EndAll();
 
     /// <summary>Returns a feed's next page of changes.</summary>
     public async ValueTask<ShardResponse> ChangesAsync(ChangesRequest request, Epoch epoch, CancellationToken cancellationToken)
@@ -163,7 +167,7 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
             return NotLeader();
         try
         {
-            if (_catchUps.TryTake(request.Watch, filter, request.After, resolved, request.MayOmit) is not { } run)
+            if (_catchUps.TryTake(request.Watch, filter, request.After, resolved, request.MayOmit, request.TellsReplaced) is not { } run)
             {
                 isQueued = true;
                 resolved = request.After;
@@ -174,17 +178,12 @@ internal sealed class ShardFeed(ReplicaCore core, ReplicaLocks locks, ChangeBuff
             try
             {
                 run.Continue(engine.Engine, CatchUpEntriesMax);
-                isWhole = true;
 
                 // A shared scan is also useless if its window was cut before this watcher's position.
                 bool isReady = run.IsComplete && run.Serves(filter, request.After);
                 resolved = isReady ? run.Cut : request.After;
-                if (isReady && !run.TryRead(engine.Engine, request.After, page, out isCut))
-                {
-                    return BelowLimit(request.After) ?? Responses.Faulted(
-                        new InvalidDataException("A version that a change feed needs is missing, although it is above the history limit."));
-                }
-
+                isCut = isReady && run.Read(request.After, page);
+                isWhole = true;
                 return null;
             }
             finally

@@ -122,6 +122,8 @@ internal static class ShardCodec
                 writer.Int32(changes.BytesMax);
                 if (changes.MayOmit)
                     writer.Byte(1);
+                if (changes.TellsReplaced)
+                    writer.Byte(2);
                 break;
             case WatchRequest watch:
                 writer.Byte((byte)watch.Step);
@@ -225,6 +227,7 @@ internal static class ShardCodec
                 UpTo = reader.Timestamp(),
                 BytesMax = reader.NotNegative(),
                 MayOmit = reader.TryByte(1),
+                TellsReplaced = reader.TryByte(2),
             },
             Kind.Watch => new WatchRequest
             {

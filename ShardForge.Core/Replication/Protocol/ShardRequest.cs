@@ -81,6 +81,9 @@ internal sealed record ChangesRequest : ShardRequest
     /// </summary>
     public bool MayOmit { get; init; }
 
+    /// <summary>Whether the page may tell which changes replace a value (R251). Only from feature level 7 on.</summary>
+    public bool TellsReplaced { get; init; }
+
     public required int BytesMax { get; init; }
 }
 

@@ -166,10 +166,7 @@ internal sealed class ScanReads(
 
             using MvccCursor cursor = new(
                 engine.Engine, page.Rest, request.ReadAt, request.Reverse, snapshot, request.After is null ? vacant.Ranges : null,
-                passesCacheBy: request.Content == ScanContent.Versions || request.Program?.PassesCacheBy == true)
-            {
-                After = request.After,
-            };
+                passesCacheBy: request.Content == ScanContent.Versions || request.Program?.PassesCacheBy == true, request.After);
             if (locked.Count + staged.Length > 0)
             {
                 using LockCursor lockCursor = new(engine.Engine, locked, page.Rest, request.Reverse, request.ReadAt, snapshot, staged);

@@ -208,6 +208,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             UpTo = upTo,
             BytesMax = _settings.PageBytesMax,
             MayOmit = _settings.MayOmit,
+            TellsReplaced = _settings.TellsReplaced,
         };
         try
         {
@@ -260,8 +261,9 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             KeyChange[] set = new KeyChange[end - at];
             for (int i = 0; i < set.Length; i++)
             {
-                DateTimeOffset? expiresAt = changes[at + i].Expiry is { IsZero: false } expiry ? expiry.Time : null;
-                set[i] = new KeyChange(changes[at + i].Key, changes[at + i].Value) { ExpiresAt = expiresAt };
+                ChangeEvent change = changes[at + i];
+                DateTimeOffset? expiresAt = change.Expiry is { IsZero: false } expiry ? expiry.Time : null;
+                set[i] = new KeyChange(change.Key, change.Value) { ExpiresAt = expiresAt, Replaces = change.Replaces };
             }
 
             yield return new ChangeSet(new FeedPosition(changes[at].Timestamp), set) { HasMore = end < changes.Count };
@@ -413,4 +415,7 @@ internal sealed record ChangeFeedSettings
 
     /// <summary>Whether shards may cut large commits short; see <see cref="ChangesRequest.MayOmit"/>.</summary>
     public bool MayOmit { get; init; }
+
+    /// <inheritdoc cref="ChangesRequest.TellsReplaced"/>
+    public bool TellsReplaced { get; init; }
 }

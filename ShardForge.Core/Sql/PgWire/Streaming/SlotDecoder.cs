@@ -95,6 +95,9 @@ internal sealed class SlotDecoder(
         {
             IsWanted = key => tables.Find(key) is not null,
             Journals = tables.Journals,
+
+            // Several updates are put in order by the old values of their unique columns (R173).
+            IgnoresOld = (key, isOnly) => _tables.Find(key) is { IsFoundByKey: true } table && (isOnly || table.Constraints is []),
         };
 
     /// <returns>False if the feed has to continue on other ranges.</returns>

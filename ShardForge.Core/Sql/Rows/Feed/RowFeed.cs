@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Replication;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Staging;
@@ -37,6 +38,9 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
 {
     private static readonly PlacedRange s_version = SystemTables.RangeOf(SystemTables.Version.Id, SystemTables.Version.Id);
 
+    // Stands for an old row of which only its existence is known.
+    private static readonly byte[] s_unread = [0];
+
     private readonly Queue<RowCommit> _ahead = new();
     private IAsyncEnumerator<ChangeSet>? _keys;
 
@@ -45,6 +49,12 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
 
     /// <summary>Selects the keys that are wanted, if the ranges have others too.</summary>
     public Predicate<byte[]> IsWanted { get; init; } = static _ => true;
+
+    /// <summary>
+    /// Tells, for a row's key and whether it is the only change of its commit, if the reader of an update without large values only needs
+    /// to know that there was an old row (R251). <see cref="RowDelta.Old"/> may then be no row at all. Null if it always needs the row.
+    /// </summary>
+    public Func<byte[], bool, bool>? IgnoresOld { get; init; }
 
     /// <summary>Whether the next commit has already been fetched.</summary>
     public bool HasMore => _ahead.Count > 0 || _keys?.Current?.HasMore == true;
@@ -55,7 +65,20 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
     {
         if (_ahead.Count == 0)
             await ReadAheadAsync(cancellationToken).ConfigureAwait(false);
-        return _ahead.Dequeue();
+        RowCommit commit = _ahead.Dequeue();
+
+        // A commit that was read ahead with this one may have changed what the reader needs.
+        for (int i = 0; i < commit.Rows?.Length; i++)
+        {
+            if (commit.Rows[i] is var row && row.Old == s_unread && !IgnoresOld!(row.Key, commit.Set.Changes.Count == 1))
+            {
+                byte[]?[] old = await SnapshotAt(client, commit.At.Previous)
+                    .GetManyAsync([row.Key], cancellationToken).ConfigureAwait(false);
+                commit.Rows[i] = row with { Old = old[0] };
+            }
+        }
+
+        return commit;
     }
 
     /// <summary>Returns a commit's changes of one watched table, in key order and in batches. It can be enumerated again.</summary>
@@ -97,11 +120,12 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
     private async ValueTask ReadAheadAsync(CancellationToken cancellationToken)
     {
         _keys ??= client.WatchAsync(Journals is { } range ? [s_version, range, .. ranges] : [s_version, .. ranges],
-            from, options, mayOmit: true, watching).GetAsyncEnumerator(watching);
+            from, options with { WantsReplaced = IgnoresOld is not null }, mayOmit: true, watching).GetAsyncEnumerator(watching);
 
         // Each changed row has a place among the values. A large commit ends the batch, because the values would not follow it.
         Dictionary<byte[], int> places = new(KeyComparer.Instance);
         List<(ReadOnlyMemory<byte> Key, int Place)> unknown = [];
+        List<int> unread = [];
         List<(KeyChange Change, int Place, bool IsListed)> changes = [];
         List<(ChangeSet Set, CommitJournal? Journal, int? End)> sets = [];
         while (sets.Count == 0 || (_keys.Current.HasMore && changes.Count < rowsAtOnce && sets[^1].End is not null))
@@ -110,6 +134,7 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
             ChangeSet set = _keys.Current;
             CommitJournal? journal = Journals is { } journals ? CommitJournal.Of(client, journals, set) : null;
             bool isLarge = set.Changes.Count > rowsAtOnce || StoreClient.IsOmitted(set);
+            bool mayIgnoreOld = IgnoresOld is not null && !set.Changes.Any(IsVersion);
             foreach (KeyChange change in isLarge ? [] : set.Changes)
             {
                 if (IsVersion(change) || !IsWanted(change.Key))
@@ -118,7 +143,10 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
                 if (!places.TryGetValue(change.Key, out int place))
                 {
                     places.Add(change.Key, place = places.Count);
-                    if (!isListed)
+                    if (mayIgnoreOld && change.Replaces && !RowEncoding.HasLargeValues(change.Value)
+                        && IgnoresOld!(change.Key, set.Changes.Count == 1))
+                        unread.Add(place);
+                    else if (!isListed)
                         unknown.Add((change.Key, place));
                 }
 
@@ -133,6 +161,7 @@ internal sealed class RowFeed(StoreClient client, IEnumerable<PlacedRange> range
                 .GetManyAsync(unknown.ConvertAll(static each => each.Key), cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < read.Length; i++)
             values[unknown[i].Place] = read[i];
+        unread.ForEach(place => values[place] = s_unread);
         List<RowDelta> rows = [];
         int next = 0;
         foreach ((ChangeSet set, CommitJournal? journal, int? end) in sets)
