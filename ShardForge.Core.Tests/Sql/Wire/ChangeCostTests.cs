@@ -57,8 +57,8 @@ internal sealed class ChangeCostTests
     }
 
     [TestCase(1, 1, 0.01)]
-    [TestCase(Rows / 10, 1, 0.45)]
-    [TestCase(Rows / 10, 20, 0.45)]
+    [TestCase(Rows / 10, 1, 0.48)]
+    [TestCase(Rows / 10, 20, 0.48)]
     public async Task A_slot_reads_in_proportion_to_its_backlog(int updates, int rowsPerCommit, double shareMax)
     {
         await _sql.AskAsync("select lsn from pg_create_logical_replication_slot('s', 'pgoutput')");

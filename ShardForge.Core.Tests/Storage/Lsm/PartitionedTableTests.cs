@@ -1,6 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using ShardForge.Common;
+using ShardForge.Metadata;
+using ShardForge.Node;
 using ShardForge.Storage;
 using ShardForge.Storage.Lsm.Table;
 using ShardForge.Testing;
@@ -120,6 +122,25 @@ internal sealed class PartitionedTableTests
         Assert.That(EngineMarker.FindVersion(_files, s_directory), Is.EqualTo(1));
     }
 
+    [Test, Category("Slow")]
+    public async Task A_node_converts_its_SSTables_only_after_the_upgrade_is_finished()
+    {
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        {
+            DataDirectory = s_directory,
+            ShardCount = 1,
+            LocalAdministration = false,
+            InitialFeatureLevel = FeatureLevels.Release05,
+        }, new NodeEnvironment { FileSystem = _files, DiskReserveBytes = 0 }, CancellationToken.None);
+        await db.PutAsync(Key(1, 1), "value"u8.ToArray());
+        await db.Admin.CompactAsync();
+        string engine = Path.Combine(db.Node.Replicas.Single().Options.Directory!, "1");
+        Assert.That(() => ListFormats(engine).Distinct(), Is.EqualTo(new[] { 2 }).After(30_000, 5));
+        await db.Admin.FinishUpgradeAsync();
+        await db.Admin.CompactAsync();
+        Assert.That(() => ListFormats(engine).Distinct(), Is.EqualTo(new[] { 3 }).After(30_000, 5));
+    }
+
     [Test]
     public async Task A_standalone_engine_keeps_the_format_of_an_older_directory_until_it_is_told_to_upgrade()
     {
@@ -173,13 +194,23 @@ internal sealed class PartitionedTableTests
     {
         await engine.PutAsync(Key(1, 1), "value"u8.ToArray());
         await engine.FlushAsync();
-        return [.. _files.ListFiles(s_directory).Where(static path => path.EndsWith(".sst", StringComparison.Ordinal))
-            .Order(StringComparer.Ordinal).Select(path =>
+        return ListFormats(s_directory);
+    }
+
+    private int[] ListFormats(string directory) => [.. _files.ListFiles(directory)
+        .Where(static path => path.EndsWith(".sst", StringComparison.Ordinal)).Order(StringComparer.Ordinal).Select(path =>
+        {
+            try
             {
                 using IFile file = _files.Open(path, FileOpenMode.Read);
                 return TableFormat.ReadFooter(file, file.Length).IsPartitioned ? 3 : 2;
-            })];
-    }
+            }
+            catch (Exception error) when (error is FileNotFoundException or CorruptionException)
+            {
+                // A background job is writing or deleting the file.
+                return 0;
+            }
+        })];
 
     private ValueTask<IStorageEngine> OpenAsync(
         LsmOptions? options = null, StorageResources? resources = null, Func<bool>? mayPartition = null) =>

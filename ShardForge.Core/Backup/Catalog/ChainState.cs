@@ -129,13 +129,16 @@ internal sealed class ChainState
     /// <param name="backups">The backups, in the order in which to read them.</param>
     /// <param name="bytesMax">The read budget. SSTables that would exceed it are skipped.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <param name="first">The SSTable of each backup to begin with, modulo their number.</param>
     /// <returns>The first corruption, or null.</returns>
     public async Task<CorruptionException?> FindCorruptionAsync(
-        IEnumerable<BackupManifest> backups, long bytesMax, CancellationToken cancellationToken)
+        IEnumerable<BackupManifest> backups, long bytesMax, CancellationToken cancellationToken, ulong first = 0)
     {
         foreach (BackupManifest backup in backups)
         {
-            foreach (ManifestObject part in backup.Objects.Where(part => part.Bytes <= bytesMax))
+            int skipped = (int)(first % (ulong)Math.Max(1, backup.Objects.Count));
+            foreach (ManifestObject part in backup.Objects.Skip(skipped).Concat(backup.Objects.Take(skipped))
+                .Where(part => part.Bytes <= bytesMax))
             {
                 bytesMax -= part.Bytes;
                 try

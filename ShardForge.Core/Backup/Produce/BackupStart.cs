@@ -13,8 +13,9 @@ namespace ShardForge.Backup.Produce;
 /// and lacks that backup's data.</param>
 internal sealed class BackupStart(ChainState state, BackupOptions options, string cluster, Func<BackupManifest, bool> isKnown)
 {
-    // Only this much of the base is checked, since reading all of it would cost as much as a full backup. Verification finds the rest.
-    private const long CheckedBytesMax = 64 * 1024 * 1024;
+    // Only this much of the base is checked, since reading all of it would cost as much as a full backup. That is about one SSTable, and
+    // each backup takes another one. Verification finds the rest.
+    private const long CheckedBytesMax = 12 * 1024 * 1024, CheckedDraftBytesMax = 64 * 1024 * 1024;
 
     // The unfinished backups that are newer than every listed one. Older ones have been superseded.
     private IEnumerable<string> Unfinished
@@ -55,7 +56,9 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
             || (await OpenAsync(Newest, cancellationToken).ConfigureAwait(false))?.Details.Range != options.Range)
             return null;
         IEnumerable<BackupManifest> newestFirst = Enumerable.Reverse(ReadableChain.StepsTo(state.Backups, Newest)!);
-        bool isSound = await state.FindCorruptionAsync(newestFirst, CheckedBytesMax, cancellationToken).ConfigureAwait(false) is null;
+        ulong first = Newest.Timestamp >> Timestamp.CounterBits;
+        bool isSound =
+            await state.FindCorruptionAsync(newestFirst, CheckedBytesMax, cancellationToken, first).ConfigureAwait(false) is null;
         return isSound ? Newest : null;
     }
 
@@ -72,7 +75,7 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
                 bool isWanted = soFar.IsFull || (!options.Full && soFar.Follows == follows?.Name);
                 if (isWanted && IsThere(soFar) && await OpenAsync(soFar, cancellationToken).ConfigureAwait(false) is { } opened
                     && opened.Details is { Covered: { } covered, Tables: { } tables } && opened.Details.Range == options.Range
-                    && await state.FindCorruptionAsync([soFar], CheckedBytesMax, cancellationToken).ConfigureAwait(false) is null)
+                    && await state.FindCorruptionAsync([soFar], CheckedDraftBytesMax, cancellationToken).ConfigureAwait(false) is null)
                     return new BackupDraft(
                         name, soFar.IsFull ? null : follows, opened.Key,
                         [.. soFar.Objects.Zip(tables, static (part, details) => new StoredTable(part, details))], new Coverage(covered));

@@ -171,8 +171,12 @@ internal sealed class SstWriter(
 
     private static int PowerOfTwoBelow(int number) => 1 << BitOperations.Log2((uint)number);
 
-    private bool IsBlockFull(ReadOnlySpan<byte> nextKey, long bytes) => bytes > options.BlockBytes
+    private bool IsBlockFull(ReadOnlySpan<byte> nextKey, long bytes) => bytes > options.BlockBytes && !StaysWithNewer(nextKey, bytes)
         && (bytes > (long)ScannedBlockFactor * options.BlockBytes || ScannedPrefix.IsEmpty || !nextKey.StartsWith(ScannedPrefix.Span));
+
+    // Whoever reads a change often needs the version before it too, so a block grows a little to keep the two together.
+    private bool StaysWithNewer(ReadOnlySpan<byte> nextKey, long bytes) =>
+        IsPartitioned && bytes <= options.BlockBytes + (options.BlockBytes / 2) && KeyGroup.Same(LastKey, nextKey, suffixBytes);
 
     private void NoteSequence(ulong sequence)
     {
