@@ -34,7 +34,9 @@ internal sealed class ReadPath(LsmEnvironment environment, LsmContents contents,
         using ReadState? held = HoldIfCold();
         using ReadEpoch epoch = ReadEpoch.Enter();
         ReadState state = held ?? contents.CurrentState();
-        if (_counters.CountRead() % ReadPressure.ReadsBetweenLooks == 0)
+
+        // A scan for changes reads each of them once, at a snapshot. A compaction would cost it more than it saves.
+        if (_counters.CountRead() % ReadPressure.ReadsBetweenLooks == 0 && snapshot is null)
             compactions.NoteReads();
         ulong sequence = SequenceOf(snapshot);
         if (suffixBytes > 0 && suffixBytes == contents.SuffixBytes && key.Length > suffixBytes)
