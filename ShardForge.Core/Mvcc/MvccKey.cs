@@ -27,7 +27,9 @@ internal static class MvccKey
     /// </summary>
     public const int SuffixBytes = 8;
 
-    private const int SpaceBytes = 1, NamespacedSpaceBytes = 3, TerminatorBytes = 2, KindBytes = 1;
+    public const int TerminatorBytes = 2;
+
+    private const int SpaceBytes = 1, NamespacedSpaceBytes = 3, KindBytes = 1;
     private const byte Escape = 0x00, EscapedZero = 0xFF, Terminator = 0x01;
 
     /// <summary>The longest possible engine key of a version or lock. Keys of other namespaces are a few bytes shorter.</summary>
@@ -107,6 +109,19 @@ internal static class MvccKey
 
         restBytes = length;
         return true;
+    }
+
+    /// <summary>Like <see cref="TryReadRest"/>, for bytes that may end anywhere. Later bytes never give an earlier key.</summary>
+    public static List<byte> ReadBound(ReadOnlySpan<byte> encoded)
+    {
+        List<byte> rest = new(encoded.Length);
+        for (int at = 0; at < encoded.Length && (encoded[at] != Escape || encoded[at..] is [_, EscapedZero, ..]); at++)
+        {
+            rest.Add(encoded[at]);
+            at += encoded[at] == Escape ? 1 : 0;
+        }
+
+        return rest;
     }
 
     /// <summary>Writes the suffix by which versions of one key are ordered newest first.</summary>

@@ -77,6 +77,9 @@ public sealed record ScanOptions
 
     /// <summary>Whether a SQL statement changes or locks the rows. If they are many, they are not added to the block cache.</summary>
     internal bool IsForChange { get; init; }
+
+    /// <summary>Whether the rows are read once, for statistics, so that none of them is added to the block cache.</summary>
+    internal bool BypassesCache { get; init; }
 }
 
 /// <summary>Options for watching the change feed.</summary>

@@ -122,13 +122,14 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         await store.Rows.LockSystemKeyAsync(StoredStatistics.KeyOf(table), cancellationToken).ConfigureAwait(false);
         await store.RefreshCatalogAsync(cancellationToken).ConfigureAwait(false);
         long now = plan.Evaluation.StatementStart;
+        RowServices engine = store.Session!.Engine;
+        bool hasBufferedRows = store.Transaction.Writes.Current.HasAny(RowSnapshot.RowsOf(table).Keys);
         TableStatistics found = await new TableSampler(table, store.WithoutFreedKeys().ScanAsync, cancellationToken)
-            .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
+            .AnalyzeAsync(new SessionRandom((ulong)table.Id), hasBufferedRows ? null : engine.Monitor.Cluster).ConfigureAwait(false);
         EvaluationContext asOwner = plan.Evaluation.As(plan.Catalog.Security.GetOwner(Oids.Of(table.Id)));
         if (columns.Length > 0 && found.Rows > 0 && Authorization.FindIndexDenial(asOwner, table, table.Indexes) is { } denial)
             throw denial;
         found = found with { AnalyzedAt = now };
-        RowServices engine = store.Session!.Engine;
         foreach ((byte[] key, byte[] value) in StoredStatistics.Encode(table, found, columns))
             store.Put(key, value);
         if (columns.Length > 0)

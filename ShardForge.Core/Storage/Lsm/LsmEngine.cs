@@ -33,7 +33,7 @@ namespace ShardForge.Storage.Lsm;
 /// <para><b>Failure.</b> After a transient error, data that cannot be stored stays in memory. Any other error stops writes until the engine
 /// is reopened from its files (<see cref="LsmHealth"/>). Reads continue in both cases.</para>
 /// </remarks>
-internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersionGet, IRangeEstimator
+internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersionGet, IRangeEstimator, IRangeSampler
 {
     public const string EngineName = "lsm", ExpiringEngineName = "lsm with time to live";
 
@@ -239,6 +239,9 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     public StorageStatistics GetStatistics() => LsmStatistics.Read(_environment, _contents, _compactions);
 
     public RangeEstimate Estimate(KeyRange range) => LsmRangeEstimate.Of(_contents, range);
+
+    public (long CellCount, List<(byte[] Start, byte[]? End)> Drawn) Sample(IReadOnlyList<byte[]> prefixes, int count, Random random) =>
+        LsmRangeSample.Of(_contents, prefixes, _environment.Options.BlockBytes, count, random);
 
     /// <inheritdoc cref="SstSample.Take"/>
     public SstSample? Sample(ulong numberMax, int count, Func<double> random, EntryTest test) =>

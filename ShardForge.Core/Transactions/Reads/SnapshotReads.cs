@@ -221,7 +221,8 @@ internal sealed class SnapshotReads(TransactionContext context)
     private async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
         PlacedRange range, Timestamp readAt, ScanOptions options, int? limit, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        long left = limit ?? long.MaxValue, cachedBytesLeft = options.IsForChange ? ChangeCachedBytesMax : long.MaxValue;
+        long left = limit ?? long.MaxValue;
+        long cachedBytesLeft = options.BypassesCache ? -1 : options.IsForChange ? ChangeCachedBytesMax : long.MaxValue;
         bool reverse = options.Reverse;
         for (int wanted = limit ?? FirstPageEntries; ; wanted *= 8)
         {

@@ -29,39 +29,44 @@ internal sealed record ColumnStatistics(SqlType Type, double NullFraction, int W
     public double CountDistinct(double rows) => Distinct < 0 ? -Distinct * rows : Distinct;
 
     /// <summary>Computes statistics from a uniform sample of a table that has <paramref name="rows"/> rows.</summary>
-    /// <remarks>Each value is a row of its own, as the sorter needs it. The caller reuses these rows for its next column.</remarks>
+    /// <remarks>
+    /// Each value is a row of its own, as the sorter needs it. The caller reuses these rows for its next column.
+    /// <para>In a sample of blocks, a row also has the number of its block, and these ascend. The four lines of an order are neighbours, so
+    /// seeing them together says nothing about how many orders there are. A value is therefore counted once for each block.</para>
+    /// </remarks>
     public static ColumnStatistics Compute(SqlType type, List<SqlValue[]> sample, double rows, CancellationToken cancellationToken)
     {
         (ColumnStatistics plain, List<SqlValue[]> values) = Begin(type, sample);
         if (values.Count == 0 || !IsComparable(type))
             return plain;
         new RowSorter([SortKey.OfSlot(type, 0)], [0], cancellationToken).Sort(values);
-        List<(int First, int Count)> runs = [];
+        List<(int First, int Count, int Blocks)> runs = [];
         for (int i = 0; i < values.Count; i++)
         {
+            bool isInSameBlock = i > 0 && values[i] is [_, var block] && block.Integer == values[i - 1][1].Integer;
             if (i > 0 && type.Format.Compare(values[i - 1][0], values[i][0]) == 0)
-                runs[^1] = (runs[^1].First, runs[^1].Count + 1);
+                runs[^1] = (runs[^1].First, runs[^1].Count + 1, runs[^1].Blocks + (isInSameBlock ? 0 : 1));
             else
-                runs.Add((i, 1));
+                runs.Add((i, 1, 1));
         }
 
         // The estimator Duj1 of Haas and Stokes, "Estimating the number of classes in a finite population" (1998).
-        double singles = runs.Count(static run => run.Count == 1);
-        double distinct = (double)values.Count * runs.Count / (values.Count - singles + (singles * sample.Count / rows));
+        double seen = runs.Sum(static run => run.Blocks), singles = runs.Count(static run => run.Blocks == 1);
+        double distinct = seen * runs.Count / (seen - singles + (singles * sample.Count / rows));
 
         // In a sample, a value counts as common only if its frequency is significantly above the average.
-        double average = (double)values.Count / runs.Count;
+        double average = seen / runs.Count;
         double least = sample.Count >= rows || runs.Count <= ValuesMax ? 2 : average + (4 * Math.Sqrt(average));
         runs.RemoveAll(run => values[run.First][0].HeapBytes > ValueBytesMax);
-        int[] common = [.. Enumerable.Range(0, runs.Count).Where(i => runs[i].Count >= least)
+        int[] common = [.. Enumerable.Range(0, runs.Count).Where(i => runs[i].Blocks >= least)
             .OrderByDescending(i => runs[i].Count).Take(ValuesMax)];
         SqlValue[] commonValues = [.. common.Select(i => values[runs[i].First][0])];
 
         // The list is reused for the values that are not common, in order.
         int otherCount = 0;
-        foreach ((int i, (int first, int count)) in runs.Index())
+        foreach ((int i, (int first, int count, int blocks)) in runs.Index())
         {
-            if (count >= least && common.Contains(i))
+            if (blocks >= least && common.Contains(i))
                 continue;
             for (int at = first; at < first + count; at++)
                 values[otherCount++] = values[at];

@@ -2,6 +2,7 @@ using System.Numerics;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Inverted;
+using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -9,7 +10,7 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Planner.Statistics;
 
-/// <summary>Reads a table's rows to compute statistics: all rows for ANALYZE, or a quick sample of limited size for the planner.</summary>
+/// <summary>Reads rows to compute statistics: all of a table or random blocks for ANALYZE, or a quick sample for the planner.</summary>
 internal sealed class TableSampler(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
 {
     /// <summary>The most rows that a quick sample reads. The sample of a smaller table is exact.</summary>
@@ -19,6 +20,10 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     private const int TokenBytesMax = 512 * 1024;
     private const int SampleRowsMax = 30_000;
     private const int SampleBytesMax = 16 * 1024 * 1024;
+
+    // Neighbouring rows tell less than random ones, so a sample of blocks has more. With too few blocks that have rows, it is given up.
+    private const int BlockRowsMax = 90_000, FilledCellsMin = 300;
+
     private const double GrowthMax = 100_000;
 
     private readonly PlacedRange _rows =
@@ -27,8 +32,50 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     public delegate IAsyncEnumerable<KeyValuePair<byte[], byte[]>> Scanner(
         PlacedRange range, ScanOptions options, CancellationToken cancellationToken);
 
+    /// <summary>Computes statistics from random blocks of a large table, and otherwise from all rows.</summary>
+    /// <param name="random">The source of the sample.</param>
+    /// <param name="cluster">Draws the blocks. Null if the scan sees rows that are in no block, so that all must be read.</param>
+    public async Task<TableStatistics> AnalyzeAsync(Random random, ClusterMonitor? cluster)
+    {
+        double quickRows = (await SampleAsync().ConfigureAwait(false)).Rows;
+        TableStatistics? found = quickRows > FilledCellsMin && cluster is not null
+            && await cluster.SampleAsync(_rows, random, cancellationToken).ConfigureAwait(false) is { } blocks
+            ? await TryReadBlocksAsync(blocks).ConfigureAwait(false) : null;
+        return (found ?? await ReadAllAsync(random).ConfigureAwait(false)) with { SampledRows = quickRows };
+    }
+
+    private async Task<TableStatistics?> TryReadBlocksAsync(BlockSample blocks)
+    {
+        List<KeyValuePair<byte[], byte[]>> sample = [];
+        List<int> cellOfRow = [];
+        (long bytes, int readCount, int filledCount) = (0, 0, 0);
+        ScanOptions options = new() { BypassesCache = true, Limit = int.MaxValue };
+        for (; readCount < blocks.Cells.Count && sample.Count < BlockRowsMax && bytes < SampleBytesMax; readCount++)
+        {
+            int before = sample.Count;
+            await foreach (KeyValuePair<byte[], byte[]> entry in
+                scan(blocks.Cells[readCount], options, cancellationToken).ConfigureAwait(false))
+            {
+                sample.Add(entry);
+                cellOfRow.Add(readCount);
+                if ((bytes += SizeOf(entry)) > 2 * SampleBytesMax || sample.Count > 2 * BlockRowsMax)
+                    return null;
+            }
+
+            filledCount += sample.Count > before ? 1 : 0;
+        }
+
+        if (filledCount < FilledCellsMin)
+            return null;
+        double scale = (double)blocks.CellCount / readCount;
+        return Describe(sample, Math.Round(sample.Count * scale), isUniform: true, withExpressions: true, cellOfRow) with
+        {
+            Bytes = (long)(bytes * scale),
+        };
+    }
+
     /// <summary>Counts all rows, and computes column statistics from a reservoir sample (Vitter's algorithm R).</summary>
-    public async Task<TableStatistics> AnalyzeAsync(Random random)
+    private async Task<TableStatistics> ReadAllAsync(Random random)
     {
         List<KeyValuePair<byte[], byte[]>> sample = [];
         (long count, long bytes, long sampleBytes, int capacity) = (0, 0, 0, SampleRowsMax);
@@ -48,9 +95,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
                 Evict();
         }
 
-        TableStatistics found = Describe(sample, count, isUniform: true, withExpressions: true);
-        bool isSmall = count < QuickRowsMax && bytes < QuickBytesMax;
-        return found with { Bytes = bytes, SampledRows = isSmall ? count : (await SampleAsync().ConfigureAwait(false)).Rows };
+        return Describe(sample, count, isUniform: true, withExpressions: true) with { Bytes = bytes };
 
         void Evict()
         {
@@ -191,10 +236,10 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
     }
 
     private TableStatistics Describe(
-        List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform, bool withExpressions = false)
+        List<KeyValuePair<byte[], byte[]>> sample, double count, bool isUniform, bool withExpressions = false, List<int>? cellOfRow = null)
     {
         // Decoded rows take several times the sample's memory, so only one column is decoded at a time.
-        List<SqlValue[]> decoded = sample.ConvertAll(static _ => new SqlValue[1]);
+        List<SqlValue[]> decoded = [.. sample.Select((_, i) => RowOf(SqlValue.Null, i))];
         List<SqlValue[]>? rows = null;
         Dictionary<int, ColumnStatistics> columns = [];
         foreach ((int ordinal, Column column) in table.Columns.Index())
@@ -206,7 +251,7 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
             Array.Fill(places, -1);
             places[ordinal] = 0;
             RowDecoder decoder = table.Storage.CreateDecoder(places) with { KeepsPointers = true };
-            decoded.ForEach(Array.Clear);
+            decoded.ForEach(static row => row[0] = SqlValue.Null);
             for (int i = 0; i < decoded.Count; i++)
                 decoder.Read(sample[i].Key, sample[i].Value, decoded[i]);
             columns[column.Id] = isUniform
@@ -217,26 +262,30 @@ internal sealed class TableSampler(Table table, TableSampler.Scanner scan, Cance
         foreach ((int id, IndexLayout layout, int position) in withExpressions ? TableStatistics.ExpressionsOf(table) : [])
         {
             rows ??= sample.ConvertAll(Decode);
-            if (TryEvaluate(layout, position, rows.FindAll(row => !layout.DependsOnUnread(row))) is [_, ..] values)
+            if (TryEvaluate(layout, position, rows, RowOf) is [_, ..] values)
                 columns[id] = ColumnStatistics.Compute(layout.Columns[position].Type, values, count, cancellationToken);
         }
 
         return new TableStatistics(count, columns);
+
+        SqlValue[] RowOf(SqlValue value, int index) => cellOfRow is null ? [value] : [value, SqlValue.From((long)cellOfRow[index])];
     }
 
     /// <returns>The values of a key expression, or null if it fails or they take too much memory.</returns>
-    private List<SqlValue[]>? TryEvaluate(IndexLayout layout, int position, List<SqlValue[]> rows)
+    private List<SqlValue[]>? TryEvaluate(IndexLayout layout, int position, List<SqlValue[]> rows, Func<SqlValue, int, SqlValue[]> rowOf)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(cancellationToken);
         List<SqlValue[]> values = new(rows.Count);
         try
         {
-            for (long bytes = 0; values.Count < rows.Count; bytes += values[^1][0].HeapBytes)
+            long bytes = 0;
+            foreach ((int index, SqlValue[] row) in rows.Index().Where(each => !layout.DependsOnUnread(each.Item)))
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 if (bytes > 2 * SampleBytesMax)
                     return null;
-                values.Add([layout.ValueOf(position, rows[values.Count])]);
+                values.Add(rowOf(layout.ValueOf(position, row), index));
+                bytes += values[^1][0].HeapBytes;
             }
 
             return values;

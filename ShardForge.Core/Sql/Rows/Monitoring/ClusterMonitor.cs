@@ -69,6 +69,21 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
             : new RelationSizes(answers.SelectMany(static answer => answer!.Sizes!));
     }
 
+    /// <summary>Has one replica of each shard draw blocks of a table's rows. A node of an older release gives no answer.</summary>
+    /// <returns>Null if all rows have to be read.</returns>
+    public Task<BlockSample?> SampleAsync(PlacedRange rows, Random random, CancellationToken cancellationToken)
+    {
+        (ClusterState state, SlotRange home) = (peers.State, rows.Slots ?? SlotRange.All);
+        Dictionary<int, string?> nodes = state.Shards.ToDictionary(static shard => shard.Shard.Value, shard => shard.Group.Replicas
+            .OrderBy(replica => (replica.Replica != shard.PreferredLeader, replica.NodeId != peers.NodeId))
+            .Select(static replica => replica.NodeId).FirstOrDefault(node => node == peers.NodeId || peers.IsConnected(node)));
+        return BlockSample.DrawAsync(rows.Keys.Start.ToArray(),
+            [.. state.Shards.Where(shard => shard.Slots.Overlaps(home)).Select(shard => (shard.Shard.Value, shard.Slots.Intersect(home)))],
+            async request => nodes[request.Shard] is not { } node ? null
+                : (await AskAsync(node, new(MonitorQuestion.Cells) { Cells = request }, cancellationToken).ConfigureAwait(false))?.Cells,
+            random);
+    }
+
     /// <summary>Returns the stored events, those that the nodes have noted, and the changes of settings, newest first.</summary>
     public async Task<Collected<List<ClusterEvent>>> GetEventsAsync(CancellationToken cancellationToken)
     {

@@ -14,11 +14,15 @@ internal enum MonitorQuestion
     Sizes = 5,
     Events = 6,
     TableNews = 7,
+    Cells = 8,
 }
 
 /// <summary>A question with its arguments: the statements to reset, the shards to measure, or news of tables.</summary>
 internal sealed record MonitorRequest(
-    MonitorQuestion Question, uint UserOid = 0, long QueryId = 0, int[]? Shards = null, uint DatabaseOid = 0, List<TableNews>? News = null);
+    MonitorQuestion Question, uint UserOid = 0, long QueryId = 0, int[]? Shards = null, uint DatabaseOid = 0, List<TableNews>? News = null)
+{
+    public CellRequest? Cells { get; init; }
+}
 
 /// <summary>A node's answer. Only the members that belong to the question are set.</summary>
 internal sealed record MonitorAnswer
@@ -34,6 +38,8 @@ internal sealed record MonitorAnswer
     public List<RelationUsage>? Usage { get; init; }
 
     public List<IndexSize>? Sizes { get; init; }
+
+    public CellAnswer? Cells { get; init; }
 
     public List<NotedEvent>? Events { get; init; }
 }

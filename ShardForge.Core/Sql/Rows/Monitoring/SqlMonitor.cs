@@ -126,6 +126,8 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
             case MonitorQuestion.Sizes:
                 return await _sizes.GetAsync(request.Shards ?? [], cancellationToken).ConfigureAwait(false) is { } sizes
                     ? new MonitorAnswer { Sizes = sizes } : null;
+            case MonitorQuestion.Cells when request.Cells is { } cells:
+                return new MonitorAnswer { Cells = BlockSample.Answer(_client.Context, cells) };
             case MonitorQuestion.TableNews:
                 Changes.Apply(request.News ?? []);
                 return new MonitorAnswer();

@@ -6,7 +6,9 @@ using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
+using ShardForge.Storage;
 using ShardForge.Transactions;
+using ShardForge.Transactions.History;
 
 namespace ShardForge.Sql.Session.Upkeep;
 
@@ -29,6 +31,7 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
     // Repeated analyses take at most this share of the time, after a burst. The debt is limited, so a huge table delays no other for long.
     private const double TimeShare = 0.02, BurstSeconds = 5, DebtSecondsMax = 12;
 
+    private static readonly TimeSpan s_readingMax = TimeSpan.FromDays(1);
     private static readonly TransactionOptions s_writing = new() { MaxAttempts = 1 };
 
     private readonly TransactionContext _context = engine.Client.Context;
@@ -109,8 +112,7 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
         if (changes < threshold || (_secondsLeft <= 0 && before is { Columns.Count: > 0 }))
             return threshold;
         long now = Timestamps.ToMicroseconds(_context.TimeProvider.GetUtcNow());
-        TableStatistics found = await new TableSampler(table, engine.Client.ScanAsync, stopping)
-            .AnalyzeAsync(new SessionRandom((ulong)table.Id)).ConfigureAwait(false);
+        TableStatistics found = await SampleAsync(table).ConfigureAwait(false);
         if (await FindTableAsync(key).ConfigureAwait(false) is not { } current || current.StorageId != table.StorageId)
             return null;
 
@@ -134,6 +136,18 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
         _changes.NoteAnalyzed(table, changes);
         await engine.Monitor.Cluster.ShareChangesAsync().ConfigureAwait(false);
         return null;
+    }
+
+    // One snapshot serves all blocks of the sample.
+    private async Task<TableStatistics> SampleAsync(Table table)
+    {
+        using OpenSnapshots.Registration snapshot = _context.Snapshots.Open(_context.Timestamps.LastKnown);
+        snapshot.Extension = s_readingMax;
+        Timestamp at = await engine.Client.TakeTimestampAsync(_context.Stopping).ConfigureAwait(false);
+        TableSampler sampler = new(
+            table, (range, options, cancellation) => _context.Reads.ScanAsync(range, at, SortedMap.Empty, options, cancellation),
+            _context.Stopping);
+        return await sampler.AnalyzeAsync(new SessionRandom((ulong)table.Id), engine.Monitor.Cluster).ConfigureAwait(false);
     }
 
     private async Task<Table?> FindTableAsync(UsageKey key)
