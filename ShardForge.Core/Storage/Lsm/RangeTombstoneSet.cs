@@ -136,6 +136,23 @@ internal sealed class RangeTombstoneSet
         return false;
     }
 
+    /// <summary>Returns whether a tombstone of any age covers some key of a range. A null <paramref name="end"/> means no end.</summary>
+    public bool Overlaps(ReadOnlySpan<byte> start, byte[]? end)
+    {
+        for (RangeTombstoneSet? piece = this; piece is not null; piece = piece._older)
+        {
+            RangeTombstone[] fragments = piece._fragments;
+            int after = piece.CountStartsUpTo(start);
+            if ((after > 0 && start.SequenceCompareTo(fragments[after - 1].End) < 0)
+                || (after < fragments.Length && (end is null || fragments[after].Start.AsSpan().SequenceCompareTo(end) < 0)))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
     private ulong NewestHere(ReadOnlySpan<byte> key, ulong sequence)
     {
         if (_bySequence.Length == 0 || sequence < _bySequence[0].Sequence)

@@ -45,7 +45,9 @@ internal sealed class LsmIterator : RangeIterator, IBatchIterator
         _start = range.Start.ToArray();
         _end = range.HasEnd ? range.End.ToArray() : null;
         _endWord = AbbreviatedKey.Of(_end);
-        _tombstones = state.TombstoneSets();
+
+        // Every large transaction leaves a tombstone over its staged writes, which must not cost other scans their fast paths.
+        _tombstones = state.TombstoneSets() is [_, ..] sets ? Array.FindAll(sets, Overlaps) : [];
         _cursors = pool.Rent();
         _cursors.FillsCache = options?.BypassesCache != true;
         _cursors.Window = options?.Timestamps is { } window ? (window, _end) : (null, null);
@@ -87,6 +89,8 @@ internal sealed class LsmIterator : RangeIterator, IBatchIterator
         Settle(onEntry: true);
         return hasMoved ? _cursors.Ahead : null;
     }
+
+    private bool Overlaps(RangeTombstoneSet tombstones) => tombstones.Overlaps(_start, _end);
 
     // The end of the range is usually far away, so the first eight bytes decide.
     private bool IsBefore(ReadOnlySpan<byte> key, byte[] end) =>
