@@ -20,7 +20,7 @@ internal sealed class OverloadBenchmark(string[] args)
 {
     public const string BusyArgument = "keep-busy";
 
-    private const int CapacityClients = 48;
+    private const int FewClients = 48, ManyClients = 384;
 
     private static readonly TimeSpan s_bucket = TimeSpan.FromMilliseconds(250), s_busyMax = TimeSpan.FromMinutes(10);
 
@@ -88,7 +88,7 @@ internal sealed class OverloadBenchmark(string[] args)
     {
         using OpenLoad load = new(cluster, isBatched: Option("batched") is not null);
         await load.ConnectAsync((int)Numbers("connections", "900")[0]);
-        await load.MeasureCapacityAsync(CapacityClients, WarmUp);
+        await load.MeasureCapacityAsync(FewClients, WarmUp);
         Console.WriteLine("nodes  what      capacity  offered  in time  normal after  elections  failed attempts");
         foreach (double offered in Wants("curve") ? Numbers("loads", "0.5,1,2,3,5") : [])
             _points.Add((nodes == 1 ? "one node" : $"{nodes} nodes", offered, await MeasureAsync("curve", offered, falls: false)));
@@ -103,10 +103,11 @@ internal sealed class OverloadBenchmark(string[] args)
         busy.StandardInput.Close();
         await busy.WaitForExitAsync();
 
-        // The capacity of a shared machine drifts, so it is measured before each run.
+        // The capacity of a shared machine drifts, so it is measured before each run. More clients mean larger batches.
         async Task<double> MeasureAsync(string what, double offered, bool falls)
         {
-            double capacity = await load.MeasureCapacityAsync(CapacityClients, Duration / 2);
+            double capacity = Math.Max(
+                await load.MeasureCapacityAsync(FewClients, Duration / 4), await load.MeasureCapacityAsync(ManyClients, Duration / 4));
             long? elections = await CountElectionsAsync(cluster);
             load.TakeFailures();
             OpenLoad.Answer[] answers = await load.OfferAsync((offered * capacity, Duration), (capacity / 2, falls ? Duration : default));
