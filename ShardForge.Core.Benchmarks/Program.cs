@@ -25,6 +25,8 @@ if (args is ["startup", ..])
     return await StartupBenchmark.RunAsync();
 if (args is ["telemetry"])
     return await TelemetryBenchmark.RunAsync();
+if (args is ["encryption", .. string[] encryptionArgs])
+    return await EncryptionBenchmark.RunAsync(encryptionArgs);
 if (args is ["scrub"])
     return await ScrubBenchmark.RunAsync();
 if (args is ["replication", .. string[] rest])

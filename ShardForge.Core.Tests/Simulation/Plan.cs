@@ -11,7 +11,7 @@ internal sealed record Plan
     private static readonly (Setup Setup, string[] Workloads, string Fault)[] s_setups =
     [
         (Setup.Cold, ["shelves"], "store"), (Setup.Disks, [], "lost-disk"), (Setup.Shared, [], "second-process"),
-        (Setup.Upgrade, [], "finish"), (Setup.Encrypted, [], "compact"),
+        (Setup.Upgrade, [], "finish"), (Setup.Encrypted, [], "purge"),
     ];
 
     // A copy of a data directory is complete for only a day, and needs an operator who deletes a marker. So cold storage goes only with
@@ -99,7 +99,9 @@ internal sealed record Plan
             ReplicationFactor = nodes == 5 && dice.OneIn(2) ? 5 : null,
             Colocates = dice.OneIn(2),
             MixesEngines = dice.OneIn(6),
-            HistoryWindow = dice.OneIn(3) ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
+            // A purge waits for the history window.
+            HistoryWindow = dice.OneIn(3) || (chosen.HasFlag(Setup.Encrypted) && dice.OneIn(2))
+                ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
             OperationTimeout = TimeSpan.FromSeconds(!isGentle && dice.OneIn(3) ? 1 : dice.Pick(5, 5, 20)),
             MaxShardBytes = dice.OneIn(4) ? 256 * 1024 : null,
             StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),

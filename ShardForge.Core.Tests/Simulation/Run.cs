@@ -106,6 +106,8 @@ internal sealed class Run(World world, Dice dice)
         await RequireServiceAsync(world.Serving);
         if (world.Plan.Has(Setup.Upgrade) && dice.OneIn(2))
             await OnNodeAsync(dice.Pick(world.Members), "finishes the upgrade", static (db, _) => db.Admin.FinishUpgradeAsync());
+        if (world.Plan.Faults.Contains("purge"))
+            await OnNodeAsync(world.Members[0], "lets a running purge end", static (db, _) => Purges.CheckAsync(db));
         Invariants.End();
         foreach (Workload workload in _workloads)
             await OnNodeAsync(dice.Pick(world.Serving), $"checks {workload.GetType().Name}", workload.CheckAsync);

@@ -204,6 +204,18 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
         AskAsync(new() { Command = AdminCommand.Compact }, AdminJson.Default.AdminAction, cancellationToken);
 
     /// <inheritdoc/>
+    public Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default) => AskAsync(
+        new() { Command = AdminCommand.StartPurge, BytesPerSecond = bytesPerSecond }, AdminJson.Default.AdminAction, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<PurgeStatus> GetPurgeAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.PurgeStatus }, AdminJson.Default.PurgeStatus, cancellationToken);
+
+    /// <inheritdoc/>
+    public Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default) =>
+        AskAsync(new() { Command = AdminCommand.CancelPurge }, AdminJson.Default.AdminAction, cancellationToken);
+
+    /// <inheritdoc/>
     public Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(batch);

@@ -137,6 +137,9 @@ internal enum AdminCommand
 
     FinishUpgrade,
     Databases,
+    StartPurge,
+    PurgeStatus,
+    CancelPurge,
 }
 
 /// <summary>The result of a backup or restore.</summary>
@@ -211,6 +214,8 @@ internal sealed record AdminSqlFailure(string State, string Message, int Positio
 [JsonSerializable(typeof(IReadOnlyList<AdminEntry>))]
 [JsonSerializable(typeof(AdminFailure))]
 [JsonSerializable(typeof(AdminAction))]
+[JsonSerializable(typeof(PurgeReport))]
+[JsonSerializable(typeof(PurgeStatus))]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<LockOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<SessionLockList>))]

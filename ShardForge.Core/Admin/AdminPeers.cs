@@ -89,6 +89,8 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
                 PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetHealth(), AdminJson.Default.NodeHealthReport)),
             AdminQuestion.Tasks =>
                 PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.GetTasks(), AdminJson.Default.IReadOnlyListBackgroundTaskStatus)),
+            AdminQuestion.Purge or AdminQuestion.PurgeAndKeys => PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(
+                host.Purge.Report(countsKeys: question == AdminQuestion.PurgeAndKeys), AdminJson.Default.PurgeReport)),
             AdminQuestion.Metrics =>
                 PeerReply.Copy(JsonSerializer.SerializeToUtf8Bytes(host.Metrics.Read(), AdminJson.Default.NodeMetrics)),
             AdminQuestion.Locks => PeerReply.Copy(
@@ -123,4 +125,10 @@ internal enum AdminQuestion : byte
 
     /// <summary>No question, but followed by a <see cref="ServiceReport"/>. A node before version 0.5 ignores it.</summary>
     Services = 20,
+
+    /// <summary>The answer is a <see cref="PurgeReport"/>.</summary>
+    Purge = 21,
+
+    /// <summary>The same, with the bytes under each data key.</summary>
+    PurgeAndKeys = 22,
 }

@@ -156,6 +156,10 @@ internal sealed class AdminSession(
                 await admin.LocateAsync(Needed(request.Key, "key"), cancellationToken).ConfigureAwait(false), json.KeyLocation),
             AdminCommand.Watch => await WatchAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Compact => Answer(await admin.CompactAsync(cancellationToken).ConfigureAwait(false), json.AdminAction),
+            AdminCommand.StartPurge =>
+                Answer(await admin.StartPurgeAsync(request.BytesPerSecond, cancellationToken).ConfigureAwait(false), json.AdminAction),
+            AdminCommand.PurgeStatus => Answer(await admin.GetPurgeAsync(cancellationToken).ConfigureAwait(false), json.PurgeStatus),
+            AdminCommand.CancelPurge => Answer(await admin.CancelPurgeAsync(cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.FinishUpgrade =>
                 Answer(await admin.FinishUpgradeAsync(request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
             AdminCommand.StartArchive => await StartArchiveAsync(request, cancellationToken).ConfigureAwait(false),

@@ -124,6 +124,13 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         };
     }
 
+    public Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default) =>
+        host.Purge.StartAsync(bytesPerSecond, cancellationToken);
+
+    public Task<PurgeStatus> GetPurgeAsync(CancellationToken cancellationToken = default) => host.Purge.GetAsync(cancellationToken);
+
+    public Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default) => host.Purge.CancelAsync(cancellationToken);
+
     public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default)
     {
         ClusterOverview status = await GetStatusAsync(cancellationToken).ConfigureAwait(false);

@@ -19,7 +19,8 @@ internal static class CommandAudit
         AdminCommand.Status or AdminCommand.Tasks or AdminCommand.Locks or AdminCommand.Ping or AdminCommand.Locate
             or AdminCommand.Metrics or AdminCommand.Settings or AdminCommand.SettingHistory or AdminCommand.Backups
             or AdminCommand.Archives or AdminCommand.Databases or AdminCommand.Tables or AdminCommand.TablesInDatabase
-            or AdminCommand.Statements or AdminCommand.SlowStatements or AdminCommand.Sessions or AdminCommand.Events => false,
+            or AdminCommand.Statements or AdminCommand.SlowStatements or AdminCommand.Sessions or AdminCommand.Events
+            or AdminCommand.PurgeStatus => false,
 
         // The SQL session logs its statements once they are parsed, and the event history logs the action.
         AdminCommand.Sql or AdminCommand.CopyFrom or AdminCommand.OpenDatabase or AdminCommand.RecordAction => false,

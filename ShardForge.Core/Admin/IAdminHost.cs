@@ -78,6 +78,8 @@ internal interface IAdminHost
 
     NodeArchives Archives { get; }
 
+    IPurgeHost Purge { get; }
+
     BackupScheduler Scheduler { get; }
 
     /// <summary>Bulk-loads entries, including table rows, in several transactions. Returns the number of entries.</summary>

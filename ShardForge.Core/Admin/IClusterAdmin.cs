@@ -165,6 +165,28 @@ public interface IClusterAdmin
     Task<AdminAction> CompactAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
+    /// Starts a purge, which replaces the files and cold objects of all nodes while clients write, until none has data from before this
+    /// call. That erases what has been deleted or dropped, encrypts existing data and rotates the data keys.
+    /// </summary>
+    /// <remarks>
+    /// The purge first waits for the history window, and for older snapshots, slots and backup chains. It goes on after restarts, and
+    /// replaces a purge that is running. <see cref="PurgeExtensions.PurgeAsync"/> also waits for its end.
+    /// </remarks>
+    /// <param name="bytesPerSecond">The rate at which each node rewrites SSTables, or null for 64 MiB.</param>
+    /// <param name="cancellationToken">Cancels the wait; the purge may still start.</param>
+    /// <exception cref="InvalidOperationException">A node runs an older version. Nothing was changed.</exception>
+    Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default) =>
+        throw new NotSupportedException();
+
+    /// <summary>Returns the progress of the latest purge, what it is waiting for, and each node's bytes under each data key.</summary>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    Task<PurgeStatus> GetPurgeAsync(CancellationToken cancellationToken = default) => throw new NotSupportedException();
+
+    /// <summary>Stops the running purge, if there is one. What it has rewritten stays so, and the nodes keep their old data keys.</summary>
+    /// <param name="cancellationToken">Cancels the wait; the purge may still be stopped.</param>
+    Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default) => throw new NotSupportedException();
+
+    /// <summary>
     /// Compares every index with its table, and checks unique, not-null, check and foreign key constraints. All tables are read at one
     /// snapshot and without locks, while clients write.
     /// </summary>

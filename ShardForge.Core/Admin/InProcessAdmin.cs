@@ -34,6 +34,14 @@ internal sealed class InProcessAdmin(IAdminHost host, AuditLog audit) : ClusterA
         audit.RunAsync(new() { Command = AdminCommand.Compact },
             () => CompactAsync(cancellationToken));
 
+    Task<AdminAction> IClusterAdmin.StartPurgeAsync(long? bytesPerSecond, CancellationToken cancellationToken) =>
+        audit.RunAsync(new() { Command = AdminCommand.StartPurge },
+            () => StartPurgeAsync(bytesPerSecond, cancellationToken));
+
+    Task<AdminAction> IClusterAdmin.CancelPurgeAsync(CancellationToken cancellationToken) =>
+        audit.RunAsync(new() { Command = AdminCommand.CancelPurge },
+            () => CancelPurgeAsync(cancellationToken));
+
     Task<AdminAction> IClusterAdmin.CancelTaskAsync(string nodeId, long id, bool dryRun, CancellationToken cancellationToken) =>
         audit.RunAsync(new() { Command = AdminCommand.CancelTask, Node = nodeId, TaskId = id, DryRun = dryRun },
             () => CancelTaskAsync(nodeId, id, dryRun, cancellationToken));

@@ -309,9 +309,9 @@ internal static class SettingsReader
                 "is empty. Omit the setting if the list has no entries.");
         }
 
-        /// <summary>Reads an array of secrets, or a single one. No message repeats them.</summary>
+        /// <summary>Reads an array of secrets, or a single one. An emptied variable is none.</summary>
         public string[] Secrets() =>
-            IsNull ? [] : Items() is { Length: > 0 } items ? [.. items.Select(static item => item.Text())] : [Text()];
+            [.. (Items() is { Length: > 0 } items ? items : [this]).Select(static item => item.Text()).Where(static it => it.Length > 0)];
 
         /// <summary>Refuses a value in place of a section without repeating it, since it may be the secret that belongs below.</summary>
         public Setting Section(string child) =>

@@ -71,6 +71,9 @@ internal static class FeatureLevels
     /// <summary>A page of a change feed that tells which changes replace a value (R251).</summary>
     public const int ReplacedValues = Release06;
 
+    /// <summary>Purges (R264). It is enough that all nodes support this, because an older one ignores what a purge stores.</summary>
+    public const int Purges = Release06;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release06;
 

@@ -121,6 +121,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
         }
     }
 
+    public IPurgeHost Purge => node.Purge;
+
     public Task CompactAsync(CancellationToken cancellationToken) =>
         node.Transactions.Tasks.RunCancellableAsync("manual compaction", detail: null, async (job, token) =>
         {

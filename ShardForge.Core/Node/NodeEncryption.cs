@@ -42,7 +42,7 @@ internal static class NodeEncryption
             return;
         IEnumerable<string> generations = NodeFiles.ListReplicas(files, directory).SelectMany(files.ListDirectories);
         foreach (string path in files.ListFiles(Path.Combine(directory, "log")).Where(LogSegmentStore.IsSegment)
-            .Concat(generations.SelectMany(files.ListFiles)))
+            .Concat(generations.SelectMany(files.ListFiles).Where(static each => !NodeFiles.IsHalfWritten(each))))
         {
             try
             {

@@ -16,6 +16,7 @@ using ShardForge.Node.Cold;
 using ShardForge.Node.Disks;
 using ShardForge.Node.Membership;
 using ShardForge.Node.Monitoring;
+using ShardForge.Node.Purge;
 using ShardForge.Node.Repair;
 using ShardForge.Node.Services;
 using ShardForge.Replication;
@@ -79,6 +80,7 @@ internal sealed class NodeRuntime
 
     private ClientMembership _clients = null!;
     private SpillFolder? _spills;
+    private NodePurge _ownPurge = null!;
     private ShardSplits _splits = null!;
     private Readiness _readiness = null!;
     private StatusReport _status = null!;
@@ -158,6 +160,9 @@ internal sealed class NodeRuntime
 
     /// <summary>Scrubbing, and the rebuilding, moving and comparison of replicas.</summary>
     public NodeRepair Repair { get; private set; } = null!;
+
+    /// <summary>Starts, coordinates and reports purges.</summary>
+    public ClusterPurge Purge { get; private set; } = null!;
 
     public NodeDisks Disks => _core.Disks;
 
@@ -292,6 +297,8 @@ internal sealed class NodeRuntime
                 DecodeProgram = SearchProgram.TryDecode,
                 DecodeRowLookup = RowLookup.TryDecode,
             });
+        _ownPurge = new NodePurge(_core, _replicas, Client, Cold);
+        Purge = new ClusterPurge(_core, Client, Sql.SchemaChanges.Dropped, _ownPurge);
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files.IsPhysical());
         _core.StartLinks();
         _saying = _status.RunAsync();
@@ -466,7 +473,8 @@ internal sealed class NodeRuntime
         {
             Lease = Sql.Catalogs.Version.Lease,
             MaySleep = () => _core.Metadata is { State: { HasSeveralNodes: false } state, ClientNodes.Nodes.Count: 0 }
-                && !state.Holds.Any(static hold => hold.Kind == HoldKind.History) && _snapshots.Oldest() is null && !Monitor.IsAnyDiskFull,
+                && !state.Holds.Any(static hold => hold.Kind == HoldKind.History) && _snapshots.Oldest() is null && !Monitor.IsAnyDiskFull
+                && PurgeOrder.Of(state) is not { IsRunning: true },
         };
         Task ofEveryNode = Task.WhenAll(
             transactions.RunAsync(_core.Stopping),
@@ -488,6 +496,8 @@ internal sealed class NodeRuntime
             Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
             _hosting.RunAsync(record),
             Repair.RunAsync(),
+            Purge.RunAsync(),
+            _ownPurge.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
             _list.RunAsync(),
             _core.LogEnds.RunAsync(),

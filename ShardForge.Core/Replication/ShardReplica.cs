@@ -464,6 +464,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>Whether the engine's compactions drop old versions by themselves.</summary>
     public bool CollectsInCompactions => _core.Engine.CollectsInCompactions;
 
+    /// <summary>Collects old versions, also for a purge.</summary>
+    public VersionCollector Versions => _versions;
+
     /// <summary>Runs a full compaction to drop old versions; see <see cref="VersionCollector.CompactAsync"/>.</summary>
     public ValueTask<bool> CompactAsync(Timestamp reached, CancellationToken cancellationToken) =>
         _versions.CompactAsync(reached, cancellationToken);

@@ -7,6 +7,7 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 /// <remarks><code>
 /// oltp [--nodes=1,3] [--only=WORD,…] [--clients=8] [--warm=20] [--seconds=5] [--runs=3] [--warehouses=4] [--scale=0.1]
 ///      [--command=PATH] [--beside=PATH] [--alone] [--start] [--busiest] [--spread] [--leader] [--delay=MICROSECONDS] [--shards=N]
+///      [--encrypted]
 /// </code></remarks>
 internal sealed class OltpBenchmark(string[] args)
 {
@@ -35,13 +36,16 @@ internal sealed class OltpBenchmark(string[] args)
             .. isAlone && Option("command") is null ? [new Keys()] : Array.Empty<IWorkload>(),
         ];
         IWorkload[] chosen = [.. all.Where(workload => Option("only")?.Split(',').Any(workload.Name.Contains) != false)];
-        string peer = Option("beside") is null ? "PostgreSQL" : "the other";
+        bool isEncrypted = Option("encrypted") is not null;
+        (string, string)[] settings = Option("shards") is { } shards ? [("ShardCount", shards)] : [];
+        string peer = isEncrypted ? "plain" : Option("beside") is null ? "PostgreSQL" : "the other";
         Console.WriteLine($"workload              nodes clients  ShardForge  CPU ms retries   MiB {peer,11}  CPU ms retries   MiB  ratio");
         foreach (int nodes in Numbers("nodes", "1,3"))
         {
             using NodeProcesses ours = await NodeProcesses.StartAsync(
-                nodes, Option("command"), links, Option("shards") is { } shards ? [("ShardCount", shards)] : []);
+                nodes, Option("command"), links, isEncrypted ? [.. settings, ("Encryption__Passphrase", "benchmark")] : settings);
             using SqlServers? theirs = Option("beside") is { } other ? await NodeProcesses.StartAsync(nodes, other, links)
+                : isEncrypted ? await NodeProcesses.StartAsync(nodes, Option("command"), links, settings)
                 : isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
             if (Option("leader") is not null)
                 await ours.UseLeadersAsync();

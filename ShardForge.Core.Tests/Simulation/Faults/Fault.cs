@@ -51,6 +51,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("transfer", Lane.Administrator, 3, Administrator.TransferLeadershipAsync),
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
+        new("purge", Lane.Administrator, 1, Purges.StartAsync),
         new("check", Lane.Administrator, 1, Administrator.CheckAsync),
         new("tune", Lane.Administrator, 1, Administrator.ChangeSettingAsync),
         new("finish", Lane.Administrator, 0, Administrator.FinishUpgradeAsync),

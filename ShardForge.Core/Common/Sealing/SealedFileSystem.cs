@@ -9,6 +9,8 @@ namespace ShardForge.Common;
 /// </remarks>
 internal sealed class SealedFileSystem(IFileSystem stored, KeyRing keys) : IFileSystem, IVolumes
 {
+    // Small files, whose names have no extension, are replaced by a rename. That must not fall between the two steps of Reseal.
+    private readonly Lock _smallFiles = new();
     private volatile KeyRing _keys = keys;
 
     /// <summary>The file system beneath, which has the encrypted bytes.</summary>
@@ -88,6 +90,23 @@ internal sealed class SealedFileSystem(IFileSystem stored, KeyRing keys) : IFile
         return new PageCipher(key, header);
     }
 
+    /// <summary>Replaces a small file with a copy under the newest key. Its owner may replace or delete it at the same time.</summary>
+    public void Reseal(string path)
+    {
+        lock (_smallFiles)
+        {
+            byte[] bytes;
+            using (IFile file = Open(path, FileOpenMode.Read))
+            {
+                bytes = new byte[file.Length];
+                Array.Resize(ref bytes, file.Read(bytes, 0));
+            }
+
+            DurableFile.Write(this, $"{path}.resealed.new", bytes);
+            stored.Rename($"{path}.resealed.new", path);
+        }
+    }
+
     public Task ReadAsync(ReadOnlyMemory<FileRead> reads, Memory<int> bytesRead)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(bytesRead.Length, reads.Length, nameof(bytesRead));
@@ -111,7 +130,14 @@ internal sealed class SealedFileSystem(IFileSystem stored, KeyRing keys) : IFile
 
     public void Rename(string path, string newPath)
     {
-        using (Names.Begin(newPath))
+        using NameWatch.Change change = Names.Begin(newPath);
+        if (Path.HasExtension(newPath))
+        {
+            stored.Rename(path, newPath);
+            return;
+        }
+
+        lock (_smallFiles)
             stored.Rename(path, newPath);
     }
 
@@ -137,7 +163,17 @@ internal sealed class SealedFileSystem(IFileSystem stored, KeyRing keys) : IFile
 
     public IReadOnlyList<string> ListDirectories(string path) => stored.ListDirectories(path);
 
-    public void Delete(string path) => stored.Delete(path);
+    public void Delete(string path)
+    {
+        if (Path.HasExtension(path))
+        {
+            stored.Delete(path);
+            return;
+        }
+
+        lock (_smallFiles)
+            stored.Delete(path);
+    }
 
     public void DeleteDirectory(string path) => stored.DeleteDirectory(path);
 

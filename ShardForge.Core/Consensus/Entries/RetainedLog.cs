@@ -33,17 +33,24 @@ internal sealed class RetainedLog(IFileSystem files, string directory)
     /// <summary>The entries that the files hold, or null if there are none.</summary>
     public RetainedRange? Range => _range;
 
-    /// <summary>Finds the files of an earlier run, and keeps them if they end in an entry that <paramref name="log"/> knows.</summary>
-    public void Open(IReplicaLog log)
+    /// <summary>Lists the files in a replica's directory in order, each with the index before its first entry.</summary>
+    public static IEnumerable<(string Path, LogIndex After)> List(IFileSystem files, string directory)
     {
         foreach (string path in files.ListFiles(directory).Order(StringComparer.Ordinal))
         {
             if (Path.GetFileName(path) is var name && name.StartsWith(Prefix, StringComparison.Ordinal)
                 && long.TryParse(name.AsSpan(Prefix.Length), NumberStyles.None, CultureInfo.InvariantCulture, out long after))
-            {
-                using IFile file = files.Open(path, FileOpenMode.Read);
-                _files.Add((new(after), file.Length));
-            }
+                yield return (path, new(after));
+        }
+    }
+
+    /// <summary>Finds the files of an earlier run, and keeps them if they end in an entry that <paramref name="log"/> knows.</summary>
+    public void Open(IReplicaLog log)
+    {
+        foreach ((string path, LogIndex after) in List(files, directory))
+        {
+            using IFile file = files.Open(path, FileOpenMode.Read);
+            _files.Add((after, file.Length));
         }
 
         if (_files.Count == 0)

@@ -22,10 +22,17 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     private const int FreeCountMax = 4, NumberDigits = 16;
     private readonly List<(string Path, long Bytes)> _free = [];
     private bool? _keepsRoom;
+    private long _recycledFrom;
 
     public string Directory => directory;
 
     public IFileSystem Files => files;
+
+    /// <summary>The files of segments with lower numbers are deleted instead of being recycled. Any thread may set this.</summary>
+    public long RecycledFrom { get => Interlocked.Read(ref _recycledFrom); set => Interlocked.Exchange(ref _recycledFrom, value); }
+
+    /// <summary>Whether a file is a segment, in use or freed, with a number below the given one.</summary>
+    public static bool IsBefore(string path, long number) => (NumberOf(path, SegmentSuffix) ?? NumberOf(path, FreeSuffix)) < number;
 
     public static bool IsSegment(string path) => NumberOf(path, SegmentSuffix) is not null;
 
@@ -91,6 +98,8 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
             files.Rename(segment.Path, path);
         files.FlushDirectory(directory);
         _free.Add((path, segment.Bytes));
+        while (_free.FindIndex(kept => IsBefore(kept.Path, RecycledFrom)) is >= 0 and int old)
+            DropFree(old);
         if (_free.Count > FreeCountMax)
             DropFree(_free.IndexOf(_free.MinBy(static kept => kept.Bytes)));
     }
@@ -99,6 +108,8 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     // that no file key seals more than one segment's pages.
     private bool MayRecycle(string path)
     {
+        if (IsBefore(path, RecycledFrom))
+            return false;
         if (files is not SealedFileSystem sealing)
             return true;
         using IFile file = files.Open(path, FileOpenMode.Read);

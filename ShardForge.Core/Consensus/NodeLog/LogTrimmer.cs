@@ -56,6 +56,7 @@ internal sealed partial class LogWriter
             CarryStates(pinned);
         }
 
+        Renew();
         if (_moving.Count > 0 && (_leavesOld || _queue.State == GroupCommitState.Open))
             MoveSome();
     }

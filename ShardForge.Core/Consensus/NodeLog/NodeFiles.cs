@@ -24,6 +24,22 @@ internal static partial class NodeFiles
     public static bool IsOwnDirectory(string path) => Replica.IsMatch(Path.GetFileName(path))
         || TemporaryDirectory.IsMatch(Path.GetFileName(path));
 
+    /// <summary>Lists a node's own files and directories in <c>tmp</c>, apart from the cache of cold storage.</summary>
+    public static IEnumerable<string> ListTemporary(IFileSystem files, string directory) => ListTemporaryDirectories(files, directory)
+        .Concat(ListTemporaryFiles(files, directory).Where(static path => Path.GetFileName(path) != "cold-cache"));
+
+    /// <summary>Lists the files, and the roots of the trees of files, that a node with a key encrypts in one of its directories.</summary>
+    public static IEnumerable<string> ListEncrypted(IFileSystem files, string directory) => Matching(files.ListFiles(directory), TopFile)
+        .Concat(Matching(files.ListFiles(Path.Combine(directory, "log")), LogFile))
+        .Concat(ListReplicas(files, directory)).Concat(ListTemporary(files, directory));
+
+    /// <summary>Whether a file is read whole, and is replaced by a rename if at all, so that a copy can take its place.</summary>
+    public static bool IsSmall(string path) => !IsHalfWritten(path)
+        && (TopFile.IsMatch(Path.GetFileName(path)) || SmallFileOfReplica.IsMatch(Path.GetFileName(path)));
+
+    /// <summary>Whether a file has the name under which it is written before a rename.</summary>
+    public static bool IsHalfWritten(string path) => Path.GetExtension(path) is ".new" or ".tmp";
+
     public static void DeleteTemporary(IFileSystem files, string directory)
     {
         foreach (string path in ListTemporaryDirectories(files, directory))
@@ -81,8 +97,15 @@ internal static partial class NodeFiles
     [GeneratedRegex(@"\A(?:[0-9]{16}\.(?:seg|free|new)|end|end\.new)\z", RegexOptions.None, MatchMillisecondsMax)]
     private static partial Regex LogFile { get; }
 
+    [GeneratedRegex(@"\A(?:formation|topology|events|archives|cold|disks|probe|purge-progress|(?:own|peer)-runs|node\.removed"
+        + @"|second-cluster-[0-9a-f-]+)(?:\.new|\.resealed\.new)?\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex TopFile { get; }
+
+    [GeneratedRegex(@"\A(?:ENGINE|CURRENT|CLOSED|meta|differs-[0-9]+)\z", RegexOptions.None, MatchMillisecondsMax)]
+    private static partial Regex SmallFileOfReplica { get; }
+
     // Windows and macOS ignore case, so the node would replace the user's "Events" too.
-    [GeneratedRegex(@"\A(?:reserve|probe|(?:own|peer)-runs|(?:topology|events|archives|cold|disks)(?:\.new)?)\z",
+    [GeneratedRegex(@"\A(?:reserve|probe|(?:own|peer)-runs|(?:topology|events|archives|cold|disks|purge-progress)(?:\.new)?)\z",
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant, MatchMillisecondsMax)]
     private static partial Regex StateFile { get; }
 }

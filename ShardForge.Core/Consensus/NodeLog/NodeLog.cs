@@ -202,6 +202,19 @@ internal sealed class NodeLog : IAsyncDisposable
         }
     }
 
+    /// <inheritdoc cref="LogWriter.BeginRenewal"/>
+    public long BeginRenewal() => _writer.BeginRenewal();
+
+    /// <summary>Whether no file is left of the segments before a renewal's first. Does blocking file I/O.</summary>
+    public bool IsRenewed(IFileSystem files, long first)
+    {
+        // A segment that had a reader, or whose entries found no room, is looked at again only when the log thread runs.
+        _queue.Wake();
+
+        // A listing can miss a file that is renamed meanwhile, but each is renamed only once.
+        return !files.ListFiles(_directory).Concat(files.ListFiles(_directory)).Any(path => LogSegmentStore.IsBefore(path, first));
+    }
+
     /// <summary>Closes the log cleanly: writes the queued records and the end file, and waits for the log thread.</summary>
     public async ValueTask DisposeAsync()
     {

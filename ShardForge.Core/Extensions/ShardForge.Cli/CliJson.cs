@@ -67,12 +67,15 @@ internal sealed class TaskStateConverter() : JsonStringEnumConverter<BackgroundT
 
 internal sealed class ShardStateConverter() : JsonStringEnumConverter<RecoveredShardState>(JsonNamingPolicy.CamelCase);
 
+internal sealed class PurgeStateConverter() : JsonStringEnumConverter<PurgeState>(JsonNamingPolicy.CamelCase);
+
 internal sealed class FollowPhaseConverter() : JsonStringEnumConverter<FollowPhase>(JsonNamingPolicy.CamelCase);
 
 /// <summary>The JSON documents of <c>--json</c>. Scripts depend on them, so fields may be added but never renamed.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase,
-    Converters = [typeof(HealthConverter), typeof(TaskStateConverter), typeof(ShardStateConverter), typeof(FollowPhaseConverter)])]
+    Converters = [typeof(HealthConverter), typeof(TaskStateConverter), typeof(ShardStateConverter), typeof(FollowPhaseConverter),
+        typeof(PurgeStateConverter)])]
 [JsonSerializable(typeof(ClusterOverview))]
 [JsonSerializable(typeof(IReadOnlyList<NodeOverview>))]
 [JsonSerializable(typeof(IReadOnlyList<ShardOverview>))]
@@ -89,6 +92,7 @@ internal sealed class FollowPhaseConverter() : JsonStringEnumConverter<FollowPha
 [JsonSerializable(typeof(IReadOnlyList<Version>))]
 [JsonSerializable(typeof(Entry))]
 [JsonSerializable(typeof(AdminAction))]
+[JsonSerializable(typeof(PurgeStatus))]
 [JsonSerializable(typeof(DataVerification))]
 [JsonSerializable(typeof(DataRepair))]
 [JsonSerializable(typeof(ConsistencyReport))]

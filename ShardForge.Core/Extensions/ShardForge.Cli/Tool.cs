@@ -87,6 +87,7 @@ internal static class Tool
             CheckCommand.Create(host),
             DirectoryCommands.Verify(host),
             DirectoryCommands.Compact(host),
+            PurgeCommand.Create(host),
             DirectoryCommands.Repair(host),
             RecoverCommand.Create(host),
             DirectoryCommands.Inspect(host),

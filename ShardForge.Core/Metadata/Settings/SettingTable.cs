@@ -21,6 +21,9 @@ internal sealed record SettingTable(ulong Revision, IReadOnlyList<StoredSetting>
     /// <summary>The number of changes kept in the history.</summary>
     public const int ChangesMax = 1_000;
 
+    /// <summary>The name under which the cluster's latest purge is stored. It is no setting of the user's.</summary>
+    public const string PurgeName = "purge";
+
     public static SettingTable Empty { get; } = new(0, [], []);
 
     /// <summary>Returns a setting's entry, or null if it was never changed. After a reset, the entry's value is null.</summary>

@@ -12,7 +12,7 @@ namespace ShardForge.Node.Cold;
 /// directory has not written. A snapshot of a running node's volume knows the marker of its moment. So the marker is replaced whenever the
 /// directory moves on: at the start, before and after uploads, every hour, and at a graceful stop.</para>
 /// <para>Uploads run in the same loop, so an object without a stub is never about to get one. A stub that moves between directories can
-/// escape one scan, but a deletion needs every scan of a day to miss it.</para>
+/// escape one scan, but a deletion needs every scan of a day to miss it, or two in a row during a purge.</para>
 /// </remarks>
 internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectStore store, ColdObjects objects, string prefix)
 {
@@ -67,7 +67,9 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     public async Task<bool> MayHaveRecoveredAsync() => (ForeignMarker is { } marker && !await ExistsAsync(marker).ConfigureAwait(false))
         || (Lost is [var stub, ..] && (!core.Location.Files.FileExists(stub.Path) || await ExistsAsync(stub.Name).ConfigureAwait(false)));
 
-    public async Task RunAsync()
+    /// <summary>Lists the stubs and the objects, and deletes what is due. Returns false if something forbids deletions now.</summary>
+    /// <param name="isPurge">Whether an object is due as soon as a second sweep finds it without a stub.</param>
+    public async Task<bool> RunAsync(bool isPurge)
     {
         ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
         bool isWhole = AreAllOpen();
@@ -96,10 +98,11 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         bool mayDelete = ForeignMarker is null && !_isPostponed && scan.Error is null;
         foreach (string name in ledger.Unnamed.Keys.Where(name => ForeignMarker is not null || !IsUnnamed(name)).ToArray())
             ledger.Unnamed.Remove(name);
+        string[] due = [.. ledger.Unnamed.Where(each => isPurge || now - each.Value >= s_grace).Select(static each => each.Key)];
         foreach (string name in tables.Where(name => mayDelete && IsUnnamed(name)))
             ledger.Unnamed.TryAdd(name, now);
         if (mayDelete)
-            tables.ExceptWith(await DeleteDueAsync(ledger, scan, now).ConfigureAwait(false));
+            tables.ExceptWith(await DeleteDueAsync(ledger, scan, due).ConfigureAwait(false));
         NextDeletion = mayDelete && ledger.Unnamed.Count > 0 ? ledger.Unnamed.Values.Min() + s_grace : null;
 
         bool isEmpty = tables.Count == 0 && scan.Named.Count == 0 && mayDelete;
@@ -108,6 +111,7 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         await BlockAsync(isEmpty && core.Config.ColdStorage!.BringBack ? ledger.Delete : ledger.Save).ConfigureAwait(false);
         if (scan.Error is { } error)
             throw new IOException($"No objects are deleted while a stub may be unreadable: {error.Message}", error);
+        return mayDelete;
 
         bool IsUnnamed(string name) => tables.Contains(name) && !scan.Named.ContainsKey(name);
     }
@@ -185,9 +189,8 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         }
     }
 
-    private async Task<string[]> DeleteDueAsync(ColdLedger ledger, StubScan scan, DateTimeOffset now)
+    private async Task<string[]> DeleteDueAsync(ColdLedger ledger, StubScan scan, string[] due)
     {
-        string[] due = [.. ledger.Unnamed.Where(each => now - each.Value >= s_grace).Select(static each => each.Key)];
         if (due.Length == 0)
             return due;
 

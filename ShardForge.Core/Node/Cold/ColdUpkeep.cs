@@ -45,6 +45,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
     private readonly ColdStorageOptions _options = core.Config.ColdStorage!;
     private volatile ColdSweep? _sweep;
     private volatile string? _failure;
+    private volatile TaskCompletionSource? _purge;
     private DateTimeOffset? _sweptAt;
     private long _uploadedBytes, _roundCount, _goneBytes, _sweepEnd, _lookedAt;
     private TimeSpan _sweepTime;
@@ -60,6 +61,18 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         string prefix = ColdStart.PrefixOf(clusterId, core.Directory.Identity.InstanceId);
         ColdSweep sweep = _sweep = new ColdSweep(core, replicas, store, objects, prefix);
         return Task.WhenAll(MoveUntilStoppedAsync(sweep, prefix), WatchAsync(prefix));
+    }
+
+    /// <summary>Completes when the objects that no stub names at the call are deleted. It replaces an earlier call.</summary>
+    public async Task PurgeAsync(CancellationToken cancellationToken)
+    {
+        // The first sweep finds the objects, and the second deletes them.
+        for (int sweeps = 0; sweeps < 2; sweeps++)
+        {
+            TaskCompletionSource swept = _purge = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            using (cancellationToken.Register(() => swept.TrySetCanceled(cancellationToken)))
+                await swept.Task.ConfigureAwait(false);
+        }
     }
 
     public IEnumerable<HealthProblem> FindProblems()
@@ -203,13 +216,15 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         }
 
         DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
-        bool isWanted = _sweepsWanted > 0 || sweep.CanCatchUp;
+        TaskCompletionSource? purge = _purge is { Task.IsCompleted: false } waiting ? waiting : null;
+        bool isWanted = _sweepsWanted > 0 || sweep.CanCatchUp || purge is not null;
         if (_sweptAt is { } last && (now - last).Duration() < s_sweepInterval && !(sweep.NextDeletion <= now)
             && !(isWanted && Stopwatch.GetElapsedTime(_sweepEnd) >= SweepShare * _sweepTime))
             return;
         long begun = Stopwatch.GetTimestamp();
         _sweptAt = null;
-        await sweep.RunAsync().ConfigureAwait(false);
+        if (await sweep.RunAsync(isPurge: purge is not null).ConfigureAwait(false))
+            purge?.TrySetResult();
         (_sweptAt, _sweepEnd, _sweepTime) = (now, Stopwatch.GetTimestamp(), Stopwatch.GetElapsedTime(begun));
         _sweepsWanted = Math.Max(0, _sweepsWanted - 1);
         if (sweep.Lost.Count > 0)

@@ -17,6 +17,13 @@ internal static class RowTrace
 
     private static ReadOnlySpan<byte> OriginPrefix => [0x81, 50, 0x81, 2];
 
+    /// <summary>All traces and origins.</summary>
+    public static KeyRange All => NamespaceKey.Between(KeyNamespace.Tables, Prefix, [.. OriginPrefix[..^1], (byte)(OriginPrefix[^1] + 1)]);
+
+    /// <summary>Returns the key of the row that a trace or an origin is beside.</summary>
+    public static byte[] RowOf(ReadOnlySpan<byte> key) =>
+        [.. key[..NamespaceKey.HeadBytes], .. key[(NamespaceKey.HeadBytes + Prefix.Length)..]];
+
     public static byte[] KeyOf(ReadOnlySpan<byte> rowKey) =>
         [.. rowKey[..NamespaceKey.HeadBytes], .. Prefix, .. rowKey[NamespaceKey.HeadBytes..]];
 

@@ -1,6 +1,8 @@
 using ShardForge.Mvcc;
 using ShardForge.Replication.Apply;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm;
+using ShardForge.Storage.Sqlite;
 
 namespace ShardForge.Replication.Upkeep;
 
@@ -17,6 +19,7 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     private readonly GarbageWatch _watch = new(core, versions);
     private byte[]? _collectedUpTo;
     private Timestamp _collectedTombstoneLimit;
+    private ulong _purgeLimit, _searchedLimit;      // a purge needs a pass with this limit; that of the last pass that really ran
     private Timestamp _collectedLimit;      // the limit at the start of the last pass
     private ulong _finishedLimit;           // that of the last finished pass; any thread reads it
 
@@ -31,7 +34,8 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
             return true;
         if (limit == _collectedLimit)
             return false;
-        if (_watch.IsDue((Core.Engine.GetStatistics()?.DiskBytes ?? 0) / BytesPerWrite))
+        if (Volatile.Read(ref _purgeLimit) > _collectedLimit.Value
+            || _watch.IsDue((Core.Engine.GetStatistics()?.DiskBytes ?? 0) / BytesPerWrite))
             return true;
         Volatile.Write(ref _finishedLimit, limit.Value);
         return false;
@@ -93,6 +97,7 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
             {
                 Volatile.Write(ref _finishedLimit, _collectedLimit.Value);
                 _watch.NoteSearched(_collectedLimit, _collectedTombstoneLimit);
+                Volatile.Write(ref _searchedLimit, _collectedLimit.Value);
                 Passes++;
             }
 
@@ -102,6 +107,50 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
         {
             engine.Exit();
         }
+    }
+
+    /// <summary>Whether the engine's limits allow it to drop all history before one timestamp, and the tombstones before another.</summary>
+    public bool HasGivenUp(Timestamp history, Timestamp deletes)
+    {
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return false;
+        try
+        {
+            Timestamp limit = AppliedState.ReadRecord(engine.Engine).HistoryLimit;
+            return limit > history && AppliedState.ReadHeld(engine.Engine).TombstoneLimitAt(limit) >= deletes;
+        }
+        finally
+        {
+            engine.Exit();
+        }
+    }
+
+    /// <summary>Has the engine rewrite all its data without what its present limits allow it to drop (R263).</summary>
+    /// <remarks>The parameters are those of <see cref="LsmEngine.RewriteAsync"/>. Other engines compact everything in one step.</remarks>
+    public async Task PurgeAsync(long rangeBytes, Func<long, Task> rangeDone, Action<string?> waitsFor, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
+        IStorageEngine engine = Core.Engine.Current;
+        if (engine is LsmEngine lsm)
+        {
+            await lsm.RewriteAsync(rangeBytes, rangeDone, waitsFor, either.Token).ConfigureAwait(false);
+            return;
+        }
+
+        // Only a pass with a later history limit is sure to have the present tombstone limit.
+        ulong wanted = EngineLimit().Value + 1;
+        Volatile.Write(ref _purgeLimit, wanted);
+        while (Volatile.Read(ref _searchedLimit) < wanted)
+        {
+            waitsFor($"Shard {Shard.Value} is deleting its old versions.");
+            await Task.Delay(TimeSpan.FromMilliseconds(100), either.Token).ConfigureAwait(false);
+        }
+
+        waitsFor(null);
+        await (engine is SqliteEngine sqlite ? sqlite.RebuildAsync(either.Token) : engine.CompactAsync(KeyRange.All, either.Token).AsTask())
+            .ConfigureAwait(false);
+        await engine.FlushAsync(either.Token).ConfigureAwait(false);
+        await rangeDone(Core.Engine.GetStatistics()?.DiskBytes ?? 0).ConfigureAwait(false);
     }
 
     private Timestamp EngineLimit()

@@ -203,6 +203,11 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     public Task<bool> PurgeDeletedRangesAsync(KeyRange stillRead, CancellationToken cancellationToken) =>
         _purge.RunAsync(stillRead, cancellationToken);
 
+    /// <inheritdoc cref="FullRewrite.RunAsync"/>
+    public Task RewriteAsync(long rangeBytes, Func<long, Task> rangeDone, Action<string?> waitsFor, CancellationToken cancellationToken) =>
+        new FullRewrite(_environment, _contents, _writes, _compactions, _health)
+            .RunAsync(rangeBytes, rangeDone, waitsFor, cancellationToken);
+
     public ValueTask IngestAsync(IReadOnlyList<string> paths, CancellationToken cancellationToken = default)
     {
         ThrowIfDisposed();

@@ -166,6 +166,22 @@ internal sealed class SqliteEngine : ITransactionalEngine
         return _writer.RunAsync(Compact, cancellationToken);
     }
 
+    /// <summary>Rebuilds the database and empties its WAL, so that neither keeps bytes of deleted rows. Writes wait meanwhile.</summary>
+    public async Task RebuildAsync(CancellationToken cancellationToken)
+    {
+        // An open reader keeps the WAL from being truncated.
+        for (bool isFirst = true, isTruncated = false; !isTruncated; isFirst = false)
+        {
+            await Task.Delay(isFirst ? 0 : 100, cancellationToken).ConfigureAwait(false);
+            ThrowIfDisposed();
+            await _writer.RunAsync(() =>
+            {
+                RunFlushing("compaction", () => _database.Compact(rebuilds: isFirst));
+                isTruncated = new FileInfo(DatabasePath + "-wal") is not { Exists: true, Length: > 0 };
+            }, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
     public ValueTask CheckpointAsync(string directory, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(directory);
@@ -347,7 +363,7 @@ internal sealed class SqliteEngine : ITransactionalEngine
 
     private void Compact()
     {
-        RunFlushing("compaction", _database.Compact);
+        RunFlushing("compaction", () => _database.Compact(rebuilds: false));
         Interlocked.Increment(ref _compactions);
     }
 

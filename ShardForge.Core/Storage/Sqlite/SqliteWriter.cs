@@ -113,12 +113,13 @@ internal sealed class SqliteWriter : IStorageCommitter, IDisposable
     }
 
     /// <summary>Returns free pages to the file system, and truncates the WAL as far as open readers allow.</summary>
-    public void Compact()
+    /// <param name="rebuilds">Whether to rebuild the database, so that no page keeps bytes of deleted rows.</param>
+    public void Compact(bool rebuilds)
     {
         lock (_session.Gate)
         {
             Synchronize(full: true);
-            using (SqliteStatement vacuum = new(_session, "PRAGMA incremental_vacuum"))
+            using (SqliteStatement vacuum = new(_session, rebuilds ? "VACUUM" : "PRAGMA incremental_vacuum"))
                 vacuum.Run();
             _promise?.Withdraw();
 

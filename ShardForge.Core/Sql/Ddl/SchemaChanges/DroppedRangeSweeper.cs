@@ -1,5 +1,6 @@
 using System.Buffers;
 using ShardForge.Common;
+using ShardForge.Metadata.History;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
@@ -21,6 +22,8 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <para>Deleting key by key needs time and disk space in proportion to the range. So a sweep stops early in a large range, and writes an
 /// erasure instead. The shards remove that range as a whole, once their history limit has passed its timestamp. Backups do not need
 /// the tombstones, because a restore copies only the ranges that its catalog names.</para>
+/// <para>A backup chain would keep the tombstones of a small range, and so its keys, until its next backup. So that range is erased too,
+/// but together with all others of the same hour, because each erasure makes the shards rewrite some SSTables.</para>
 /// </remarks>
 internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 {
@@ -31,6 +34,8 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 
     // The size from which a range is erased instead of deleted, and the same while a disk is full.
     private const long LargeBytes = 16 * 1024 * 1024, LargeBytesOnFullDisk = 64 * 1024;
+
+    private const long SmallErasureMillisecondsMax = 3_600_000;
 
     private static readonly TimeSpan s_secondSweepAfter = TransactionOptions.PatientTimeoutMax + TimeSpan.FromHours(1);
 
@@ -85,17 +90,35 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         }
     }
 
-    /// <summary>Deletes the ranges whose notes are due at the given cluster time.</summary>
-    public async Task SweepAsync(long nowMilliseconds, CancellationToken cancellationToken)
+    /// <summary>Deletes the ranges whose notes are due at the given cluster time, and returns how many there were.</summary>
+    public async Task<int> SweepAsync(long nowMilliseconds, CancellationToken cancellationToken)
     {
         List<KeyValuePair<byte[], byte[]>> notes =
             await ReadAsync(TableIndex.PrimaryId, nowMilliseconds, cancellationToken).ConfigureAwait(false);
         if (notes.Count == 0)
-            return;
+            return 0;
         await ThreadPoolYield.OffLoop();
         foreach (KeyValuePair<byte[], byte[]>[] some in notes.Chunk(_client.Context.IsAnyDiskFull() ? 1 : NotesPerCommit))
             await SweepAsync(some, nowMilliseconds, cancellationToken).ConfigureAwait(false);
         Wake();
+        return notes.Count;
+    }
+
+    /// <summary>Sweeps every range that was dropped before the call.</summary>
+    public async Task SweepAllAsync(CancellationToken cancellationToken)
+    {
+        for (int count = NotesAtOnce; count == NotesAtOnce;)
+        {
+            long now = (await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Milliseconds;
+            count = await SweepAsync(now, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Erases what can be erased now, and returns whether no erasure up to a timestamp is left.</summary>
+    public async Task<bool> TryEraseUpToAsync(Timestamp at, CancellationToken cancellationToken)
+    {
+        await EraseAsync(cancellationToken).ConfigureAwait(false);
+        return await ReadAsync(ErasuresId, (long)at.Value + 1, cancellationToken).ConfigureAwait(false) is [];
     }
 
     // A dropped database leaves many small ranges, which share their deletes and one commit.
@@ -103,13 +126,19 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     {
         SortedSet<byte[]> keys = new(ByteOrder.Instance);
         List<StoredEntry> writes = [];
+        List<byte[]> small = [];
         foreach ((byte[] note, byte[] prefix) in notes)
         {
             writes.Add(new(note, null));
-            if (!await TryDeleteAsync(prefix, keys, cancellationToken).ConfigureAwait(false))
+            long? bytes = await TryDeleteAsync(prefix, keys, cancellationToken).ConfigureAwait(false);
+            if (bytes is null)
             {
                 Timestamp now = await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
                 writes.Add(new(KeyOf(ErasuresId, (long)now.Value, prefix), prefix));
+            }
+            else if (bytes > 0)
+            {
+                small.Add(prefix);
             }
 
             if (note.AsSpan().SequenceEqual(NoteOf(prefix)))
@@ -119,6 +148,13 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         }
 
         await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
+        if (small.Count > 0 && _client.Context.Holds?.All.Any(static hold => hold.Kind == HoldKind.Deletes) == true)
+        {
+            long deletedAt = (await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Milliseconds;
+            long due = deletedAt - (deletedAt % SmallErasureMillisecondsMax) + SmallErasureMillisecondsMax;
+            writes.AddRange(small.Select(prefix => new StoredEntry(KeyOf(ErasuresId, due << Timestamp.CounterBits, prefix), prefix)));
+        }
+
         await _client.RunSystemTransactionAsync(
             (transaction, _) =>
             {
@@ -170,8 +206,8 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     }
 
     /// <summary>Deletes the keys of a range. The last ones stay in <paramref name="keys"/>, which the caller flushes.</summary>
-    /// <returns>False if the range has turned out to be large, so that the rest of it is to be erased.</returns>
-    private async Task<bool> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, CancellationToken cancellationToken)
+    /// <returns>The bytes deleted, or null if the range has turned out to be large, so that the rest of it is to be erased.</returns>
+    private async Task<long?> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, CancellationToken cancellationToken)
     {
         TransactionContext context = _client.Context;
         long bytes = 0, bytesMax = FindBytesMax();
@@ -184,7 +220,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
                 || (isBatchFull && !isMeasured && await IsLargerAsync(prefix, bytesMax, cancellationToken).ConfigureAwait(false)))
             {
                 keys.RemoveWhere(each => NamespaceKey.BytesOf(each).StartsWith(prefix));
-                return false;
+                return null;
             }
 
             keys.Add(key);
@@ -195,7 +231,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             bytesMax = FindBytesMax();
         }
 
-        return true;
+        return bytes;
 
         long FindBytesMax() => context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
     }

@@ -119,6 +119,18 @@ internal sealed class ColdCache(IFileSystem files, string path, long bytesMax, F
         }
     }
 
+    /// <summary>Empties the cache, and deletes its file. Reads that are under way end as misses.</summary>
+    public void Clear()
+    {
+        lock (_gate)
+        {
+            _slots.ForEach(entry => Drop(entry));
+            _slots.Clear();
+            _file?.Dispose();
+            files.Delete(path);
+        }
+    }
+
     /// <summary>Closes the file. The node deletes it with its other temporary files at the next start.</summary>
     public void Dispose()
     {
@@ -185,7 +197,7 @@ internal sealed class ColdCache(IFileSystem files, string path, long bytesMax, F
                 return null;
             if (isRoom && Bytes + ChunkBytes <= bytesMax)
             {
-                if (_file is null)
+                if (_slots.Count == 0)
                 {
                     files.CreateDirectory(Path.GetDirectoryName(path)!);
                     _file = files.Open(path, FileOpenMode.CreateOrTruncate);

@@ -83,6 +83,9 @@ internal sealed class ColdTier(ColdObjects? objects, ColdCache cache, TimeProvid
             _fetches.ForgetUnused();
     }
 
+    /// <inheritdoc cref="ColdCache.Clear"/>
+    public void ClearCache() => cache.Clear();
+
     public void Dispose() => cache.Dispose();
 
     /// <summary>Returns the chunk of an offset, the offset within it, and how many of the wanted bytes it has.</summary>

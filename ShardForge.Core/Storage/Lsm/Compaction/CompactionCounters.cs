@@ -4,9 +4,12 @@ namespace ShardForge.Storage.Lsm.Compaction;
 internal sealed class CompactionCounters
 {
     private readonly long[] _bytesRead = new long[LsmOptions.LevelCount], _bytesWritten = new long[LsmOptions.LevelCount];
-    private long _moves, _ingestedBytes;
+    private long _moves, _ingestedBytes, _unfilteredCount;
 
     public long Moves => Volatile.Read(ref _moves);
+
+    /// <summary>The number of merges that could not use the owner's filter, because an older snapshot was open.</summary>
+    public long UnfilteredCount => Volatile.Read(ref _unfilteredCount);
 
     public long IngestedBytes => Volatile.Read(ref _ingestedBytes);
 
@@ -23,6 +26,8 @@ internal sealed class CompactionCounters
     }
 
     public void AddMove() => Interlocked.Increment(ref _moves);
+
+    public void AddUnfiltered() => Interlocked.Increment(ref _unfilteredCount);
 
     public void AddIngested(long bytes) => Interlocked.Add(ref _ingestedBytes, bytes);
 }

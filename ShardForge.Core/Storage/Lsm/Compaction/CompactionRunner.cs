@@ -189,6 +189,12 @@ internal sealed class CompactionRunner(
         // that the filter read and all of the inputs.
         ICompactionFilter? filter = BeginFilter(pick, job.Version, out ulong filterSequence);
         ulong[] snapshots = environment.Snapshots.ToArray();
+        if (snapshots.Length > 0 && snapshots[0] < filterSequence)
+        {
+            filter = null;
+            environment.CompactionCounters.AddUnfiltered();
+        }
+
         BackgroundWorkers workers = environment.Shared.Workers;
         MergeTask task = new()
         {
@@ -198,7 +204,7 @@ internal sealed class CompactionRunner(
             ZeroesSequences = pick.OutputLevel > 0,
             TableBytes = environment.Options.TableBytes,
             VersionSuffixBytes = contents.SuffixBytes,
-            Filter = snapshots.Length > 0 && snapshots[0] < filterSequence ? null : filter,
+            Filter = filter,
             Yield = environment.Context.Resources is null ? workers.RunUrgent
                 : environment.Shared.CompactionThrottle.CreateYield(workers.RunUrgent, job.Stop),
             Start = part.Start,

@@ -66,6 +66,15 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
     }
 
+    public CompactionPick[] Running
+    {
+        get
+        {
+            lock (_gate)
+                return [.. _running];
+        }
+    }
+
     public static ShardForgeException StoreIsDown(string reason) =>
         new($"The compaction needs cold data. {reason} Try again later.", isTransient: true);
 

@@ -153,9 +153,16 @@ internal sealed class VersionSet : IDisposable
     {
         lock (_applyGate)
         {
-            if (_manifest!.EndOffset <= ManifestBytesMax)
-                return 0;
-            string old = Path.Combine(_directory, ManifestFormat.FileName(_manifest.Number));
+            return _manifest!.EndOffset <= ManifestBytesMax ? 0 : Roll();
+        }
+    }
+
+    /// <summary>Does the same for a manifest of any length.</summary>
+    public long Roll()
+    {
+        lock (_applyGate)
+        {
+            string old = Path.Combine(_directory, ManifestFormat.FileName(_manifest!.Number));
             StartManifest();
 
             // CURRENT durably names the new manifest. If this delete is lost, the next open removes the old one.

@@ -1,0 +1,17 @@
+namespace ShardForge.Admin;
+
+/// <summary>The progress of the cluster's latest purge, and the data keys that the nodes use.</summary>
+public sealed record PurgeStatus
+{
+    /// <summary>How far the purge has come.</summary>
+    public PurgeState State { get; init; }
+
+    /// <summary>When the purge was started, by the cluster's clock, or null if there has been none.</summary>
+    public DateTimeOffset? StartedAt { get; init; }
+
+    /// <summary>What the purge is waiting for, such as a snapshot, a slot, a backup chain or a node, in whole sentences.</summary>
+    public IReadOnlyList<string> Obstacles { get; init; } = [];
+
+    /// <summary>The storage nodes, by name.</summary>
+    public IReadOnlyList<NodePurgeStatus> Nodes { get; init; } = [];
+}
