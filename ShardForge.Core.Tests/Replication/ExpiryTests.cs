@@ -3,6 +3,7 @@ using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.RowLocks;
 using static ShardForge.Tests.Cluster.TestData;
 using static ShardForge.Tests.Replication.Requests;
 
@@ -155,6 +156,21 @@ internal sealed class ExpiryTests
         await _shard.Leader.DeleteExpiredAsync(NewId, CancellationToken.None);
         Assert.That(MvccReader.ReadHeader(_shard.Leader.Engine, Requests.Bytes("k15"), Timestamp.Max).Header.IsDeleted, Is.True);
         Assert.That(await GetAsync("k03"), Is.EqualTo("stays"));
+    }
+
+    [Test]
+    public async Task R27_More_expiring_rows_of_a_system_table_than_are_kept_in_memory_all_get_tombstones()
+    {
+        byte[][] keys = [.. Enumerable.Range(0, 1_500).Select(static number =>
+            RowTrace.KeyOf(NamespaceKey.Create(KeyNamespace.Tables, Requests.Bytes($"k{number:0000}"), new Slot(0))))];
+        WriteRequest traces = Put("a", "1") with
+        {
+            Writes = Array.ConvertAll(keys, static key => new KeyWrite(key, Requests.Bytes("1")) { LifeMilliseconds = 5 }),
+        };
+        _shard.Oracle.AdvanceTo(After((await Execute(traces, ShardStatus.Ok)).Timestamp, 5));
+        await Execute(Put("x", "1"), ShardStatus.Ok);
+        await _shard.Leader.DeleteExpiredAsync(NewId, CancellationToken.None);
+        Assert.That(keys.Count(key => !MvccReader.ReadHeader(_shard.Leader.Engine, key, Timestamp.Max).Header.IsDeleted), Is.Zero);
     }
 
     private readonly record struct Version(Timestamp Commit, string? Value, Timestamp Expiry);

@@ -17,7 +17,10 @@ internal sealed class ExpiredValues
     private static readonly Comparer<Known> s_byExpiry = Comparer<Known>.Create(static (left, right) => left.Expiry != right.Expiry
         ? left.Expiry.CompareTo(right.Expiry) : left.Prefix.AsSpan().SequenceCompareTo(right.Prefix));
 
-    private static readonly byte[] s_tables = [(byte)KeySpace.Namespace, (byte)KeyNamespace.Tables];
+    // The rows of users' tables, whose ids begin at 100, never expire. Those of some system tables do: notifications and row traces.
+    private static readonly byte[]
+        s_userTables = [(byte)KeySpace.Namespace, (byte)KeyNamespace.Tables, (byte)KeySpace.Version, 0x81, 100],
+        s_behindTables = [(byte)KeySpace.Namespace, (byte)KeyNamespace.Tables + 1];
 
     private readonly Lock _gate = new();
     private readonly SortedSet<Known> _known = new(s_byExpiry);
@@ -119,8 +122,7 @@ internal sealed class ExpiredValues
             bool any = span.First is [] ? versions.MoveNext() : versions.Seek(span.First);
             for (int i = 0; any; i++, any = versions.MoveNext())
             {
-                // The rows of tables never expire.
-                if (versions.Key.StartsWith(s_tables) && !versions.Seek([s_tables[0], (byte)(s_tables[1] + 1)]))
+                if (IsOfUserTable(versions.Key) && !versions.Seek(s_behindTables))
                     break;
 
                 // Only the newest version of a key matters, and that version sorts first.
@@ -152,6 +154,9 @@ internal sealed class ExpiredValues
                 expired.Add(key.ToArray());
         }
     }
+
+    private static bool IsOfUserTable(ReadOnlySpan<byte> key) =>
+        key.SequenceCompareTo(s_userTables) >= 0 && key.SequenceCompareTo(s_behindTables) < 0;
 
     private void NoteOtherLocked(Timestamp expiry, ReadOnlySpan<byte> prefix)
     {
