@@ -99,6 +99,25 @@ public sealed class PurgeTests
         Assert.That(StoredBytes.Find(Kept, folder), Is.Not.Empty);
     }
 
+    [TestCase("delete from users where id = 1", "reindex index near")]
+    [TestCase("delete from users", "truncate users")]
+    [TestCase("alter table users drop column mail", "vacuum full users")]
+    public async Task The_steps_of_the_manual_erase_the_copies_in_a_table_that_stays(string deletion, string step)
+    {
+        using TempFolder folder = new();
+        await using ShardForgeCluster db = await OpenAsync(Config(folder));
+        string key = deletion.StartsWith("alter", StringComparison.Ordinal) ? "id" : "mail";
+        await db.RunAsync($"create extension vector; create table users (id int, mail text, face vector(2), primary key ({key}))");
+        await db.RunAsync(
+            $"insert into users select n, case n when 1 then '{Gone}' else 'zz' || n end, array[n, 1] from generate_series(1, 100) n");
+        await db.RunAsync("create index near on users using hnsw (face vector_l2_ops)");
+        foreach (string statement in (string[])["analyze users", deletion, step, "analyze users"])
+            await db.RunAsync(statement);
+        Assert.That(StoredBytes.Find(Gone, folder), Is.Not.Empty);
+        await PurgeAsync(db);
+        Assert.That(StoredBytes.Find(Gone, folder), Is.Empty);
+    }
+
     [Test]
     public async Task Existing_data_is_encrypted_node_by_node_and_its_keys_are_rotated_while_clients_write()
     {
