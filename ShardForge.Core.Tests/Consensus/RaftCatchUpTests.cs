@@ -56,6 +56,40 @@ internal sealed class RaftCatchUpTests
     }
 
     [Test]
+    public async Task R240_Replicas_that_have_forgotten_the_position_of_an_absent_member_keep_the_newest_entries()
+    {
+        await using DotNextHarness group = await CreateWithoutOneAsync(shardBytes: 8_000);
+        await group.RestartAsync(Away);
+        for (int i = 0; i < 300; i++)
+            await group.WriteAsync($"entry {_written++}");
+        await group.WaitForAppliedAsync(await group.WriteAsync("the last that all have"));
+        foreach (int replica in (int[])[Away, 0, 1])
+            await group.KillAsync(replica);
+        await group.RestartAsync(0);
+        await group.RestartAsync(1);
+        LogIndex last = await WriteAndCompactAsync(group, 20);
+
+        await group.RestartAsync(Away);
+        await group.WaitForAppliedAsync(last, Away);
+        Assert.That(group.Machine(Away).SnapshotsInstalled, Is.Zero, group.Describe());
+    }
+
+    [Test]
+    public async Task R240_A_replica_that_restarts_learns_that_an_absent_member_needs_a_snapshot()
+    {
+        await using DotNextHarness group = await CreateWithoutOneAsync(TinyShard);
+        await WriteAndCompactAsync(group, 100);
+        await group.WaitUntilAsync(() => RetainedFiles(group).Length == 0, "the retained logs to be given up");
+        foreach (int replica in (int[])[0, 1, 0, 1])
+        {
+            await group.KillAsync(replica);
+            await group.RestartAsync(replica);
+            await group.WriteAsync($"entry {_written++}");
+            await group.WaitUntilAsync(() => ((RaftGroup)group.Group(replica)).Retention.HasOvertakenMember, "the replica to know it");
+        }
+    }
+
+    [Test]
     public async Task R240_The_retained_log_is_deleted_when_the_disk_runs_short()
     {
         await using DotNextHarness group = await CreateWithoutOneAsync(LargeShard);

@@ -154,7 +154,7 @@ internal sealed class EntrySender(RaftGroup group)
             Previous = previous,
             PreviousTerm = previousTerm,
             Commit = commit < upTo ? commit : upTo,
-            KeptFrom = group.Leader.HeldByAll(),
+            KeptFrom = group.Retention.KnownHeldByAll,
         };
         shipping.Write(peer.Member.NodeId, peer.Header(RaftMessageKind.Shipment, leadership.Term), head, entries.Span);
         return true;

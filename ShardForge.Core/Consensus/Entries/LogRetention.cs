@@ -43,6 +43,7 @@ internal sealed class LogRetention(RaftGroup group)
     private long _relayed = long.MaxValue;  // the pin of which the other members were told last
     private long _countedBytes;             // this replica's part of RaftNode.RetainedLogBytes; used by the file thread
     private int _isPassQueued;
+    private bool _isLeaderUnaware;          // whether an append has shown that its sender lacks _heldByAll
 
     public LogPins Pins { get; } = new(group);
 
@@ -52,6 +53,9 @@ internal sealed class LogRetention(RaftGroup group)
 
     /// <summary>Whether some member lacks entries that this replica no longer has.</summary>
     public bool HasOvertakenMember => HeldByAll() < First.Value;
+
+    /// <summary>The index that all members are known to have, or 0. A leader passes it on, because a restart forgets it.</summary>
+    public LogIndex KnownHeldByAll => group.Leader.HeldByAll() is { Value: > 0 } matched ? matched : new(Volatile.Read(ref _heldByAll));
 
     /// <summary>Finds the retained log of an earlier run. Does blocking file I/O.</summary>
     public void Open()
@@ -66,7 +70,11 @@ internal sealed class LogRetention(RaftGroup group)
 
     /// <summary>Records the index up to which, according to the leader, all members have the entries.</summary>
     /// <remarks>The leader counts entries that are not on its own disk yet, so only committed ones are believed.</remarks>
-    public void SetHeldByAll(in RaftAppendHead head) => Atomic.Raise(ref _heldByAll, Math.Min(head.KeptFrom.Value, head.Commit.Value));
+    public void SetHeldByAll(in RaftAppendHead head)
+    {
+        Atomic.Raise(ref _heldByAll, Math.Min(head.KeptFrom.Value, head.Commit.Value));
+        Volatile.Write(ref _isLeaderUnaware, head.KeptFrom == default && Volatile.Read(ref _heldByAll) > 0);
+    }
 
     /// <inheritdoc cref="IRaftGroup.ReleaseLog"/>
     public void Release(LogIndex index)
@@ -108,10 +116,12 @@ internal sealed class LogRetention(RaftGroup group)
     }
 
     /// <summary>Tells the other members which entries a copy in progress needs, because any of them may be the next leader.</summary>
+    /// <remarks>The message also tells a leader that has restarted how far an absent member had got.</remarks>
     public void RelayPins()
     {
         long lowest = Pins.Lowest(LogPinKind.Sending, First.Value);
-        if (Interlocked.Exchange(ref _relayed, lowest) == long.MaxValue && lowest == long.MaxValue)
+        bool tellsLeader = Interlocked.Exchange(ref _isLeaderUnaware, value: false);
+        if (Interlocked.Exchange(ref _relayed, lowest) == long.MaxValue && lowest == long.MaxValue && !tellsLeader)
             return;
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
@@ -123,8 +133,9 @@ internal sealed class LogRetention(RaftGroup group)
     /// <summary>Handles another member's pin, which lasts for a while unless that member renews or ends it.</summary>
     public PeerBuffer OnPin(in RaftHeader header, ReadOnlySpan<byte> body)
     {
-        if (body.Length < 8)
-            throw new InvalidDataException($"A request to pin the log has {body.Length} bytes; it needs 8.");
+        if (body.Length < 16)
+            throw new InvalidDataException($"A request to pin the log has {body.Length} bytes; it needs 16.");
+        Atomic.Raise(ref _heldByAll, BinaryPrimitives.ReadInt64LittleEndian(body[8..]));
         Pins.Set($"member-{header.Sender}", new(BinaryPrimitives.ReadInt64LittleEndian(body)), LogPinKind.Relayed,
             Stopwatch.GetTimestamp() + Ticks.Of(group.Options.SnapshotProgressTimeout));
         return RaftMessage.Answer(header.Kind, RaftAnswerCode.Ok, default);
@@ -133,8 +144,9 @@ internal sealed class LogRetention(RaftGroup group)
     // A failure is ignored, because the next health check repeats the request.
     private async Task RelayPinAsync(RaftPeer peer, long index)
     {
-        PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.PinLog, default), 8);
+        PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.PinLog, default), 16);
         RaftMessage.Write(message, index);
+        RaftMessage.Write(message, Volatile.Read(ref _heldByAll));
         (await peer.RequestAsync(message, bulk: false, group.Node.ElectionTimeoutMax, group.Stopping).ConfigureAwait(false)).Dispose();
     }
 
@@ -157,7 +169,9 @@ internal sealed class LogRetention(RaftGroup group)
         long first = First.Value, held = HeldByAll();
 
         // Only the position of the member that is furthest behind is known. If that one needs a snapshot, a second may be anywhere.
-        long absent = held >= first ? held : group.Members.View.Members.Count >= MembersForTwoAbsent ? first : long.MaxValue;
+        // So may the first, until this replica has heard of it after a restart.
+        bool isUnsure = group.Members.View.Members.Count >= MembersForTwoAbsent || Volatile.Read(ref _heldByAll) == 0;
+        long absent = held >= first ? held : isUnsure ? first : long.MaxValue;
         return Math.Min(absent, Pins.Lowest(LogPinKind.CatchUp, first));
     }
 

@@ -139,7 +139,7 @@ internal sealed class ReplicationRounds(RaftGroup group)
             Previous = previous,
             PreviousTerm = batch.PreviousTerm,
             Commit = group.Sender.CommitToSend(end),
-            KeptFrom = group.Leader.HeldByAll(),
+            KeptFrom = group.Retention.KnownHeldByAll,
         };
         PeerBuffer message = RaftMessage.Append(peer.Header(RaftMessageKind.Append, term), head, batch.Entries.Span);
         if (cancellationToken.IsCancellationRequested)
