@@ -31,7 +31,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private readonly SettingReports _reports = new(session.Settings);
     private readonly BatchContext _batch = new(session, context.Callers);
     private readonly ConnectionWatch _watch = new(channel, connection.Running);
-    private readonly LargeMessageRoom _room = new(session.Engine.WorkSpace);
+    private readonly LargeMessageRoom _room = new(session, connection.Running);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
@@ -74,11 +74,13 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
                 if (_hasEndedBatch && !_reader.HasMore && !channel.IsPolled)
                     connection.Poll.Wait();
-                while (!_reader.TryRead(MessageReader.BytesMax))
+                bool isDropped = false;
+                while (!isDropped && !_reader.TryRead(MessageReader.BytesMax))
                 {
-                    bool holdsLocks = session.Transaction.Store is not null || session.Locks.HoldsAny;
-                    await _room.EnterAsync(_reader, holdsLocks, EndOfWaiting).ConfigureAwait(false);
-                    if (!_reader.Advance(await ReceiveAsync().ConfigureAwait(false)))
+                    isDropped = LargeMessageRoom.IsNeeded(_reader)
+                        && (_skipsToSync || !await _room.TryEnterAsync(_reader.NextLength, EndOfWaiting).ConfigureAwait(false));
+                    if (!(isDropped ? await _reader.SkipAsync(ReceiveAsync).ConfigureAwait(false)
+                        : _reader.Advance(await ReceiveAsync().ConfigureAwait(false))))
                         return;
                 }
 
@@ -109,6 +111,8 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
 
                 try
                 {
+                    if (isDropped)
+                        throw new SqlException(SqlState.Cancelled, "canceling statement due to user request");
                     await _watch.During(HandleAsync(type, _reader.Body, connection.Aborted)).ConfigureAwait(false);
                 }
                 catch (Exception error) when (_watch.IsLost && error is OperationCanceledException or SqlException)

@@ -118,6 +118,24 @@ internal sealed class MessageReader(Stream stream) : IDisposable
         return count > 0;
     }
 
+    /// <summary>Moves to the next message, whose length has arrived, and keeps nothing of its body.</summary>
+    /// <param name="receive">Calls <see cref="ReceiveAsync"/>.</param>
+    /// <returns>False if the client has disconnected.</returns>
+    public async ValueTask<bool> SkipAsync(Func<ValueTask<int>> receive)
+    {
+        long left = 1 + NextLength;
+        Type = NextType;
+        while (left > _end - _next)
+        {
+            (left, _next) = (left - (_end - _next), _end);
+            if (!Advance(await receive().ConfigureAwait(false)))
+                return false;
+        }
+
+        _bodyStart = _next += (int)left;
+        return true;
+    }
+
     /// <summary>Discards the current message, and shrinks the buffer after a large one.</summary>
     private void Forget()
     {

@@ -1,0 +1,69 @@
+using Npgsql;
+using ShardForge.Common;
+using ShardForge.Sql.Executor.Spilling;
+using static ShardForge.Tests.Sql.Wire.RawClient;
+
+namespace ShardForge.Tests.Sql.Wire;
+
+/// <summary>A large statement that waits in the socket for memory can be seen and cancelled, like one that runs.</summary>
+[Parallelizable(ParallelScope.All)]
+public sealed class LargeMessageTests
+{
+    private const string Waiters = "select count(*) from pg_stat_activity where state = 'active' and wait_event = 'Admission'";
+
+    private static readonly string s_large = new('x', 300_000);
+
+    [Test]
+    public async Task A_cancelled_statement_does_not_run_and_the_session_goes_on([Values] bool isExtended, [Values] bool isTimeout)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection observer = await node.Cluster.ConnectAsync();
+        await observer.AskAsync("create table t (s text)");
+        using MemoryAccount.Reservation taken = TakeAllMemory(node);
+        using RawClient client = await LogInAsync(node.Cluster);
+        await client.SendAsync(Query($"set statement_timeout = {(isTimeout ? 100 : 0)}"));
+        await client.ReadAsync();
+
+        string insert = $"insert into t values ('{s_large}')";
+        string batch = Message("P", $"\0{insert}\0\0\0") + Message("B", "\0\0\0\0\0\0\0\0") + Message("E", "\0\0\0\0\0");
+        Task sending = client.SendAsync(isExtended ? batch + batch + Message("S", "") : Query(insert)).AsTask();
+        if (!isTimeout)
+        {
+            await observer.UntilAsync($"select ({Waiters}) = 1");
+            await observer.AskAsync("select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'Admission'");
+        }
+
+        await sending.WaitAsync(Connections.Patience);
+        Assert.That(await client.ReadAsync(),
+            Does.Contain("57014").And.Contain(isTimeout ? "statement timeout" : "user request").And.EndWith("ZI"));
+        await client.SendAsync(Query("set statement_timeout = 0"));
+        Assert.That(await client.ReadAsync(), Does.Contain("SET").And.EndWith("ZI"));
+        Assert.That(await observer.AskAsync("select count(*) from t"), Is.Zero);
+    }
+
+    [Test]
+    [Platform("Linux")]
+    public async Task A_client_that_has_gone_leaves_the_queue()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection observer = await node.Cluster.ConnectAsync();
+        using MemoryAccount.Reservation taken = TakeAllMemory(node);
+        using (RawClient client = await LogInAsync(node.Cluster))
+        {
+            await client.SendAsync(Query($"select '{s_large}'")[..1_000]);
+            await observer.UntilAsync($"select ({Waiters}) = 1");
+        }
+
+        await observer.UntilAsync("select count(*) = 1 from pg_stat_activity");
+        Assert.That(await observer.AskAsync(Waiters), Is.Zero);
+    }
+
+    // The next statement would wait for hours.
+    private static MemoryAccount.Reservation TakeAllMemory(WireNode node)
+    {
+        WorkSpace space = node.Cluster.Sql.Engine.WorkSpace!;
+        MemoryAccount.Reservation taken = space.Messages.Reserve();
+        Assert.That(space.MessageQueue.Request(space.MessageQueue.NextOwner(), taken, 100 * space.BytesMax, holdsLocks: false), Is.Null);
+        return taken;
+    }
+}
