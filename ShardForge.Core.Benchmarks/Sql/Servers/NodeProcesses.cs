@@ -167,7 +167,7 @@ internal sealed class NodeProcesses : SqlServers
     /// <summary>Starts a new process for a node that has ended.</summary>
     public Task ReplaceAsync(int node)
     {
-        using Process ended = _nodes[node];
+        _nodes[node].Dispose();
         return UntilReadyAsync(_nodes[node] = Process.Start(Describe(node))!);
     }
 

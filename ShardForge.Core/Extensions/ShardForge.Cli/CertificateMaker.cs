@@ -69,7 +69,7 @@ internal sealed class CertificateMaker(DateTimeOffset now, int days)
 
     private X509Certificate2 Sign(CertificateRequest request, X509Certificate2 issuer, DateTimeOffset end)
     {
-        (DateTimeOffset first, DateTimeOffset last) = (issuer.NotBefore, issuer.NotAfter);
+        (DateTimeOffset first, DateTimeOffset last) = (new DateTimeOffset(issuer.NotBefore), new DateTimeOffset(issuer.NotAfter));
         if (last <= now)
             throw new InvalidOperationException($"The authority expired at {last:u}. Make a new one in another folder.");
         using ECDsa? curve = issuer.GetECDsaPrivateKey();

@@ -67,8 +67,8 @@ internal readonly struct LargeValueReader
 
         if (keys.Count == 0)
             return;
-        byte[]?[] chunks = await (_snapshot?.GetManyAsync(keys, _cancellation)
-            ?? ((StoreView)_store!).WithoutValidation().GetManyAsync(keys, _cancellation)).ConfigureAwait(false);
+        byte[]?[] chunks = _snapshot is not null ? await _snapshot.GetManyAsync(keys, _cancellation).ConfigureAwait(false)
+            : await ((StoreView)_store!).WithoutValidation().GetManyAsync(keys, _cancellation).ConfigureAwait(false);
         for (int i = 0; i < chunks.Length; i++)
         {
             (SqlValue[] row, int place) = places[i];

@@ -20,7 +20,7 @@ internal static class TriggerFields
                     at += 2;
                     break;
                 case [{ Text: "return" }, { Text: "coalesce" }, { Text: "(" }, var one, { Text: "," }, var other, { Text: ")" },
-                    { Text: ";" }, ..] when IsRow(one) && IsRow(other):
+                { Text: ";" }, ..] when IsRow(one) && IsRow(other):
                     at += 7;
                     break;
                 case [var row, { Text: "." }, { Kind: not TokenKind.Symbol } field, ..] when IsRow(row):
