@@ -49,7 +49,7 @@ public sealed partial class ConfigurationMatrixTests
         await file.CheckAsync(session.AnswerAsync, Variables);
 
         // Whether these two are taken depends on the number of rows, which the generated statements control.
-        AssertUses(database, configuration, session.Planned & ~(FastPaths.Pushdown | FastPaths.ShortScan));
+        AssertUses(database, configuration, session.Planned & ~(FastPaths.Pushdown | FastPaths.ShortScan | FastPaths.CatalogResult));
     }
 
     [Test]
@@ -109,6 +109,7 @@ public sealed partial class ConfigurationMatrixTests
             .Concat(Enumerable.Range(0, 25).SelectMany(_ => Twice([values.Next(), .. joins.Next()])))
             .Concat(ReportGenerator.Setup.Prepend("set search_path = reports").Prepend("create schema reports").Select(Plain))
             .Concat(Enumerable.Range(0, 2).SelectMany(_ => Twice([reports.Next()])))
+            .Concat(Enumerable.Repeat(Plain("select relname from pg_class where relkind = 'r' order by 1"), 4))
             .Append(Plain("select j, count(*), sum(n) from a where k % 3 = 1 group by j"));
 
         static (string, object[]) Plain(string text) => (text, []);
@@ -139,7 +140,7 @@ public sealed partial class ConfigurationMatrixTests
             answers.Add((outcome with { Header = TypeModifier().Replace(outcome.Header, "") }).ToString());
         }
 
-        FastPaths ofCachedPlans = FastPaths.PointRead | FastPaths.ShortScan | FastPaths.SingleRowWrite;
+        FastPaths ofCachedPlans = FastPaths.PointRead | FastPaths.ShortScan | FastPaths.SingleRowWrite | FastPaths.CatalogResult;
 
         // No PL/pgSQL is generated.
         AssertUses(database, configuration,
