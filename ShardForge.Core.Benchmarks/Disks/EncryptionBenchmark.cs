@@ -31,6 +31,7 @@ internal static class EncryptionBenchmark
             await FillAsync(encrypted, rows);
             await CompareAsync("point read", ReadRounds, Reads, (node, _) => ReadAsync(node, rows));
             await CompareAsync("loaded row", Loads, rows, (node, round) => LoadAsync(node, $"load{round + Loads}", rows));
+            await CompareAsync("SQL point read", ReadRounds, Reads, (node, _) => SelectAsync(node, $"load{Loads}", rows));
             return 0;
 
             // The rounds before 0 warm the code up.
@@ -67,6 +68,20 @@ internal static class EncryptionBenchmark
     {
         for (int read = 0; read < Reads; read++)
             _ = await node.GetAsync(KeyOf(Random.Shared.Next(count))) ?? throw new InvalidOperationException("A key is missing.");
+    }
+
+    private static async Task SelectAsync(ShardForgeCluster node, string table, int count)
+    {
+        await using DbConnection connection = await node.Sql.OpenConnectionAsync();
+        await using DbCommand select = connection.CreateCommand();
+        select.CommandText = $"select b from {table} where id = $1";
+        DbParameter id = select.CreateParameter();
+        select.Parameters.Add(id);
+        for (int read = 0; read < Reads; read++)
+        {
+            id.Value = Random.Shared.Next(count);
+            _ = await select.ExecuteScalarAsync() ?? throw new InvalidOperationException("A row is missing.");
+        }
     }
 
     private static byte[] KeyOf(int number)
