@@ -10,6 +10,12 @@ namespace ShardForge.Common;
 /// </remarks>
 internal static class Crc32C
 {
+    // The instruction takes three cycles, but the CPU starts one in each. So three adjacent lanes of 256 bytes are summed in parallel.
+    private const int LaneWords = 32;
+
+    // A CRC is linear. For each byte of a state, this has what that byte becomes after a lane of zeros.
+    private static readonly uint[] s_afterLane = ComputeAfterLane();
+
     public static uint Compute(ReadOnlySpan<byte> bytes) => Append(0, bytes);
 
     // Skip tiered compilation: unoptimized, this loop takes a seventh of a new process's CPU time for several seconds.
@@ -18,11 +24,19 @@ internal static class Crc32C
     {
         crc = ~crc;
         ReadOnlySpan<ulong> words = MemoryMarshal.Cast<byte, ulong>(bytes);
+        for (; words.Length >= 3 * LaneWords; words = words[(3 * LaneWords)..])
+        {
+            ReadOnlySpan<ulong> a = words[..LaneWords], b = words.Slice(LaneWords, LaneWords), c = words.Slice(2 * LaneWords, LaneWords);
+            uint second = 0, third = 0;
+            for (int i = 0; i < LaneWords; i++)
+                (crc, second, third) = (Step(crc, a[i]), Step(second, b[i]), Step(third, c[i]));
+            crc = AfterLane(AfterLane(crc) ^ second) ^ third;
+        }
+
         foreach (ulong word in words)
-            crc = BitOperations.Crc32C(
-                crc, BitConverter.IsLittleEndian ? word : System.Buffers.Binary.BinaryPrimitives.ReverseEndianness(word));
-        foreach (byte b in bytes[(words.Length * sizeof(ulong))..])
-            crc = BitOperations.Crc32C(crc, b);
+            crc = Step(crc, word);
+        foreach (byte rest in bytes[(bytes.Length & -sizeof(ulong))..])
+            crc = BitOperations.Crc32C(crc, rest);
         return ~crc;
     }
 
@@ -31,4 +45,28 @@ internal static class Crc32C
 
     /// <summary>Continues with a number, as its little-endian bytes.</summary>
     public static uint Append(uint crc, uint number) => ~BitOperations.Crc32C(~crc, number);
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static uint Step(uint state, ulong word) =>
+        BitOperations.Crc32C(state, BitConverter.IsLittleEndian ? word : System.Buffers.Binary.BinaryPrimitives.ReverseEndianness(word));
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static uint AfterLane(uint state)
+    {
+        uint[] table = s_afterLane;
+        return table[(byte)state] ^ table[0x100 + (byte)(state >> 8)] ^ table[0x200 + (byte)(state >> 16)] ^ table[0x300 + (state >> 24)];
+    }
+
+    private static uint[] ComputeAfterLane()
+    {
+        uint[] table = new uint[0x400];
+        for (int i = 0; i < table.Length; i++)
+        {
+            table[i] = (uint)(byte)i << (8 * (i >> 8));
+            for (int word = 0; word < LaneWords; word++)
+                table[i] = Step(table[i], word: 0);
+        }
+
+        return table;
+    }
 }
