@@ -56,7 +56,7 @@ internal sealed class FullHeapTests
 
                 // The runtime does not always survive a full heap: it may fail to start a pool thread, or to dispatch the exception.
                 TestContext.Out.WriteLine($"request {request}: {death}");
-                Assert.That(death, Does.Not.Contain("ended by shardforge").And.Not.Match(@"at ShardForge\.\S+\.Finalize\(\)"));
+                Assert.That(death, Does.Not.Match(@"ended by shardforge|Stack overflow|AcceptCompletion|at ShardForge\.\S+\.Finalize\(\)"));
                 Assert.That(++deaths, Is.AtMost(RuntimeDeathsMax));
                 await RestartAsync();
             }

@@ -12,15 +12,19 @@ internal static class HeapWatch
 {
     // Sleeps are counted, and not time, because a collection of a full heap stops all threads for seconds anyway.
     private const int SleepMilliseconds = 10, SleepsMax = 60, QuietSleepsMax = 5, QuietBytes = 32 * 1024;
-    private const long RecentMilliseconds = 10_000;
+    private const long RecentMilliseconds = 10_000, FillingMilliseconds = 5_000;
 
     private static volatile int s_collections;      // those that have been reviewed
     private static int s_isReviewing;
-    private static long s_size = long.MaxValue, s_heldAt, s_nearlyFullAt = long.MinValue;
+    private static long s_size = long.MaxValue, s_heldAt, s_heldSince, s_nearlyFullAt = long.MinValue;
 
     /// <summary>Whether the heap was nearly full a moment ago, so that even a small allocation may have failed.</summary>
     public static bool WasNearlyFull => Volatile.Read(ref s_nearlyFullAt) > Environment.TickCount64 - RecentMilliseconds
         || (Measure(GCKind.FullBlocking) is var (size, limit) && size >= limit / 4 * 3);
+
+    /// <summary>Whether the threads were held a moment ago, and the heap has not been emptied since.</summary>
+    public static bool IsFilling =>
+        Volatile.Read(ref s_heldAt) != 0 && Environment.TickCount64 - Volatile.Read(ref s_heldSince) < FillingMilliseconds;
 
     /// <summary>Returns at once unless there has been a collection, and it has shown that the heap is about to be full.</summary>
     public static void Look()
@@ -49,7 +53,7 @@ internal static class HeapWatch
             Volatile.Write(ref s_nearlyFullAt, Environment.TickCount64);
             if (size - s_heldAt > limit / 64)
             {
-                s_heldAt = size;
+                (s_heldAt, s_heldSince) = (size, Environment.TickCount64);
                 Hold();
             }
         }

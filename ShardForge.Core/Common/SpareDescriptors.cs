@@ -88,9 +88,10 @@ internal static class SpareDescriptors
         }
     }
 
-    private static void OnException(object? sender, FirstChanceExceptionEventArgs args)
+    // The runtime passes null if the heap is full. An exception from here would be raised here again, until the stack overflows.
+    private static void OnException(object? sender, FirstChanceExceptionEventArgs? args)
     {
-        if (!s_areShort && Faults.IsLackOfDescriptors(args.Exception))
+        if (!s_areShort && args is not null && Faults.IsLackOfDescriptors(args.Exception))
             Look();
     }
 

@@ -124,7 +124,7 @@ internal sealed class ThreadPoolMonitor : IDisposable
             HeapWatch.Look();
             TellFault();
             SpareDescriptors.Look();
-            if (SpareDescriptors.AreShort)
+            if (SpareDescriptors.AreShort || HeapWatch.IsFilling)
                 return;     // do not ask for threads now: if the pool cannot start one, the process aborts
 
             // A stuck pool is either blocked or CPU-bound. It counts as CPU-bound if this thread woke up late or the process used at least

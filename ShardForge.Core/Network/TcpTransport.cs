@@ -1,6 +1,7 @@
 using System.IO.Pipelines;
 using System.Net;
 using System.Net.Sockets;
+using System.Threading.Channels;
 using ShardForge.Common;
 
 namespace ShardForge.Network;
@@ -85,45 +86,54 @@ internal sealed class TcpTransport : ITransport
         }
     }
 
-    private sealed class TcpListener(Socket socket) : ITransportListener
+    private sealed class TcpListener : ITransportListener
     {
-        public EndPoint EndPoint { get; } = socket.LocalEndPoint!;
+        private readonly Socket _socket;
+        private readonly Channel<(Socket? Accepted, SocketException? Error)> _arrivals =
+            Channel.CreateBounded<(Socket?, SocketException?)>(Backlog);
+
+        public TcpListener(Socket socket)
+        {
+            (_socket, EndPoint) = (socket, socket.LocalEndPoint!);
+            _ = Acceptor.Start(socket, Add, error => _arrivals.Writer.TryWrite((null, error)));
+        }
+
+        public EndPoint EndPoint { get; }
 
         public async ValueTask<ITransportConnection?> AcceptAsync(CancellationToken cancellationToken)
         {
-            while (true)
+            while (await _arrivals.Reader.WaitToReadAsync(cancellationToken).ConfigureAwait(false))
             {
-                Socket accepted;
-                try
-                {
-                    accepted = await socket.AcceptAsync(cancellationToken).ConfigureAwait(false);
-                }
-                catch (Exception error) when (
-                    error is ObjectDisposedException or SocketException { SocketErrorCode: SocketError.OperationAborted })
-                {
-                    return null;
-                }
-                catch (SocketException error) when (error.SocketErrorCode is SocketError.ConnectionReset or SocketError.ConnectionAborted)
-                {
+                if (!_arrivals.Reader.TryRead(out (Socket? Accepted, SocketException? Error) arrival))
                     continue;
-                }
-                catch (SocketException error)
-                {
+                if (arrival.Error is { } error)
                     throw new IOException($"Accepting on {EndPoint} failed ({error.SocketErrorCode}: {error.Message}).", error);
-                }
-
                 try
                 {
-                    return new TcpConnection(accepted, isPolled: true);
+                    return new TcpConnection(arrival.Accepted!, isPolled: true);
                 }
                 catch (SocketException)
                 {
-                    accepted.Dispose();                                          // gone before it was served
+                    arrival.Accepted!.Dispose();                                 // gone before it was served
                 }
             }
+
+            return null;
         }
 
-        public void Dispose() => socket.Dispose();
+        public void Dispose()
+        {
+            _socket.Dispose();
+            _arrivals.Writer.TryComplete();
+            while (_arrivals.Reader.TryRead(out (Socket? Accepted, SocketException? Error) arrival))
+                arrival.Accepted?.Dispose();
+        }
+
+        private void Add(Socket accepted)
+        {
+            if (!_arrivals.Writer.TryWrite((accepted, null)))
+                accepted.Dispose();
+        }
     }
 
     private sealed class TcpConnection : ITransportConnection

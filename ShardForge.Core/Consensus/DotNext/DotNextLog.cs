@@ -5,6 +5,7 @@ using DotNext.IO.Log;
 using DotNext.Net.Cluster;
 using DotNext.Net.Cluster.Consensus.Raft;
 using DotNext.Net.Cluster.Consensus.Raft.StateMachine;
+using ShardForge.Common;
 using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.NodeLog;
@@ -170,6 +171,8 @@ internal sealed class DotNextLog : WriteAheadLog, IPersistentState
     ValueTask<TResult> IAuditTrail<IRaftLogEntry>.ReadAsync<TResult>(
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token)
     {
+        // An election begins with this call. It runs in tasks that nobody observes, and the finalizer of a failed one needs memory.
+        HeapWatch.Look();
         LogIndex start = new(startIndex);
         if (reader.LogEntryMetadataOnly)
             return reader.ReadAsync<DotNextEntry, DotNextTermOnly>(new DotNextTermOnly(_log.TermAt(start) ?? new Term(-1)), null, token);

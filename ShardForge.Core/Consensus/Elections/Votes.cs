@@ -128,7 +128,14 @@ internal sealed class Votes(RaftGroup group)
     {
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);       // leaves the lock
         group.Watch.OnTimerExpired();
-        return await group.Admission.WaitAsync(group.Candidacy.OnAsksForVotes(), cancellationToken).ConfigureAwait(false);
+        try
+        {
+            return await group.Admission.WaitAsync(group.Candidacy.OnAsksForVotes(), cancellationToken).ConfigureAwait(false);
+        }
+        catch (OutOfMemoryException)
+        {
+            return false;       // the timer expires again
+        }
     }
 
     private void Report(ElectionRound round, bool isGranted)

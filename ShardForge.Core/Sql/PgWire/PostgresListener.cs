@@ -18,14 +18,11 @@ internal sealed class PostgresListener : IAsyncDisposable
     // The limit on unauthenticated connections. Above it the oldest is closed, so that they cannot lock out other clients.
     private const int WaitingMax = 1_000;
 
-    private static readonly TimeSpan s_acceptRetry = TimeSpan.FromMilliseconds(100);
-
     private readonly ListenerContext _context;
     private readonly List<Socket> _sockets = [];
     private readonly List<Task> _accepting = [];
     private readonly ConcurrentDictionary<ClientConnection, Task> _clients = new();
     private readonly LinkedList<ClientConnection> _waiting = new();
-    private readonly CancellationTokenSource _stopping = new();
     private readonly Lock _gate = new();
     private string? _unixPath;
     private Task? _stop;
@@ -55,7 +52,7 @@ internal sealed class PostgresListener : IAsyncDisposable
         }
 
         foreach (Socket socket in listener._sockets)
-            listener._accepting.Add(listener.AcceptAsync(socket));
+            listener._accepting.Add(Acceptor.Start(socket, listener.ServeSocket));
         return listener;
     }
 
@@ -119,35 +116,6 @@ internal sealed class PostgresListener : IAsyncDisposable
         }
     }
 
-    private async Task AcceptAsync(Socket socket)
-    {
-        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
-        while (!_stopping.IsCancellationRequested)
-        {
-            Socket? accepted = null;
-            try
-            {
-                accepted = await socket.AcceptAsync(_stopping.Token).ConfigureAwait(false);
-                ServeSocket(accepted);
-            }
-            catch (OutOfMemoryException)
-            {
-                accepted?.Dispose();
-                FullHeap.Pause();
-            }
-            catch (SocketException)
-            {
-                // The client disconnected immediately, or the process is temporarily out of file descriptors.
-                await Task.Delay(s_acceptRetry, _context.TimeProvider, _stopping.Token)
-                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            }
-            catch (Exception error) when (error is OperationCanceledException or ObjectDisposedException)
-            {
-                return;
-            }
-        }
-    }
-
     public void ServeSocket(Socket client) => Serve(new ClientConnection(_context.Current, client));
 
     public void Serve(ClientConnection client)
@@ -208,7 +176,6 @@ internal sealed class PostgresListener : IAsyncDisposable
 
     private async Task StopAsync()
     {
-        await _stopping.CancelAsync().ConfigureAwait(false);
         CloseSockets();
         await Task.WhenAll(_accepting).ConfigureAwait(false);
         Task ended = Task.WhenAll(_clients.Values);
@@ -221,6 +188,5 @@ internal sealed class PostgresListener : IAsyncDisposable
         foreach (ClientConnection client in _clients.Keys)
             client.Abort();
         await ended.ConfigureAwait(false);
-        _stopping.Dispose();
     }
 }
