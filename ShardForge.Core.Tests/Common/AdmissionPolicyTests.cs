@@ -51,6 +51,28 @@ internal sealed class AdmissionPolicyTests
         Assert.That(policy.IsShedding, Is.False);
     }
 
+    // A client process with a hundred open transactions is killed. In an overload, the clients go on giving up.
+    [TestCase(100, 0, false)]
+    [TestCase(1_000, 0, true)]
+    [TestCase(100, 5, true)]
+    public void Clients_that_leave_together_are_weighed_against_the_answers_just_before(int clients, int quietSeconds, bool sheds)
+    {
+        for (int end = 4_000; end < 6_000; end += 100)
+        {
+            AdmissionPolicy policy = new();
+            TimeSpan now = default;
+            for (int i = 0; i < 2 * end; i++)
+            {
+                now = TimeSpan.FromMilliseconds(i / 2);
+                policy.NoteAnswer(now, now, isNew: true);
+            }
+
+            for (int i = 0; i < clients; i++)
+                policy.NoteGiveUp(now + (quietSeconds * s_second), after: s_step);
+            Assert.That(policy.IsShedding, Is.EqualTo(sheds), $"after {end} ms");
+        }
+    }
+
     [Test]
     public void Early_refusals_end_first_and_then_the_shedding()
     {

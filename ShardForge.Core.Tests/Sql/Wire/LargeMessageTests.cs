@@ -58,6 +58,25 @@ public sealed class LargeMessageTests
         Assert.That(await observer.AskAsync(Waiters), Is.Zero);
     }
 
+    [Test]
+    [Category("Slow")]
+    public async Task The_holder_of_a_lock_passes_the_statements_that_wait_for_memory([Values] bool isAdvisory)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection holder = await node.Cluster.ConnectAsync(), other = await node.Cluster.ConnectAsync();
+        await using NpgsqlConnection observer = await node.Cluster.ConnectAsync();
+        await holder.AskAsync("create table t (s text); insert into t values ('')");
+        await holder.AskAsync(isAdvisory ? "select pg_advisory_lock(1)" : "begin; update t set s = 'held'");
+        using MemoryAccount.Reservation taken = TakeAllMemory(node);
+        Task waiting = other.AskAsync($"insert into t values ('{s_large}')");
+        await observer.UntilAsync($"select ({Waiters}) = 1");
+
+        await holder.AskAsync($"insert into t values ('{s_large}')").WaitAsync(Connections.Patience);
+        await holder.AskAsync(isAdvisory ? "select pg_advisory_unlock(1)" : "commit");
+        await waiting.WaitAsync(Connections.Patience);
+        Assert.That(await observer.AskAsync("select count(*) from t"), Is.EqualTo(3));
+    }
+
     // The next statement would wait for hours.
     private static MemoryAccount.Reservation TakeAllMemory(WireNode node)
     {

@@ -40,8 +40,9 @@ internal sealed class AdmissionPolicy
     private static readonly TimeSpan s_refusesFor = TimeSpan.FromSeconds(10), s_probesFor = TimeSpan.FromSeconds(3);
 
     private TimeSpan _giveUpsSince, _giveUpSum, _evidenceAt, _patience, _patienceMax, _target;
-    private TimeSpan _shedsSince, _samplesSince, _sampleSum, _lag;
+    private TimeSpan _shedsSince, _samplesSince, _sampleSum, _lag, _recentSince;
     private int _giveUps, _answers, _samples;
+    private int _recentAnswers, _earlierAnswers;        // in two successive windows, whether or not anybody has given up
     private bool _wasFull;
 
     /// <summary>The number of places.</summary>
@@ -64,7 +65,11 @@ internal sealed class AdmissionPolicy
         if (now - _giveUpsSince > s_giveUpWindow)
             (_giveUpsSince, _giveUpSum, _giveUps, _answers, _patienceMax) = (now, default, 0, 0, _patience * PatienceGrowth);
         _giveUpSum += after < s_waitMax ? after : s_waitMax;
-        if (++_giveUps < GiveUpsMin || _answers > _giveUps * AnswersPerGiveUpMax)
+
+        // The sessions of a client process that is killed end in one instant, with no answer between them. So the earlier ones count too.
+        AgeAnswers(now);
+        int answers = IsShedding ? _answers : Math.Max(_answers, Math.Max(_recentAnswers, _earlierAnswers));
+        if (++_giveUps < GiveUpsMin || answers > _giveUps * AnswersPerGiveUpMax)
             return;
         (_evidenceAt, _patience) = (now, Max(_giveUpSum / _giveUps, s_patienceMin));
         if (IsShedding)
@@ -83,6 +88,8 @@ internal sealed class AdmissionPolicy
     {
         if (isNew && now - _giveUpsSince <= s_giveUpWindow)
             _answers++;
+        AgeAnswers(now);
+        _recentAnswers += isNew ? 1 : 0;
 
         // The times of all requests are divided by the number of new ones, which gives the time of a transaction.
         if (IsShedding && admittedAt >= _shedsSince)
@@ -126,6 +133,12 @@ internal sealed class AdmissionPolicy
         if (_wasFull)
             Limit = (int)Math.Clamp(Limit * factor, LimitMin, LimitMax);
         BeginSamples(now);
+    }
+
+    private void AgeAnswers(TimeSpan now)
+    {
+        if (now - _recentSince > s_giveUpWindow)
+            (_earlierAnswers, _recentAnswers, _recentSince) = (now - _recentSince > 2 * s_giveUpWindow ? 0 : _recentAnswers, 0, now);
     }
 
     private void BeginSamples(TimeSpan now) => (_samplesSince, _sampleSum, _samples, _lag, _wasFull) = (now, default, 0, default, false);
