@@ -32,6 +32,7 @@ internal static class EncryptionBenchmark
             await CompareAsync("point read", ReadRounds, Reads, (node, _) => ReadAsync(node, rows));
             await CompareAsync("loaded row", Loads, rows, (node, round) => LoadAsync(node, $"load{round + Loads}", rows));
             await CompareAsync("SQL point read", ReadRounds, Reads, (node, _) => SelectAsync(node, $"load{Loads}", rows));
+            Console.WriteLine($"{"MB of SSTables",-18} {await SizeAsync(plain),8:F2} {await SizeAsync(encrypted),10:F2}");
             return 0;
 
             // The rounds before 0 warm the code up.
@@ -55,6 +56,12 @@ internal static class EncryptionBenchmark
         {
             folder.Delete(recursive: true);
         }
+    }
+
+    private static async Task<double> SizeAsync(ShardForgeCluster node)
+    {
+        await node.Admin.CompactAsync();
+        return new DirectoryInfo(node.Node.Location.Path).GetFiles("*.sst", SearchOption.AllDirectories).Sum(static it => it.Length) / 1e6;
     }
 
     private static async Task<double> MeasureAsync(Func<Task> work)

@@ -19,7 +19,7 @@ public sealed class SealedFileTests
         for (int step = 0; step < 300; step++)
         {
             long offset = random.Next(3) == 0 ? model.Length : Draw(6);
-            byte[] bytes = new byte[Draw(step % 50 == 0 ? 150 : 3)];
+            byte[] bytes = new byte[Draw(step % 50 == 0 ? 300 : 3)];
             random.NextBytes(bytes);
             int kind = random.Next(8);
             foreach (IFile each in (IFile[])[model, file])
@@ -39,7 +39,7 @@ public sealed class SealedFileTests
             }
 
             Assert.That(file.Length, Is.EqualTo(model.Length), $"step {step}");
-            (offset, int wanted) = (Draw(6), Draw(step % 10 == 0 ? 160 : 3));
+            (offset, int wanted) = (Draw(6), Draw(step % 10 == 0 ? 320 : 3));
             byte[] expected = new byte[wanted], found = new byte[wanted], queued = new byte[wanted];
             int[] bytesRead = [0];
             int read = model.Read(expected, offset);

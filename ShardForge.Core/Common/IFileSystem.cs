@@ -125,7 +125,7 @@ public interface IFile : IDisposable
     long Length { get; }
 
     /// <summary>
-    /// The unit in bytes in which the file is written: 1 by default, and 4,068 if it is encrypted. A power failure during a write can
+    /// The unit in bytes in which the file is written: 1 by default, and 4,032 if it is encrypted. A power failure during a write can
     /// destroy all of each page that the write touches. So after a <see cref="Flush"/>, append only from the start of a page.
     /// </summary>
     int PageBytes => 1;

@@ -89,6 +89,34 @@ public sealed class WayBackTests
         await FinishAsync(cluster, release);
     }
 
+    [Test]
+    public async Task A_release_refuses_an_encrypted_directory_and_changes_nothing([Values("n1", "disks")] string node)
+    {
+        await using MixedCluster cluster = await MixedCluster.StartAsync((node, Build.Release05));
+        await cluster.WorkAsync(node);
+        await cluster.WaitForWorkAsync(Operations);
+        await cluster.StopAsync(node);
+        string home = Path.GetDirectoryName(cluster.DirectoryOf(node))!;
+
+        // The upgrade is not finished, so only the key is in the way. A release takes no setting that it does not know.
+        foreach (bool isKilled in (bool[])[true, false])
+        {
+            cluster.Configure(node, new { Encryption = new { Passphrase = "secret" } });
+            await cluster.RestartAsync(node, Build.Present);
+            await cluster.WorkAsync(node);
+            await cluster.WaitForWorkAsync(Operations);
+            await cluster.StopAsync(node, isKilled);
+            cluster.Configure(node, new { });
+            Dictionary<string, string> before = DirectoryFingerprint.Take(home);
+            await using DriverProcess release = DriverProcess.Start(Build.Release05, cluster.DirectoryOf(node), node, port: 0, members: []);
+            Assert.That(await IsReadyAsync(release, home, before), Is.False);
+        }
+
+        cluster.Configure(node, new { Encryption = new { Passphrase = "secret" } });
+        await cluster.RestartAsync(node, Build.Present);
+        await cluster.VerifyAsync();
+    }
+
     /// <summary>Finishes the upgrade, and checks that the release refuses a directory then.</summary>
     private static async Task FinishAsync(MixedCluster cluster, Build release)
     {

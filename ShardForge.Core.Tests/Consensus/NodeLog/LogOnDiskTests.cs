@@ -113,6 +113,7 @@ public sealed class LogOnDiskTests
             "create-directory log", "flush-directory data", "open 0000000000000001.new", "resize 0000000000000001.new 1048576",
                 "write 0000000000000001.new 0+4096",
             "flush 0000000000000001.new", "rename 0000000000000001.new 0000000000000001.seg", "flush-directory log", "open 0000000000000001.seg",
+            "flush-directory log",
         }));
     }
 }

@@ -15,40 +15,33 @@ internal sealed class PageCipher(DataKey dataKey, ReadOnlySpan<byte> header) : I
 
     public DataKey DataKey => dataKey;
 
-    /// <summary>Encrypts the data of a page into <paramref name="stored"/>, which is longer by the nonce and the tag.</summary>
+    /// <summary>Encrypts the data of a page into <paramref name="stored"/>, which is longer by <see cref="Overhead"/>.</summary>
     public void Seal(long page, ReadOnlySpan<byte> nonce, ReadOnlySpan<byte> data, Span<byte> stored)
     {
-        Span<byte> number = stackalloc byte[sizeof(long)];
-        BinaryPrimitives.WriteInt64LittleEndian(number, page);
+        Span<byte> text = stored[NonceBytes..^TagBytes];
         nonce.CopyTo(stored);
+        data.CopyTo(text);
+        BinaryPrimitives.WriteUInt32LittleEndian(text[^NumberBytes..], unchecked((uint)page));
         AesGcm cipher = Take();
-        cipher.Encrypt(nonce, data, stored[NonceBytes..^TagBytes], stored[^TagBytes..], number);
+        cipher.Encrypt(nonce, text, text, stored[^TagBytes..]);
         Return(cipher);
     }
 
-    /// <summary>
-    /// Decrypts a stored page, which may be done in place. If it fails its tag, the data is zeros and the result is false.
-    /// </summary>
-    public bool TryOpen(long page, ReadOnlySpan<byte> stored, Span<byte> data)
+    /// <summary>Decrypts a stored page in place. Returns false if it fails its tag, or belongs at another place of the file.</summary>
+    public bool TryOpen(long page, Span<byte> stored)
     {
+        // A preallocated page is found here without the cost of an exception.
         if (!stored[..NonceBytes].ContainsAnyExcept((byte)0))
-        {
-            // The page is preallocated, which is found here without the cost of an exception.
-            data.Clear();
             return false;
-        }
-
-        Span<byte> number = stackalloc byte[sizeof(long)];
-        BinaryPrimitives.WriteInt64LittleEndian(number, page);
+        Span<byte> text = stored[NonceBytes..^TagBytes];
         AesGcm cipher = Take();
         try
         {
-            cipher.Decrypt(stored[..NonceBytes], stored[NonceBytes..^TagBytes], stored[^TagBytes..], data, number);
-            return true;
+            cipher.Decrypt(stored[..NonceBytes], text, stored[^TagBytes..], text);
+            return BinaryPrimitives.ReadUInt32LittleEndian(text[^NumberBytes..]) == unchecked((uint)page);
         }
         catch (AuthenticationTagMismatchException)
         {
-            data.Clear();
             return false;
         }
         finally

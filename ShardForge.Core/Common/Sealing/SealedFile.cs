@@ -15,7 +15,7 @@ namespace ShardForge.Common;
 internal sealed class SealedFile(SealedFileSystem files, IFile stored, PageCipher? cipher) : IFile, INonBlockingFile
 {
     /// <summary>The most pages in one read or write of the file beneath.</summary>
-    private const int RunPagesMax = 64;
+    private const int RunPagesMax = 128;
 
     private readonly Lock _writeGate = new();
     private volatile PageCipher? _cipher = cipher;
@@ -35,7 +35,7 @@ internal sealed class SealedFile(SealedFileSystem files, IFile stored, PageCiphe
 
     public long Length => DataLength(stored.Length);
 
-    public int PageBytes => DataBytes;
+    public int PageBytes => BlockDataBytes;
 
     public int Read(Span<byte> buffer, long offset)
     {
@@ -66,16 +66,16 @@ internal sealed class SealedFile(SealedFileSystem files, IFile stored, PageCiphe
         isIntact = true;
         for (int from = (int)skipped; done < buffer.Length && pages.Length > Overhead + from; page++, from = 0)
         {
-            Span<byte> one = pages[..Math.Min(pages.Length, SealedLayout.PageBytes)], data = one[NonceBytes..^TagBytes];
-            Span<byte> target = buffer.Slice(done, Math.Min(data.Length - from, buffer.Length - done));
-            if (current is null || !current.TryOpen(page, one, target.Length == data.Length ? target : data))
+            Span<byte> one = pages[..Math.Min(pages.Length, SealedLayout.PageBytes)];
+            Span<byte> target = buffer.Slice(done, Math.Min(one.Length - Overhead - from, buffer.Length - done));
+            if (current is not null && current.TryOpen(page, one))
+            {
+                one.Slice(NonceBytes + from, target.Length).CopyTo(target);
+            }
+            else
             {
                 target.Clear();
                 isIntact = false;
-            }
-            else if (target.Length < data.Length)
-            {
-                data.Slice(from, target.Length).CopyTo(target);
             }
 
             done += target.Length;

@@ -107,7 +107,7 @@ internal sealed class ColdStub
         if (reader.File is SealedFile file)
         {
             (long Offset, long End)[] plain = [.. parts];
-            parts = [(0, SealedLayout.PageBytes)];
+            parts = [(0, SealedLayout.HeaderBytes)];
             foreach ((long offset, long end) in plain.Select(static part => SealedLayout.StoredRange(part.Offset, part.End)))
                 Keep(offset, Math.Min(end, file.Stored.Length));
         }

@@ -44,7 +44,13 @@ internal static unsafe class BlockReader
         if (crc != computed)
             throw new CorruptionException(file.Path, handle.Offset, $"CRC-32C of a block stored {crc:x8}, computed {computed:x8}.");
         ReadOnlySpan<byte> content = stored[..handle.Bytes];
-        switch ((BlockCompression)stored[handle.Bytes])
+        if (stored[handle.Bytes] >= TableFormat.PaddedFlag)
+        {
+            content = content is [.., > 0 and byte padding] && padding <= content.Length ? content[..^padding]
+                : throw new CorruptionException(file.Path, handle.Offset, "a padded block does not end with the length of its padding.");
+        }
+
+        switch ((BlockCompression)(stored[handle.Bytes] & ~TableFormat.PaddedFlag))
         {
             case BlockCompression.None:
                 return new(file.Path, handle.Offset, content, content.Length, isCompressed: false);

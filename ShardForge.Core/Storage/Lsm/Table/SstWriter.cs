@@ -25,11 +25,11 @@ internal sealed class SstWriter(
     private const int ScannedBlockFactor = 4;
 
     private long _plainBlocks;
+    private readonly PageFit? _fit;
+    private int _blockBytes = options.BlockBytes;       // the size at which the current data block is full
     private readonly TableBuffers _buffers = (buffers ?? new TableBuffers()).Begin(options.RestartInterval);
-    private byte[] _lastKey = new byte[64];
     private byte[] _smallest = [], _largest = [], _tombstonesStart = [], _tombstonesEnd = [];
     private bool _largestIsExclusive, _headerWritten;
-    private int _lastKeyBytes;
     private long _offset, _entries, _deletes, _tombstones, _blocks, _keyBytes, _valueBytes;
     private ulong _lastTrailer, _smallestSequence = ulong.MaxValue, _largestSequence;
     private TimestampBounds _blockTimestamps = TimestampBounds.None, _timestamps = TimestampBounds.None;
@@ -42,6 +42,7 @@ internal sealed class SstWriter(
         {
             field = value;
             _buffers.Index.Reset(PartitionBlocks);
+            _fit = value ? PageFit.For(file, options.BlockBytes) : null;
         }
     }
 
@@ -59,7 +60,10 @@ internal sealed class SstWriter(
 
     public long Entries => _entries;
 
-    public ReadOnlySpan<byte> LastKey => _lastKey.AsSpan(0, _lastKeyBytes);
+    /// <summary>The key that was added last. It is valid until <see cref="Finish"/>.</summary>
+    public ReadOnlySpan<byte> LastKey => _buffers.Data.LastKey;
+
+    private long NextOffset => _offset + _buffers.Pending.Count;
 
     // An index partition and a filter page each have about the size of a data block, up to the default size of that.
     private int PartitionBlocks => IsPartitioned ? Math.Min(IndexPartition.BlocksMax, PowerOfTwoBelow(options.BlockBytes / 32)) : 0;
@@ -72,6 +76,8 @@ internal sealed class SstWriter(
         Invariant.Check(_entries == 0 || EntryTrailer.Compare(LastKey, _lastTrailer, key, trailer) < 0);
         if (!_buffers.Data.IsEmpty && IsBlockFull(key, _buffers.Data.EstimatedBytes + key.Length + value.Length))
             FinishDataBlock(key, trailer);
+        if (_fit is not null && _buffers.Data.IsEmpty)
+            _blockBytes = _fit.NextBlockBytes(Math.Max(TableFormat.HeaderBytes, NextOffset), key.Length + value.Length);
         if (_entries == 0)
             _smallest = key.ToArray();
 
@@ -84,10 +90,6 @@ internal sealed class SstWriter(
 
         _buffers.Data.Add(key, trailer, value);
         _blockTimestamps = _blockTimestamps.With(TimestampBounds.Of(key, suffixBytes));
-        if (_lastKey.Length < key.Length)
-            _lastKey = new byte[Math.Max(key.Length, 2 * _lastKey.Length)];
-        key.CopyTo(_lastKey);
-        _lastKeyBytes = key.Length;
         _lastTrailer = trailer;
         _entries++;
         _keyBytes += key.Length;
@@ -118,11 +120,10 @@ internal sealed class SstWriter(
     public TableSummary Finish()
     {
         Invariant.Check(!IsEmpty);
+        _largest = LastKey.ToArray();
         if (!_buffers.Data.IsEmpty)
             FinishDataBlock(default, 0);
-        if (_entries > 0)
-            _largest = LastKey.ToArray();
-        long dataEnd = _offset + _buffers.Pending.Count;
+        long dataEnd = NextOffset;
         BlockHandle tombstones = default;
         FilterPages filter = _buffers.Hashes.Count == 0 ? default : IsPartitioned ? WriteFilterPages() : new(WriteFilter(), 1, Probes: 0);
         if (_tombstones > 0)
@@ -171,7 +172,7 @@ internal sealed class SstWriter(
 
     private static int PowerOfTwoBelow(int number) => 1 << BitOperations.Log2((uint)number);
 
-    private bool IsBlockFull(ReadOnlySpan<byte> nextKey, long bytes) => bytes > options.BlockBytes && !StaysWithNewer(nextKey, bytes)
+    private bool IsBlockFull(ReadOnlySpan<byte> nextKey, long bytes) => bytes > _blockBytes && !StaysWithNewer(nextKey, bytes)
         && (bytes > (long)ScannedBlockFactor * options.BlockBytes || ScannedPrefix.IsEmpty || !nextKey.StartsWith(ScannedPrefix.Span));
 
     // Whoever reads a change often needs the version before it too, so a block grows a little to keep the two together.
@@ -196,10 +197,10 @@ internal sealed class SstWriter(
 
     private void FinishDataBlock(ReadOnlySpan<byte> nextKey, ulong nextTrailer)
     {
+        int estimatedBytes = _buffers.Data.EstimatedBytes;
         ReadOnlySpan<byte> block = _buffers.Data.Finish();
-        BlockHandle handle = WriteBlock(block, compress: _plainBlocks < ProbeBlocks || _plainBlocks % ProbeBlocks == 0);
+        BlockHandle handle = WriteBlock(block, compress: _plainBlocks < ProbeBlocks || _plainBlocks % ProbeBlocks == 0, estimatedBytes);
         _plainBlocks = handle.Bytes < block.Length ? 0 : _plainBlocks + 1;
-        _buffers.Data.Reset();
         _blocks++;
         TimestampBounds bounds = _blockTimestamps;
         (_timestamps, _blockTimestamps) = (_timestamps.With(bounds), TimestampBounds.None);
@@ -209,9 +210,13 @@ internal sealed class SstWriter(
             _buffers.Index.Add(LastKey, _lastTrailer, handle, bounds);
         else
             _buffers.Index.Add(nextTrailer == 0 ? LastKey : Separator.Between(LastKey, nextKey), EntryTrailer.Oldest, handle, bounds);
+        _buffers.Data.Reset();
     }
 
-    private BlockHandle WriteBlock(ReadOnlySpan<byte> block, bool compress)
+    private BlockHandle WriteBlock(ReadOnlySpan<byte> block, bool compress) => WriteBlock(block, compress, estimatedBytes: 0);
+
+    // Only a data block has an estimated size, and is padded.
+    private BlockHandle WriteBlock(ReadOnlySpan<byte> block, bool compress, int estimatedBytes)
     {
         if (!_headerWritten)
         {
@@ -225,7 +230,7 @@ internal sealed class SstWriter(
         int compressedMax = compress && options.Compression == LsmCompression.Lz4
             ? LZ4Codec.MaximumOutputSize(block.Length) + lengthBytesMax
             : 0;
-        Span<byte> target = _buffers.Pending.Reserve(Math.Max(compressedMax, block.Length) + TableFormat.BlockTrailerBytes);
+        Span<byte> target = _buffers.Pending.Reserve(Math.Max(compressedMax, block.Length) + byte.MaxValue + TableFormat.BlockTrailerBytes);
         int bytes = 0;
         BlockCompression compression = BlockCompression.None;
         if (compressedMax > 0)
@@ -247,7 +252,11 @@ internal sealed class SstWriter(
             bytes = block.Length;
         }
 
-        return Seal(target, bytes, compression);
+        if (estimatedBytes == 0
+            || _fit?.FinishBlock(NextOffset, estimatedBytes, bytes + TableFormat.BlockTrailerBytes) is not (> 0 and byte padding))
+            return Seal(target, bytes, (byte)compression);
+        target.Slice(bytes, padding).Fill(padding);
+        return Seal(target, bytes + padding, (byte)((byte)compression | TableFormat.PaddedFlag));
     }
 
     /// <summary>Builds the Bloom filter directly in the output buffer.</summary>
@@ -256,7 +265,7 @@ internal sealed class SstWriter(
         int bytes = BloomFilter.BytesFor(_buffers.Hashes.Count, options.BloomBitsPerKey);
         Span<byte> target = _buffers.Pending.Reserve(bytes + TableFormat.BlockTrailerBytes);
         BloomFilter.Build(_buffers.Hashes.Span, options.BloomBitsPerKey, target[..bytes]);
-        return Seal(target, bytes, BlockCompression.None);
+        return Seal(target, bytes, (byte)BlockCompression.None);
     }
 
     private FilterPages WriteFilterPages()
@@ -274,10 +283,10 @@ internal sealed class SstWriter(
     }
 
     /// <summary>Appends the compression type and checksum to a block in the output buffer, and commits the block.</summary>
-    private BlockHandle Seal(Span<byte> target, int bytes, BlockCompression compression)
+    private BlockHandle Seal(Span<byte> target, int bytes, byte compression)
     {
-        long offset = _offset + _buffers.Pending.Count;
-        target[bytes] = (byte)compression;
+        long offset = NextOffset;
+        target[bytes] = compression;
         uint crc = Crc32C.Append(TableFormat.BlockSeed(number, offset), target[..(bytes + 1)]);
         System.Buffers.Binary.BinaryPrimitives.WriteUInt32LittleEndian(target[(bytes + 1)..], crc);
         _buffers.Pending.Advance(bytes + TableFormat.BlockTrailerBytes);

@@ -17,6 +17,8 @@ internal enum BlockCompression : byte
 /// header  | magic 8 | format version 4 | CRC-32C 4 of the preceding 12 bytes |
 /// stored  | content | compression 1 | CRC-32C 4 |                                       every block is stored like this
 ///   content  the block; with LZ4: varint length of the block, then one LZ4 block (no frame)
+///   padding  if the compression has its highest bit set, the last byte of the content is the number of bytes at its end that are
+///            padding (<see cref="PageFit"/>). Only in version 3
 ///   CRC      seeded with table id and offset, over content and compression: a block that lies in the wrong place fails it
 ///   table id the file's number; an external SSTable has any id with the highest bit set. Its entries are stored with sequence 0 and
 ///            are read with the sequence number that the manifest records for it
@@ -38,6 +40,10 @@ internal static class TableFormat
     public const ulong Magic = 0x315453535F464453;    // "SDF_SST1"
     public const uint Version = 3, UnpartitionedVersion = 2;
     public const int HeaderBytes = 16, FooterBytes = 64, BlockTrailerBytes = 5;
+
+    /// <summary>The bit in a block's compression type which says that its content ends with padding.</summary>
+    public const byte PaddedFlag = 0x80;
+
     private const int CrcAt = 52;
 
     public static uint BlockSeed(ulong tableId, long offset) => Crc32C.Append(Crc32C.Append(0, tableId), (ulong)offset);

@@ -261,7 +261,7 @@ internal sealed unsafe class TableCheck(
         {
             // The byte after the content is the compression type, which the checksum includes.
             crc = Crc32C.Append(crc, window.Slice(at, 1));
-            if (window[at] <= (byte)BlockCompression.Lz4 && BitConverter.ToUInt32(window[(at + 1)..]) == crc)
+            if ((window[at] & ~TableFormat.PaddedFlag) <= (byte)BlockCompression.Lz4 && BitConverter.ToUInt32(window[(at + 1)..]) == crc)
             {
                 bytes = at;
                 return true;
