@@ -62,6 +62,21 @@ internal sealed class EngineMarkerTests
         }
     }
 
+    [Test]
+    public async Task A_directory_that_has_lost_its_marker_keeps_its_data()
+    {
+        StorageEngineContext context = new() { Directory = _directory, WriteAheadLog = false };
+        await using (IStorageEngine engine = await StorageEngines.InMemory().OpenAsync(context))
+        {
+            await engine.PutAsync("key"u8.ToArray(), "value"u8.ToArray());
+            await engine.FlushAsync();
+        }
+
+        File.Delete(MarkerPath);
+        await using IStorageEngine reopened = await StorageEngines.InMemory().OpenAsync(context);
+        Assert.That(await reopened.GetAsync("key"u8.ToArray()), Is.EqualTo("value"u8.ToArray()));
+    }
+
     private string MarkerPath => Path.Combine(_directory, EngineMarker.FileName);
 
     private IDisposable Acquire(string engine, uint version) =>

@@ -4,8 +4,8 @@ namespace ShardForge.Common;
 internal static class DurableDirectory
 {
     /// <summary>
-    /// Creates a directory and its missing parents, and fsyncs their directory entries. An existing directory is assumed to be durable, so
-    /// two owners must not create a common parent concurrently; the node creates those first.
+    /// Creates a directory and its missing parents, and fsyncs their directory entries. A directory that has entries is assumed to be
+    /// durable, so two owners must not create a common parent concurrently; the node creates those first.
     /// </summary>
     public static void Create(IFileSystem files, string directory)
     {
@@ -15,7 +15,13 @@ internal static class DurableDirectory
             missing = Path.GetDirectoryName(missing))
             created.Add(missing);
         if (created.Count == 0)
+        {
+            // An empty one may be from a process that was killed before its fsync.
+            if (IsEmpty(files, directory))
+                FlushParents(files, directory);
             return;
+        }
+
         files.CreateDirectory(directory);
         try
         {
@@ -50,7 +56,7 @@ internal static class DurableDirectory
     /// <summary>Deletes a directory unless it has entries, or is a link or a mount point.</summary>
     public static void DeleteIfEmpty(IFileSystem files, string directory)
     {
-        if (files.ListFiles(directory).Count + files.ListDirectories(directory).Count > 0)
+        if (!IsEmpty(files, directory))
             return;
         try
         {
@@ -76,4 +82,7 @@ internal static class DurableDirectory
         foreach (string path in files.ListFiles(directory))
             files.Delete(path);
     }
+
+    private static bool IsEmpty(IFileSystem files, string directory) =>
+        files.ListFiles(directory).Count == 0 && files.ListDirectories(directory).Count == 0;
 }

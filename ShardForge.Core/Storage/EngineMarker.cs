@@ -46,9 +46,9 @@ internal static class EngineMarker
     /// <param name="directory">The engine's directory. Created if missing.</param>
     /// <param name="engineName">The engine's kind.</param>
     /// <param name="formatVersion">The newest format version that the engine can read and write.</param>
-    /// <param name="firstFiles">The names of files that an interrupted creation may have left behind. They are deleted before the new
-    /// attempt.</param>
-    /// <param name="create">Writes the initial files durably. Called only if there is no marker.</param>
+    /// <param name="firstFiles">The names of files that an interrupted creation may have left behind. The first is the one with the
+    /// data, which appears atomically, and is kept. The others are deleted.</param>
+    /// <param name="create">Writes the initial files durably. Called only if there is neither a marker nor data.</param>
     /// <param name="createdVersion">The format version of a new directory, or null for the newest.</param>
     /// <returns>The directory lock. Dispose it after the engine has closed its files.</returns>
     public static IDisposable Acquire(
@@ -69,9 +69,13 @@ internal static class EngineMarker
                 // The lock file is what shows, after a power failure, that the initial files are the engine's.
                 if (firstFiles.Count > 0)
                     files.FlushDirectory(directory);
-                foreach (string name in firstFiles)
+
+                // A directory that has lost its marker looks like one whose creation was interrupted just before that.
+                bool hasData = firstFiles is [var data, ..] && HasData(files, Path.Combine(directory, data));
+                foreach (string name in firstFiles.Skip(hasData ? 1 : 0))
                     files.Delete(Path.Combine(directory, name));
-                create();
+                if (!hasData)
+                    create();
                 Write(files, directory, engineName, createdVersion ?? formatVersion);
             }
 
@@ -114,12 +118,15 @@ internal static class EngineMarker
     }
 
     // Without a lock file no creation has begun here, so a file such as "data.db" is the user's, unless it is too short to hold data.
-    private static bool IsLeftOver(IFileSystem files, string directory, string path)
+    private static bool IsLeftOver(IFileSystem files, string directory, string path) =>
+        files.FileExists(Path.Combine(directory, LockFileName)) || !HasData(files, path);
+
+    private static bool HasData(IFileSystem files, string path)
     {
-        if (files.FileExists(Path.Combine(directory, LockFileName)))
-            return true;
+        if (!files.FileExists(path))
+            return false;
         using IFile file = files.Open(path, FileOpenMode.Read);
-        return file.Length < CrcBytes;
+        return file.Length >= CrcBytes;
     }
 
     /// <summary>Validates an existing marker: checksum, engine name and format version.</summary>
@@ -139,6 +146,13 @@ internal static class EngineMarker
 
     /// <summary>Returns the name of the engine that wrote a directory, or null if the marker is missing or corrupt.</summary>
     public static string? FindName(IFileSystem files, string directory) => TryRead(files, directory)?.Name;
+
+    /// <summary>Whether a marker, which may be corrupt, is as long as that of an engine.</summary>
+    public static bool HasLengthOf(IFileSystem files, string directory, string engineName)
+    {
+        using IFile file = files.Open(Path.Combine(directory, FileName), FileOpenMode.Read);
+        return file.Length == Encode(engineName, formatVersion: 0).Length;
+    }
 
     /// <summary>Returns the format version of a directory, or 0 if the marker is missing or corrupt.</summary>
     public static uint FindVersion(IFileSystem files, string directory) => TryRead(files, directory)?.Version ?? 0;

@@ -27,6 +27,7 @@ public interface IStorageEngine : IAsyncDisposable
     /// Reads one version of a key (an MVCC point lookup): the first entry at or after <paramref name="key"/> that differs from it only in
     /// the version suffix, the last <see cref="StorageEngineContext.VersionSuffixBytes"/> bytes.
     /// </summary>
+    /// <remarks>Write the versions of each key from the oldest to the newest. Otherwise the lookup may find an older one.</remarks>
     /// <param name="key">The key followed by a version suffix. Versions sort newest first.</param>
     /// <param name="suffixBytes">Length of the version suffix, in bytes.</param>
     /// <param name="suffix">Receives the suffix of the entry found. Must have at least <paramref name="suffixBytes"/> bytes.</param>

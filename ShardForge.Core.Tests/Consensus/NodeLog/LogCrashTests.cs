@@ -51,6 +51,31 @@ public sealed class LogCrashTests(bool isEncrypted)
         }, iter: 25, threads: 1);
     }
 
+    [Test]
+    public async Task A_segment_whose_creator_was_killed_before_the_fsync_of_its_name_survives_a_power_cut([Range(1, 6)] int seed)
+    {
+        await using LogFixture fixture = new(s_small, isEncrypted: isEncrypted);
+        IReplicaLog log = await fixture.CreateAsync(1);
+        fixture.Files.FailWhen(static operation => operation.Kind == FileOperationKind.FlushDirectory);
+        Assert.CatchAsync<IOException>(async () =>
+        {
+            for (int i = 0; i < 100; i++)
+                await AppendAsync();
+        });
+        fixture.Files.FailNothing();
+        await fixture.KillAndReopenAsync();
+
+        // These entries reach the second segment, but not so far that a third is prepared.
+        log = fixture.Replica(1);
+        while (fixture.Log.DurablePosition < s_small.SegmentBytes + 4_096)
+            await AppendAsync();
+        LogIndex acknowledged = log.LastIndex;
+        await fixture.CutPowerAndReopenAsync(seed);
+        Assert.That(fixture.Replica(1).LastIndex, Is.EqualTo(acknowledged));
+
+        async Task AppendAsync() => await log.AppendAsync(log.LastIndex.Next, LogFixture.Entries((0, 1)), default, default);
+    }
+
     /// <summary>On Windows a deleted file may reappear, including the end file of a cleanly closed log.</summary>
     [Category("Slow")]
     [Test]

@@ -28,6 +28,30 @@ internal sealed class LsmVerifyTests
     }
 
     [Test]
+    public async Task A_directory_whose_first_open_was_interrupted_is_intact()
+    {
+        FaultyFileSystem files = new();
+        StorageEngineContext context = new() { Directory = Root, FileSystem = files };
+        files.FailWhen(static operation => operation.Path.Contains("CURRENT", StringComparison.Ordinal)
+            && operation.Kind == FileOperationKind.Rename);
+        Assert.That(async () => await TinyLsm.Factory.OpenAsync(context), Throws.Exception);
+        Assert.That((await StorageEngines.VerifyAsync(context)).Damage, Is.Empty);
+    }
+
+    [Test]
+    public async Task The_repair_of_a_corrupt_marker_keeps_the_time_to_live()
+    {
+        InMemoryFileSystem files = new();
+        IStorageEngineFactory expiring = StorageEngines.Lsm(new() { TimeToLive = TimeSpan.FromDays(1) });
+        await using (IStorageEngine engine = await expiring.OpenAsync(Context(files)))
+            await engine.PutAsync("key"u8.ToArray(), "value"u8.ToArray());
+        Change(files, Path.Combine(Root, "ENGINE"), 20);
+        await StorageEngines.RepairAsync(Context(files), Target);
+        await using IStorageEngine repaired = await expiring.OpenAsync(Context(files) with { Directory = Target });
+        Assert.That(await repaired.GetAsync("key"u8.ToArray()), Is.EqualTo("value"u8.ToArray()));
+    }
+
+    [Test]
     public async Task Every_corrupt_block_is_reported_with_its_file_and_offset()
     {
         InMemoryFileSystem files = await BuildAsync(closed: true);

@@ -20,6 +20,7 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
     private static readonly TimeSpan s_leftOverAge = TimeSpan.FromDays(1);
 
     private readonly IFileSystem _files = PhysicalFileSystem.Instance;
+    private volatile string? _durableFolder;
     private readonly string _root = Path.GetFullPath(directory);
 
     internal FolderObjectStore(string directory, IFileSystem files)
@@ -43,8 +44,9 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         string path = PathOf(name), incoming = Path.Combine(_root, Incoming);
         IFileSystem creating = _files is not PhysicalFileSystem ? _files
             : new PhysicalFileSystem(DirectoryMode is { } mode ? new(mode) : FilePermissions.Like(incoming));
-        DurableDirectory.Create(creating, incoming);
-        DurableDirectory.Create(creating, Path.GetDirectoryName(path)!);
+        CreateFolder(creating, Path.GetDirectoryName(path)!);
+        if (!_files.DirectoryExists(incoming))
+            DurableDirectory.Create(creating, incoming);
         string written = Path.Combine(incoming, Guid.NewGuid().ToString("N"));
         try
         {
@@ -137,6 +139,16 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
             await threads.RunAsync("backup", file.Flush).ConfigureAwait(false);
             flushed = offset;
         }
+    }
+
+    // A folder that exists may be from a process that was killed before its fsync. Most objects go to the same one as the last.
+    private void CreateFolder(IFileSystem creating, string folder)
+    {
+        if (!_files.DirectoryExists(folder))
+            DurableDirectory.Create(creating, folder);
+        if (folder != _durableFolder)
+            DurableDirectory.FlushParents(_files, folder);
+        _durableFolder = folder;
     }
 
     private void Publish(string written, string path, string? absentName)

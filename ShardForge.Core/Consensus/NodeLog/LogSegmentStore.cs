@@ -40,7 +40,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     /// <param name="wanted">The header. Its size is rounded down to whole blocks.</param>
     public LogSegment Create(in LogSegmentHeader wanted)
     {
-        int blockBytes = files is SealedFileSystem ? SealedLayout.DataBytes : LogFormat.BlockBytes;
+        int blockBytes = files is SealedFileSystem ? SealedLayout.BlockDataBytes : LogFormat.BlockBytes;
         LogSegmentHeader header = wanted with { Bytes = wanted.Bytes / blockBytes * blockBytes };
         string path = PathOf(header.Number, SegmentSuffix), source = PathOf(header.Number, NewSuffix);
         long bytes = header.Bytes;
@@ -152,7 +152,8 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
     }
 
     /// <summary>Deletes the freed and half-created segment files of an earlier run, except for those that can be recycled.</summary>
-    /// <param name="keptBelow">A segment number below which none is used again, so that such a file's records stay invalid.</param>
+    /// <param name="keptBelow">A segment number below which none is used again, so that such a file's records stay invalid. It is 0
+    /// unless the log was closed cleanly.</param>
     public void RemoveLeftovers(long keptBelow)
     {
         _free.Clear();
@@ -172,8 +173,9 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
         foreach ((_, string path) in Numbered(NewSuffix).ToArray())
             files.Delete(path);
 
-        // The earlier run may have failed to make a rename durable.
-        if (_free.Count > 0)
+        // The earlier run may have failed to make a rename durable, or been killed first. That can be the name of the next segment.
+        // After a clean close, the removal of the end file fsyncs the directory before the first append.
+        if (_free.Count > 0 || keptBelow == 0)
             files.FlushDirectory(directory);
     }
 

@@ -278,25 +278,42 @@ internal sealed class VersionSet : IDisposable
     private void StartManifest()
     {
         ulong number = NewFileNumber();
-        ManifestWriter manifest = ManifestWriter.Create(
-            _files, Path.Combine(_directory, ManifestFormat.FileName(number)), number, Snapshot(_current, _lastSequence, _logNumber));
+        string path = Path.Combine(_directory, ManifestFormat.FileName(number));
+        ManifestWriter? manifest = null;
         try
         {
+            manifest = ManifestWriter.Create(_files, path, number, Snapshot(_current, _lastSequence, _logNumber));
             CurrentFile.Write(_files, _directory, number);
         }
         catch
         {
-            manifest.Dispose();
+            manifest?.Dispose();
 
             // The next open may use the new manifest. Edits appended to the old one would then be lost, along with the data that was
             // discarded because of them.
-            if (_manifest is not null && !IsStillNamed(_manifest.Number))
-                _manifest.Doubt();
+            if (manifest is null || (_manifest is not null && IsStillNamed(_manifest.Number)))
+                DeleteUnused(path);
+            else
+                _manifest?.Doubt();
             throw;
         }
 
         _manifest?.Dispose();
         _manifest = manifest;
+    }
+
+    // Each flush tries the roll again, so its remains would pile up on a full disk, and a purge would wait for them.
+    private void DeleteUnused(string manifest)
+    {
+        try
+        {
+            _files.Delete(manifest);
+            _files.Delete(Path.Combine(_directory, CurrentFile.TemporaryName));
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // The caller reports the first error, and the next open deletes the manifest.
+        }
     }
 
     private bool IsStillNamed(ulong number)

@@ -76,10 +76,12 @@ internal sealed class ClosedDirectory : IDisposable
         Try(CheckMarker);
         List<(string Path, LsmFileKind Kind, ulong Number)> found = LsmFiles.List(Files, Path);
         ulong? current = null;
-        if (!Files.FileExists(System.IO.Path.Combine(Path, CurrentFile.Name)))
-            Damage.Add(new(System.IO.Path.Combine(Path, CurrentFile.Name), 0, "it is missing."));
-        else
+        if (Files.FileExists(System.IO.Path.Combine(Path, CurrentFile.Name)))
             Try(() => current = CurrentFile.Read(Files, Path));
+        else if (found.TrueForAll(static file => file.Kind == LsmFileKind.Manifest))
+            return;     // the first open was interrupted, and the next one starts over
+        else
+            Damage.Add(new(System.IO.Path.Combine(Path, CurrentFile.Name), 0, "it is missing."));
 
         // Without CURRENT the newest manifest is the best guess, because an old one is deleted once a newer one is live.
         current ??= found.Where(static file => file.Kind == LsmFileKind.Manifest).Select(static file => (ulong?)file.Number).Max();
@@ -109,6 +111,12 @@ internal sealed class ClosedDirectory : IDisposable
         {
             EngineMarker.Check(Files, Path, LsmEngine.ExpiringEngineName, LsmEngine.FormatVersion);
             HasExpiry = true;
+        }
+        catch (CorruptionException)
+        {
+            // Only the name tells that the values begin with an expiry time, and a repair must keep that.
+            HasExpiry = EngineMarker.HasLengthOf(Files, Path, LsmEngine.ExpiringEngineName);
+            throw;
         }
     }
 
