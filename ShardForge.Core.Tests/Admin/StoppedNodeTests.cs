@@ -12,6 +12,22 @@ public sealed class StoppedNodeTests
     private static ShardForgeConfig ConfigOf(string directory) => new() { DataDirectory = directory, ShardCount = 2, NodeId = "n1" };
 
     [Test]
+    public async Task A_node_with_the_in_memory_engine_is_recovered_and_no_file_changes()
+    {
+        using TempFolder folder = new();
+        ShardForgeConfig config = ConfigOf(folder) with { StorageEngine = StorageEngines.InMemory() };
+        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(config))
+            await db.PutAsync("a", "1");
+
+        Dictionary<string, byte[]> before = ReadFiles(folder);
+        await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using (StoppedNode node = StoppedNode.Open(folder))
+            await node.RecoverAsync(recovered.Admin);
+        Assert.That(await recovered.GetStringAsync("a"), Is.EqualTo("1"));
+        Assert.That(ReadFiles(folder), Is.EquivalentTo(before));
+    }
+
+    [Test]
     public async Task Acknowledged_writes_that_are_only_in_the_log_are_read_and_no_file_changes()
     {
         using TempFolder folder = new();

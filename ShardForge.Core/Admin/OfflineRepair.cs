@@ -33,7 +33,8 @@ internal static class OfflineRepair
         foreach (string path in disks.HasLog ? files.ListFiles(disks.LogPath) : [])
         {
             fileCount++;
-            bytes += new FileInfo(path).Length;
+            using IFile segment = source.Stored.Open(path, FileOpenMode.Read);
+            bytes += segment.Length;
         }
 
         foreach ((string generation, _) in GenerationsOf(files, disks))

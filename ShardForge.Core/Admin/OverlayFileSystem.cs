@@ -10,9 +10,9 @@ namespace ShardForge.Admin;
 /// A file is copied whole at its first write. Deleted and renamed paths are recorded in a set. The class is thread-safe as long as each
 /// name is created and removed by one thread at a time, which holds for all callers.
 /// </remarks>
-internal sealed class OverlayFileSystem : IFileSystem, IVolumes
+internal sealed class OverlayFileSystem(IFileSystem real) : IFileSystem, IVolumes
 {
-    private readonly IFileSystem _real = PhysicalFileSystem.Instance;
+    private readonly IFileSystem _real = real;
     private readonly InMemoryFileSystem _written = new();
     private readonly HashSet<string> _gone = new(StringComparer.Ordinal);
     private readonly Lock _gate = new();

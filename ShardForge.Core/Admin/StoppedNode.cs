@@ -50,16 +50,16 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <param name="dataDirectory">The node's <see cref="P:ShardForge.ShardForgeConfig.DataDirectory"/>.</param>
     /// <param name="timeProvider">The clock that defines the latest state, or null for the system clock.</param>
     /// <exception cref="ConfigurationException">The path is not a data directory, its format is newer, or its node is running. Or it is
-    /// encrypted, and needs <see cref="OpenAsync"/>.</exception>
+    /// encrypted, and needs <see cref="OpenAsync(string, EncryptionOptions, TimeProvider, CancellationToken)"/>.</exception>
     /// <exception cref="CorruptionException">The node's identity file is corrupt.</exception>
     public static StoppedNode Open(string dataDirectory, TimeProvider? timeProvider = null)
     {
         ArgumentException.ThrowIfNullOrEmpty(dataDirectory);
-        (string path, IDisposable held, NodeIdentity identity) = TakeLock(dataDirectory);
+        (string path, IDisposable held, NodeIdentity identity) = TakeLock(PhysicalFileSystem.Instance, dataDirectory);
         try
         {
             NodeKeys.RequirePlain(PhysicalFileSystem.Instance, path);
-            return Create(new(path, Keys: null), held, identity, timeProvider);
+            return Create(new(PhysicalFileSystem.Instance, path, Keys: null), held, identity, timeProvider);
         }
         catch
         {
@@ -75,19 +75,24 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <param name="cancellationToken">Cancels the call of the key service.</param>
     /// <exception cref="ConfigurationException">The key is wrong or missing, or <see cref="Open"/> would refuse the directory.</exception>
     /// <exception cref="IOException">The key service has failed.</exception>
-    public static async Task<StoppedNode> OpenAsync(
+    public static Task<StoppedNode> OpenAsync(
         string dataDirectory, EncryptionOptions? encryption, TimeProvider? timeProvider = null,
-        CancellationToken cancellationToken = default)
+        CancellationToken cancellationToken = default) =>
+        OpenAsync(PhysicalFileSystem.Instance, dataDirectory, encryption, timeProvider, cancellationToken);
+
+    internal static async Task<StoppedNode> OpenAsync(
+        IFileSystem files, string dataDirectory, EncryptionOptions? encryption, TimeProvider? timeProvider,
+        CancellationToken cancellationToken)
     {
         ArgumentException.ThrowIfNullOrEmpty(dataDirectory);
         if (encryption?.FindError() is { } error)
             throw new ConfigurationException("Encryption", $"Encryption {error}. Nothing was opened or changed.");
-        (string path, IDisposable held, NodeIdentity identity) = TakeLock(dataDirectory);
+        (string path, IDisposable held, NodeIdentity identity) = TakeLock(files, dataDirectory);
         try
         {
             HostKeys? host = encryption is null ? null : new(encryption, logger: null);
-            NodeKeys? keys = await NodeKeys.UnlockAsync(PhysicalFileSystem.Instance, path, host, cancellationToken).ConfigureAwait(false);
-            return Create(new(path, keys?.Files.Keys), held, identity, timeProvider);
+            NodeKeys? keys = await NodeKeys.UnlockAsync(files, path, host, cancellationToken).ConfigureAwait(false);
+            return Create(new(files, path, keys?.Files.Keys), held, identity, timeProvider);
         }
         catch
         {
@@ -99,9 +104,8 @@ public sealed class StoppedNode : IAsyncDisposable
     private static StoppedNode Create(StoppedDirectory directory, IDisposable held, NodeIdentity identity, TimeProvider? time) =>
         new(directory, held, identity, ReadState(directory.Files, directory.Path), time ?? TimeProvider.System);
 
-    private static (string Path, IDisposable Held, NodeIdentity Identity) TakeLock(string dataDirectory)
+    private static (string Path, IDisposable Held, NodeIdentity Identity) TakeLock(IFileSystem files, string dataDirectory)
     {
-        IFileSystem files = PhysicalFileSystem.Instance;
         string path = Path.GetFullPath(dataDirectory);
 
         // Check the identity before locking, because locking creates a file.

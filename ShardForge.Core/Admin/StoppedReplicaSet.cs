@@ -244,7 +244,7 @@ internal sealed class StoppedReplicaSet(TimeProvider time, StoppedDisks disks, I
             return AddOnEngines.RocksDbFor(directory).CopyOnWrite;
         foreach (IStorageEngineFactory factory in new[] { StorageEngines.Lsm(), StorageEngines.InMemory() })
         {
-            if (string.Equals(factory.Name, name, StringComparison.Ordinal) && factory.UsesFileSystem)
+            if (string.Equals(factory.Name, name, StringComparison.Ordinal))
                 return factory;
         }
 
