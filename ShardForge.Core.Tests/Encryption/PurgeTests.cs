@@ -1,7 +1,9 @@
 using NUnit.Framework;
 using ShardForge.Admin;
 using ShardForge.Backup;
+using ShardForge.Metadata.Formats;
 using ShardForge.Node.Purge;
+using ShardForge.Node.Repair;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
@@ -271,6 +273,55 @@ public sealed class PurgeTests
         time.Skip(11 * 60);
         await purge.WaitAsync(HealthWaits.Patience);
         Assert.That(StoredBytes.Find(Gone, folder), Is.Empty);
+    }
+
+    [Test]
+    public async Task A_background_comparison_gives_way_to_a_purge_and_a_copy_ends_with_its_reader([Values] bool isCopy)
+    {
+        using TempFolder folder = new();
+        await using ShardForgeCluster db = await OpenAsync(Config(folder));
+        await db.FillAsync(Keys);
+        await db.CompactAsync();
+        ShardId shard = db.Node.Replicas.Single().Shard;
+        using CancellationTokenSource link = new();
+        long session = new MetadataReader(await AskAsync(isCopy ? new(CopyRequestKind.BeginCopy, shard.Value)
+            : new(CopyRequestKind.BeginLocalHash, shard.Value, new(db.Node.FindGroup(shard)!.CommitIndex.Value + 100)))).Int64();
+        if (!isCopy)
+            Assert.That(await AskAsync(new(CopyRequestKind.Reach, session)), Is.EqualTo(new byte[] { 1 }));
+        await db.Admin.StartPurgeAsync();
+        if (isCopy)
+        {
+            await UntilObstacleAsync(db, "A reader still uses");
+            await link.CancelAsync();
+            db.Node.Repair.EndReads();
+            CopyRequest next = new(CopyRequestKind.Next, session);
+            Assert.That(await db.Node.Repair.Reads.AskAsync(db.NodeId, next, CancellationToken.None), Is.Null);
+        }
+
+        // The reader goes on asking, so its session is never idle.
+        await UntilDoneAsync(db, _ => AskAsync(new(CopyRequestKind.Next, session)));
+
+        Task<byte[]?> AskAsync(CopyRequest request) => db.Node.Repair.Reads.AskAsync(db.NodeId, request, link.Token);
+    }
+
+    [Test]
+    public async Task A_purge_names_a_file_that_cannot_be_deleted_and_ends_once_it_can()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = 1 });
+        await cluster[0].PutAsync(Gone, Gone);
+        await cluster[0].FillAsync(Keys);
+        await cluster[0].CompactAsync();
+        await cluster[0].DeleteAsync(Gone);
+        cluster.FilesOf(0).BeforeOperation = static operation =>
+        {
+            if (operation.Kind == FileOperationKind.Delete && operation.Path.EndsWith(".sst", StringComparison.Ordinal))
+                throw new IOException("Another process has the file open.");
+        };
+        await cluster[0].Admin.StartPurgeAsync();
+        await UntilObstacleAsync(cluster[0], "cannot be deleted: Another process has the file open.");
+        cluster.FilesOf(0).BeforeOperation = null;
+        await UntilDoneAsync(cluster[0], static _ => Task.CompletedTask);
+        Assert.That(StoredBytes.Find(Gone, cluster[0].Node.Location.Path), Is.Empty);
     }
 
     [Test]

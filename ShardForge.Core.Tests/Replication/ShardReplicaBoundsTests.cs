@@ -254,6 +254,22 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
+    public async Task R263_A_collection_that_a_purge_waits_for_goes_on_at_once_although_it_finds_nothing()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        for (int key = 0; key < 20; key++)
+            await Write(shard, Put($"k{key}", "1"));
+        Assert.That(await shard[1].RaiseHistoryLimitAsync(shard.Oracle.Last, CancellationToken.None), Is.True);
+        Assert.That(await shard[1].CollectVersionsAsync(entriesMax: 4, CancellationToken.None), Is.False);
+
+        using CancellationTokenSource stop = new();
+        Task purge = shard[1].Versions.PurgeAsync(1 << 20, static _ => Task.CompletedTask, static _ => { }, stop.Token);
+        Assert.That(await shard[1].CollectVersionsAsync(entriesMax: 4, CancellationToken.None), Is.True);
+        await stop.CancelAsync();
+        Assert.That(() => purge, Throws.InstanceOf<OperationCanceledException>());
+    }
+
+    [Test]
     public async Task R33_A_replica_installs_a_snapshot_as_its_next_generation_and_continues_from_it()
     {
         InMemoryFileSystem files = new();
@@ -519,14 +535,11 @@ internal sealed class ShardReplicaBoundsTests
         Assert.That((await Write(shard, Put("b", "1"))).Status, Is.EqualTo(ShardStatus.Ok));
     }
 
-    private static long Allocated(Action action)
+    private static long Allocated(Action action) => Allocations.LeastOf(() =>
     {
-        action();
-        long before = GC.GetAllocatedBytesForCurrentThread();
         for (int i = 0; i < 100; i++)
             action();
-        return (GC.GetAllocatedBytesForCurrentThread() - before) / 100;
-    }
+    }) / 100;
 
     private static Task<ShardResponse> Write(ScriptedShard shard, WriteRequest request) =>
         shard.Leader.ExecuteAsync(request, CancellationToken.None).AsTask();

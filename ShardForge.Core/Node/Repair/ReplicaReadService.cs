@@ -25,12 +25,13 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
     private const int SessionsMax = 64, PartBytes = 256 * 1024;
 
     private static readonly TimeSpan s_reachLimit = TimeSpan.FromSeconds(15), s_askLimit = TimeSpan.FromMinutes(1),
-        s_idleLimit = TimeSpan.FromMinutes(2);
+        s_idleLimit = TimeSpan.FromMinutes(2), s_idleLimitInPurge = TimeSpan.FromSeconds(30);
 
     private readonly ConcurrentDictionary<long, Session> _sessions = new();
     private long _lastSession = core.Directory.Identity.OpenCount << 32;         // so that numbers differ between runs
 
     /// <summary>Sends a request to any node, including this one. Returns null if the node refuses or does not answer.</summary>
+    /// <remarks>A session on this node ends if the token of its last request is cancelled.</remarks>
     public async Task<byte[]?> AskAsync(string nodeId, CopyRequest request, CancellationToken cancellationToken)
     {
         try
@@ -58,13 +59,12 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
             && await AnswerAsync(asked, cancellationToken).ConfigureAwait(false) is { } answer
             ? PeerReply.Copy(answer) : PeerReply.Empty;
 
-    /// <summary>Ends the sessions that their readers have abandoned, and all sessions once the node stops.</summary>
+    /// <summary>Ends the sessions that are abandoned or in the way of a purge, and all sessions once the node stops.</summary>
     public void EndIdle()
     {
         foreach ((long id, Session session) in _sessions)
         {
-            if ((core.Stopping.IsCancellationRequested || Stopwatch.GetElapsedTime(session.UsedAt) > s_idleLimit)
-                && _sessions.TryRemove(id, out _))
+            if ((core.Stopping.IsCancellationRequested || session.IsOver) && _sessions.TryRemove(id, out _))
                 session.Dispose();
         }
     }
@@ -94,8 +94,8 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
         }
         finally
         {
-            session.UsedAt = Stopwatch.GetTimestamp();
-            if (answer is null || !_sessions.TryAdd(id, session))
+            session.NoteUse(cancellationToken);
+            if (answer is null || session.IsOver || !_sessions.TryAdd(id, session))
                 session.Dispose();
             if (core.Stopping.IsCancellationRequested)
                 EndIdle();
@@ -111,12 +111,12 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
         if (request.Kind == CopyRequestKind.BeginLocalHash && replica.EngineStatistics is { ColdBytes: > 0 })
             return null;
         if (request.Kind != CopyRequestKind.BeginCopy)
-            return new Session(replica, group, replica.ReadAt(request.Index), pin: null);
+            return new Session(request.Kind, replica, group, replica.ReadAt(request.Index), pin: null);
         if (replica.Handle.Divergence is not null)
             return null;
 
         // The copy is of use only with the entries that follow it.
-        Session session = new(replica, group, new ReplicaStateReader(), new LogPin(group));
+        Session session = new(request.Kind, replica, group, new ReplicaStateReader(), new LogPin(group));
         session.Reader.Open(replica.Handle, replica.AppliedShape);
         return session;
     }
@@ -192,8 +192,12 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
         return null;
     }
 
-    private sealed class Session(ShardReplica replica, IRaftGroup group, ReplicaStateReader reader, LogPin? pin) : IDisposable
+    private sealed class Session(CopyRequestKind kind, ShardReplica replica, IRaftGroup group, ReplicaStateReader reader, LogPin? pin)
+        : IDisposable
     {
+        private long _usedAt;
+        private CancellationToken _readerGone;
+
         public ShardReplica Replica => replica;
 
         public IRaftGroup Group => group;
@@ -202,12 +206,21 @@ internal sealed class ReplicaReadService(NodeCore core, OpenReplicas replicas) :
 
         public ReplicaHash? Hash { get; set; }
 
-        public long UsedAt { get; set; }
+        /// <summary>
+        /// A session keeps every file that the replica had at its start. So it ends with its reader's link, and a background comparison,
+        /// which may take hours and is repeated anyway, gives way to a purge. So does one whose reader has gone silent.
+        /// </summary>
+        public bool IsOver => _readerGone.IsCancellationRequested || IsIdleFor(s_idleLimit)
+            || (replica.Versions.IsRewriting && (kind == CopyRequestKind.BeginLocalHash || IsIdleFor(s_idleLimitInPurge)));
+
+        public void NoteUse(CancellationToken readerGone) => (_usedAt, _readerGone) = (Stopwatch.GetTimestamp(), readerGone);
 
         public void Dispose()
         {
             reader.Dispose();
             pin?.Dispose();
         }
+
+        private bool IsIdleFor(TimeSpan limit) => Stopwatch.GetElapsedTime(_usedAt) > limit;
     }
 }

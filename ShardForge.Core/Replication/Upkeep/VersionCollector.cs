@@ -22,6 +22,10 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     private ulong _purgeLimit, _searchedLimit;      // a purge needs a pass with this limit; that of the last pass that really ran
     private Timestamp _collectedLimit;      // the limit at the start of the last pass
     private ulong _finishedLimit;           // that of the last finished pass; any thread reads it
+    private volatile bool _isRewriting;
+
+    /// <summary>Whether a purge is replacing the engine's files, and so waits for all their readers. Any thread may read it.</summary>
+    public bool IsRewriting => _isRewriting;
 
     /// <summary>The number of finished passes.</summary>
     public long Passes { get; private set; }
@@ -69,7 +73,7 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     /// </summary>
     /// <param name="entriesMax">The number of versions to examine.</param>
     /// <param name="cancellationToken">Cancels the engine write.</param>
-    /// <returns>Whether the next portion is worth taking at once, because a quarter or more of this one was obsolete.</returns>
+    /// <returns>Whether the next portion is worth taking at once, because a quarter of this one was obsolete or a purge waits.</returns>
     /// <remarks>
     /// The limit reaches the engine before the deletes, and an engine recovers a prefix of its writes. After a crash, every missing version
     /// is therefore below the stored limit.
@@ -101,7 +105,7 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
                 Passes++;
             }
 
-            return upTo is not null && batch.Count >= entriesMax / 4;
+            return upTo is not null && (batch.Count >= entriesMax / 4 || _isRewriting);
         }
         finally
         {
@@ -128,6 +132,20 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     /// <summary>Has the engine rewrite all its data without what its present limits allow it to drop (R263).</summary>
     /// <remarks>The parameters are those of <see cref="LsmEngine.RewriteAsync"/>. Other engines compact everything in one step.</remarks>
     public async Task PurgeAsync(long rangeBytes, Func<long, Task> rangeDone, Action<string?> waitsFor, CancellationToken cancellationToken)
+    {
+        _isRewriting = true;
+        try
+        {
+            await RewriteAsync(rangeBytes, rangeDone, waitsFor, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            _isRewriting = false;
+        }
+    }
+
+    private async Task RewriteAsync(
+        long rangeBytes, Func<long, Task> rangeDone, Action<string?> waitsFor, CancellationToken cancellationToken)
     {
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
         IStorageEngine engine = Core.Engine.Current;

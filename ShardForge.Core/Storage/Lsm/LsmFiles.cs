@@ -23,6 +23,7 @@ internal sealed class LsmFiles(
 {
     private readonly Lock _gate = new();
     private readonly Queue<string> _obsolete = new();
+    private readonly HashSet<string> _undeleted = new(StringComparer.Ordinal);
 
     public override IFileSystem FileSystem => fileSystem;
 
@@ -94,8 +95,43 @@ internal sealed class LsmFiles(
                     return;
             }
 
+            try
+            {
+                fileSystem.Delete(path);
+            }
+            catch
+            {
+                lock (_gate)
+                    _undeleted.Add(path);
+
+                // The rest of the queue must not wait for the next obsolete file.
+                scheduleDeletes();
+                throw;
+            }
+        }
+    }
+
+    /// <summary>Tries again to delete an obsolete file, if that has failed before. Blocks. Returns the error if it fails again.</summary>
+    public Exception? RetryDelete(string path)
+    {
+        lock (_gate)
+        {
+            if (!_undeleted.Contains(path))
+                return null;
+        }
+
+        try
+        {
             fileSystem.Delete(path);
         }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            return error;
+        }
+
+        lock (_gate)
+            _undeleted.Remove(path);
+        return null;
     }
 
     /// <summary>

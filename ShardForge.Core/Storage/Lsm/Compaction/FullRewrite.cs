@@ -42,8 +42,7 @@ internal sealed class FullRewrite(
 
         await environment.Threads.RunAsync($"{environment.Name} purge", StartManifest).ConfigureAwait(false);
         ulong next = contents.Versions.NextFileNumber;
-        await WaitAsync(() => FindReplaced(next) is { } path ? $"A reader still uses {path}." : null, waitsFor, cancellationToken)
-            .ConfigureAwait(false);
+        await WaitAsync(() => FindReplaced(next), waitsFor, cancellationToken).ConfigureAwait(false);
     }
 
     private async Task<bool> TryRewriteAsync(KeyRange range, Action<string?> waitsFor, CancellationToken cancellationToken)
@@ -107,11 +106,15 @@ internal sealed class FullRewrite(
         }
     }
 
+    /// <summary>Says why a file that has been replaced is still there, or returns null if none is.</summary>
     private string? FindReplaced(ulong next)
     {
         HashSet<ulong> live = [contents.Versions.ManifestNumber, .. TablesIn(KeyRange.All).Select(static table => table.Number)];
-        return environment.Files.List()
+        string? path = environment.Files.List()
             .Find(file => file.Kind != LsmFileKind.Log && file.Number < next && !live.Contains(file.Number)).Path;
+        return path is null ? null
+            : environment.Files.RetryDelete(path) is { } error ? $"The replaced file {path} cannot be deleted: {error.Message}"
+            : $"A reader still uses {path}.";
     }
 
     private async Task WaitAsync(Func<string?> findObstacle, Action<string?> waitsFor, CancellationToken cancellationToken)
