@@ -34,9 +34,10 @@ internal sealed class LeaderState(
 
     private readonly KeyLatches _latches = new();
     private readonly TaskCompletionSource<bool> _serving = new(continuations);
-    // Bounds the heartbeat entries that dead transactions leave until their locks expire.
+    // From this number on, the heartbeat entries that ended transactions have left behind are removed.
     private const int HeardMax = 65_536;
-    private readonly Dictionary<OperationId, long> _heard = [];
+    private readonly Dictionary<OperationId, (long Heard, long Used)> _heard = [];
+    private int _heardKept;
     private RegisteredWrite? _first;
     private int _registeredCount;
     private ulong _registeredKeys;      // a 64-bit filter of the keys registered since the leader was last idle
@@ -44,6 +45,9 @@ internal sealed class LeaderState(
     private volatile bool _isServing, _isLost;
 
     public Term Term { get; } = term;
+
+    /// <summary>For how long a heartbeat entry is kept at least after its last use, in ticks of the monotonic time.</summary>
+    public required long HeardLife { get; init; }
 
     /// <summary>The highest timestamp at which the shard has been read, apart from the per-key reads in
     /// <see cref="KeyReadTimestampCache"/>.</summary>
@@ -430,28 +434,25 @@ internal sealed class LeaderState(
     /// <param name="isHeard">Whether this call is a heartbeat from the owner.</param>
     public long HeardLocked(OperationId id, long now, bool isHeard)
     {
-        ref long heard = ref System.Runtime.InteropServices.CollectionsMarshal.GetValueRefOrAddDefault(_heard, id, out bool exists);
-        if (!exists || isHeard)
-            heard = now;
-        long answer = heard;
-        if (_heard.Count > HeardMax)
-            ForgetOldestHeardLocked();
-        return answer;
+        long heard = !isHeard && _heard.TryGetValue(id, out (long Heard, long Used) known) ? known.Heard : now;
+        _heard[id] = (heard, now);
+        if (_heard.Count > Math.Max(HeardMax, 2 * _heardKept))
+            ForgetUnusedHeardLocked(now);
+        return heard;
     }
 
     public void ForgetHeardLocked(OperationId id) => _heard.Remove(id);
 
-    // Evicts the older half. An evicted transaction's time starts again, so its locks only live a little longer.
-    private void ForgetOldestHeardLocked()
+    // An entry that is being asked about stays. Its time would start again, and among many dead owners none would ever expire.
+    private void ForgetUnusedHeardLocked(long now)
     {
-        long[] moments = [.. _heard.Values];
-        Array.Sort(moments);
-        long median = moments[moments.Length / 2];
-        foreach ((OperationId id, long heard) in _heard)
+        foreach ((OperationId id, (_, long used)) in _heard)
         {
-            if (heard <= median)
+            if (now - used > HeardLife)
                 _heard.Remove(id);
         }
+
+        _heardKept = _heard.Count;
     }
 
     // ---- losing leadership

@@ -157,6 +157,9 @@ internal sealed class Leadership(ReplicaCore core, Proposals proposals, ChangeBu
             },
             new WaitGraph(Options.TimeProvider, locksMax),
             new RetryQueue(Options.TimeProvider, locksMax, Core.Continuations),
-            Core.Continuations);
+            Core.Continuations)
+        {
+            HeardLife = (long)(5 * Options.LockLife.TotalSeconds * Options.TimeProvider.TimestampFrequency),
+        };
     }
 }
