@@ -94,6 +94,32 @@ internal sealed class RaftSnapshotTests
             () => group.Options.FileSystem.ListDirectories(group.Options.TemporaryDirectory).Count == 0, "the copy to be removed");
     }
 
+    [Test]
+    public async Task A_leadership_transfer_to_a_replica_that_waits_for_a_snapshot_holds_no_write_back()
+    {
+        await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);
+        int leader = await group.WaitForLeaderAsync(), away = (leader + 1) % 3;
+        await group.KillAsync(away);
+        LogIndex last = await WriteManyAsync(group, 50);
+        await CompactAsync(group, leader, (leader + 2) % 3);
+        TaskCompletionSource begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        TaskCompletionSource goOn = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        group.Machine(leader).OnSnapshot = () =>
+        {
+            begun.TrySetResult();
+            return goOn.Task;
+        };
+        await group.RestartAsync(away);
+        await begun.Task;
+
+        // A transfer that begins refuses all proposals until it ends.
+        Task<bool> transfer = group.Group(leader).TransferLeadershipAsync(RaftGroupHarness.IdOf(away), CancellationToken.None).AsTask();
+        bool hasBegun = !transfer.IsCompleted;
+        goOn.SetResult();
+        Assert.That((hasBegun, await transfer), Is.EqualTo((false, false)));
+        await group.WaitForAppliedAsync(last, away);
+    }
+
     [Category("Slow")]
     [Test]
     public async Task Writes_continue_during_a_snapshot_transfer()

@@ -1,6 +1,8 @@
+using System.Buffers;
 using NUnit.Framework;
 using ShardForge.Common;
 using ShardForge.Storage;
+using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Tests.Storage.Lsm;
 
@@ -31,6 +33,45 @@ internal sealed class LsmCompactionTests
 
         await engine.CompactAsync();
         Assert.That(engine.GetStatistics().Levels.Sum(static level => level.Files), Is.GreaterThan(1));
+    }
+
+    [Test]
+    public async Task Postponed_compactions_wait_until_level_zero_is_halfway_to_slowing_down_writes()
+    {
+        using StorageResources resources = new(new StorageResourceOptions());
+        await using IStorageEngine engine = await OpenAsync(resources, TinyLsm.Options);
+        ((LsmEngine)engine).PostponeCompactions(TimeSpan.FromHours(1));
+        ((LsmEngine)engine).PostponeCompactions(TimeSpan.FromTicks(1));
+        for (int flushes = 1; flushes <= 7; flushes++)
+        {
+            Assert.That(engine.GetStatistics().Levels.Skip(1).Sum(static level => level.Files), Is.Zero);
+            await FillScatteredAsync(engine, flushes * 100, 10);
+            await engine.FlushAsync();
+        }
+
+        await WaitUntilAsync(() => engine.GetStatistics().Levels.Skip(1).Any(static level => level.Files > 0));
+    }
+
+    [Test]
+    public async Task Reads_start_a_postponed_compaction_without_another_flush()
+    {
+        using StorageResources resources = new(new StorageResourceOptions());
+        await using IStorageEngine engine = await OpenAsync(resources, TinyLsm.Options);
+        for (int flushes = 1; flushes <= 4; flushes++)
+        {
+            ((LsmEngine)engine).PostponeCompactions(TimeSpan.FromMilliseconds(500));
+            await FillScatteredAsync(engine, flushes * 100, 10);
+            await engine.FlushAsync();
+        }
+
+        ArrayBufferWriter<byte> value = new();
+        await WaitUntilAsync(() =>
+        {
+            value.Clear();
+            for (int i = 0; i < 1_000; i++)
+                engine.TryGetVersion(Key(1), suffixBytes: 1, new byte[1], value);
+            return engine.GetStatistics().Levels.Skip(1).Any(static level => level.Files > 0);
+        });
     }
 
     [Test]

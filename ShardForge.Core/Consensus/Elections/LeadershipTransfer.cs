@@ -74,6 +74,9 @@ internal sealed class LeadershipTransfer(RaftGroup group)
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
             bool isCandidate = leadership.Of(peer.Ordinal).AnsweredSend > recently && (target is null || peer.Member.Replica == target);
+
+            // The leader would refuse all writes while it waits in vain, however few entries the replica lacks.
+            isCandidate = isCandidate && !group.CatchUp.NeedsSnapshot(peer.Member.Replica);
             if (isCandidate && (best is null || leadership.Of(peer.Ordinal).Matched > leadership.Of(best.Ordinal).Matched))
                 best = peer;
         }

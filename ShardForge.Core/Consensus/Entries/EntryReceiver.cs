@@ -29,7 +29,11 @@ internal sealed class EntryReceiver(RaftGroup group)
 
     private long _toldCommit;               // the leader's commit index, adopted as entries become durable; under the lock
     private (LogIndex Index, Term Term) _reported;      // a committed entry that may not have arrived yet; under the lock
-    private long _timerRefreshedAt;
+    private long _timerRefreshedAt, _backlogHeardAt;
+
+    /// <summary>Whether a large part of a backlog has arrived a moment ago.</summary>
+    public bool IsCatchingUp =>
+        Volatile.Read(ref _backlogHeardAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < group.Options.SnapshotProgressTimeout;
 
     /// <summary>Handles the AppendEntries request of a replication round.</summary>
     public async ValueTask<PeerBuffer> OnAppendAsync(RaftHeader header, ReadOnlyMemory<byte> body)
@@ -53,6 +57,12 @@ internal sealed class EntryReceiver(RaftGroup group)
                 // Treat the request as a heartbeat: keep following the leader, but drop its entries for now.
                 await Task.Delay(s_backlogPause, group.Stopping).ConfigureAwait(false);
                 count = 0;
+            }
+
+            if ((count > 0 && body.Length >= group.Options.AppendBytesMax / 2) || count >= EntryRange.CountMax)
+            {
+                Volatile.Write(ref _backlogHeardAt, Stopwatch.GetTimestamp());
+                group.StateMachine.OnCatchingUp();
             }
 
             // A broken link must not cancel this. A configuration entry takes effect once it is appended (R39), even if its sender is gone.

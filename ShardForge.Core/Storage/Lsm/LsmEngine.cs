@@ -194,7 +194,7 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     }
 
     /// <inheritdoc cref="CompactionScheduler.Postpone"/>
-    public void PostponeCompactions() => _compactions.Postpone();
+    public void PostponeCompactions(TimeSpan? length = null) => _compactions.Postpone(length);
 
     /// <inheritdoc cref="DeletedRangePurge.RunAsync"/>
     public Task<bool> PurgeDeletedRangesAsync(CancellationToken cancellationToken) => _purge.RunAsync(null, cancellationToken);

@@ -40,7 +40,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     private LsmVersion? _declinedForReads;                  // has no compaction to offer, however much it is read
     private int _jobCount;                                  // in the queue and running
     private int _comingRanges;                              // manual compactions that wait for their flush
-    private long? _postponedAt;
+    private (long Since, TimeSpan Length)? _postponed;
     private bool _isQueued, _isBehind, _isDisposed;
 
     public CompactionScheduler(
@@ -130,14 +130,20 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     }
 
     /// <summary>
-    /// Postpones the automatic compactions until a manual one has ended, which would rewrite their output. They resume with the first flush
-    /// after a minute, and run whenever level 0 is halfway to slowing down writes.
+    /// Postpones the automatic compactions, because a manual one or more flushes are coming. They resume when a manual one has ended, or
+    /// with a flush or many reads after the time, and run whenever level 0 is halfway to slowing down writes.
     /// </summary>
-    public void Postpone()
+    /// <param name="length">The time, which is a minute by default.</param>
+    public void Postpone(TimeSpan? length = null)
     {
         lock (_gate)
-            _postponedAt = Stopwatch.GetTimestamp();
+        {
+            if ((length ??= s_postponementMax) > PostponementLeftLocked)
+                _postponed = (Stopwatch.GetTimestamp(), length.Value);
+        }
     }
+
+    private TimeSpan PostponementLeftLocked => _postponed is var (since, length) ? length - Stopwatch.GetElapsedTime(since) : TimeSpan.Zero;
 
     public void ScheduleLocked()
     {
@@ -163,8 +169,9 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             _reads.Sample(_environment.Counters.Reads, _environment.Counters.Writes);
             if (!_isDisposed && _contents.Versions.Current != _declinedForReads && IsCalmLocked())
             {
+                bool isPostponed = PostponementLeftLocked > TimeSpan.Zero;
                 ScheduleLocked();
-                _declinedForReads = _jobCount == 0 ? _contents.Versions.Current : null;
+                _declinedForReads = _jobCount == 0 && !isPostponed ? _contents.Versions.Current : null;
             }
         }
         catch (OutOfMemoryException)
@@ -258,7 +265,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
 
     private CompactionPick? PickLocked(LsmVersion version)
     {
-        if (_postponedAt is { } since && Stopwatch.GetElapsedTime(since) < s_postponementMax
+        if (PostponementLeftLocked > TimeSpan.Zero
             && 2 * _contents.LevelZeroCount < _options.LevelZeroTables + _options.LevelZeroSlowdownTables)
             return null;
         if (FindUnreadableLocked() is not [_, ..] cold)
@@ -329,7 +336,7 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
             pick = IsAbandoned(manual) ? null : manual.Next(version);
             if (pick is null)
             {
-                (ended, _postponedAt) = (_manual.Dequeue(), null);
+                (ended, _postponed) = (_manual.Dequeue(), null);
                 return null;
             }
 
