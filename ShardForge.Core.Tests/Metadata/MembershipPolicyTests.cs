@@ -138,6 +138,33 @@ internal sealed class MembershipPolicyTests
         Assert.That(policy.Check(Member() with { LogEnd = 900 }, LinkDirection.Incoming).Code, Is.EqualTo(RefusalCode.None));
     }
 
+    [TestCase(899ul, true)]
+    [TestCase(900ul, false)]
+    public void R38_hellos_that_have_waited_out_a_pause_mean_a_copy_only_if_the_answer_to_a_call_agrees(ulong end, bool isCopy)
+    {
+        ClusterState state = States.Formation();
+        state = state with { Nodes = [.. state.Nodes.Select(static node => node with { LogEnd = 900 })] };
+        MembershipPolicy policy = new("n1", "test", ["n1", "n2", "n3"], () => state);
+        for (int i = 0; i < 3; i++)
+            policy.Check(Member() with { LogEnd = 800 }, LinkDirection.Incoming);
+        Assert.That(policy.Copies.Select(static copy => copy.IsConfirmed), Is.EqualTo([false]));
+
+        policy.Check(Member() with { LogEnd = end, Purpose = HandshakePurpose.Call }, LinkDirection.Outgoing);
+        Assert.That(policy.Copies.Count(), Is.EqualTo(isCopy ? 1 : 0));
+        policy.Check(Member() with { LogEnd = 800 }, LinkDirection.Incoming);
+        Assert.That(policy.Copies.Select(static copy => copy.IsConfirmed), Is.EqualTo([isCopy]));
+    }
+
+    [Test]
+    public void R38_a_restarted_copy_is_confirmed_although_the_answer_to_a_call_lists_no_runs()
+    {
+        Assert.That(Check(Run(1, from: 0, to: 900)), Is.EqualTo(RefusalCode.None));
+        HandshakeHello copy = Run(7, from: 5_000, to: 5_000);
+        Assert.That(Check(copy with { EarlierRuns = [new(default, 1, 1, 899)] }), Is.EqualTo(RefusalCode.StaleCopy));
+        _policy.Check(copy with { Purpose = HandshakePurpose.Call }, LinkDirection.Outgoing);
+        Assert.That(_policy.Copies.Select(static each => each.IsConfirmed), Is.EqualTo([true]));
+    }
+
     [Test]
     public void Hellos_of_one_run_may_arrive_out_of_order()
     {

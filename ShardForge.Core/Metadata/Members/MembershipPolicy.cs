@@ -32,7 +32,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     private readonly Dictionary<Guid, ObservedRun> _seen = [];
     private readonly Dictionary<Guid, (ulong Run, ulong LogEnd)> _overtaken = [];
     private readonly ConcurrentDictionary<ulong, ObservedRun> _runs = new();       // what was observed of each run of a node
-    private readonly ConcurrentDictionary<string, (HandshakeHello Hello, string Why)> _copies = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, SuspectedCopy> _copies = new(StringComparer.Ordinal);
 
     public UnsupportedNodes Unsupported { get; init; } = new();
 
@@ -42,7 +42,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
     public Func<bool> IsRefused { get; init; } = static () => false;
 
     /// <summary>The storage nodes whose last link was refused as that of an old copy.</summary>
-    public IEnumerable<(HandshakeHello Hello, string Why)> Copies => _copies.Select(static copy => copy.Value);
+    public IEnumerable<SuspectedCopy> Copies => _copies.Select(static copy => copy.Value);
 
     public HandshakeVerdict Check(HandshakeHello remote, LinkDirection direction)
     {
@@ -60,9 +60,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         if (state is not { FeatureLevel: >= FeatureLevels.MinSupported } && UnsupportedNodes.IsUnsupported(remote))
             return RefuseUnsupported(state, remote);
 
-        // The answer to an inquiry must not be taken for that of a copy which has been stopped since.
-        if (isOwnCall && _copies.TryGetValue(remote.NodeId, out (HandshakeHello Hello, string) copy) && copy.Hello.Run != remote.Run)
-            _copies.TryRemove(remote.NodeId, out _);
+        if (isOwnCall && state is not null && _copies.TryGetValue(remote.NodeId, out SuspectedCopy? suspect))
+            JudgeAgain(state, suspect, remote);
         if (remote.Purpose != HandshakePurpose.Link || remote.Role == PeerRole.Client)
             return HandshakeVerdict.Accept;
 
@@ -87,7 +86,8 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         }
 
         // A client node keeps away from a copy, but has no say in whether it serves. Version 0.5 would stop on hearing this code.
-        _copies[remote.NodeId] = (remote, verdict.Text);
+        bool isConfirmed = _copies.GetValueOrDefault(remote.NodeId) is { IsConfirmed: true } known && known.Hello.Run == remote.Run;
+        _copies[remote.NodeId] = new(remote, verdict.Text, isConfirmed);
         return IsClient ? verdict with { Code = RefusalCode.NotAllowed } : verdict;
     }
 
@@ -120,6 +120,22 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
             if (_seen.TryGetValue(run.InstanceId, out ObservedRun? earlier))
                 _runs.TryRemove(earlier.Run, out _);
             _runs[run.Run] = _seen[run.InstanceId] = new ObservedRun(run);
+        }
+    }
+
+    // The refused hello may be that of a copy which has been stopped since, or may have waited to be accepted while this node was paused.
+    private void JudgeAgain(ClusterState state, SuspectedCopy suspect, HandshakeHello answer)
+    {
+        // Only the hello of a link lists the earlier runs, which do not change during a run.
+        answer = answer with { EarlierRuns = suspect.Hello.EarlierRuns };
+        if (suspect.Hello.Run == answer.Run
+            && (CheckMember(state, answer).Code == RefusalCode.StaleCopy || !CompareWithTold(answer).IsAccepted))
+        {
+            _copies.TryUpdate(answer.NodeId, suspect with { IsConfirmed = true }, suspect);
+        }
+        else
+        {
+            _copies.TryRemove(answer.NodeId, out _);
         }
     }
 

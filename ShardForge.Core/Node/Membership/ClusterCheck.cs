@@ -128,8 +128,12 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
         IEnumerable<EndPoint> addresses =
             core.Policy.Copies.Select(copy => EndPointText.Parse(state.FindNode(copy.Hello.NodeId)?.Address ?? "")).OfType<EndPoint>();
         ClusterSurvey survey = await core.Metadata.SurveyAsync(addresses, core.Stopping).ConfigureAwait(false);
-        if (core.Policy.Copies.FirstOrDefault(copy => ServingRules.HasClusterGoneBack(survey, copy.Hello)) is not ({ } hello, var why))
+        if (core.Policy.Copies.FirstOrDefault(copy => copy.IsConfirmed && ServingRules.HasClusterGoneBack(survey, copy.Hello))
+            is not ({ } hello, var why, _))
+        {
             return;
+        }
+
         if (core.IsClient)
         {
             core.Metadata.Reject(ServingFinding.ClusterWentBack, new(nameof(ShardForgeConfig.StorageNodes),
