@@ -75,6 +75,33 @@ public sealed class ResumeTests
     }
 
     [Test]
+    [Category("Slow")]
+    public async Task A_backup_of_many_SSTables_stores_its_progress_seldom_and_still_resumes()
+    {
+        const int Keys = 1_500, InterruptedAt = 1_200;
+        MemoryStore store = new();
+        BackupOptions options = s_small with { TableBytesMax = 1, BytesPerSecond = 0 };
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        SortedDictionary<string, string> expected = new(StringComparer.Ordinal);
+        WriteBatch batch = new();
+        for (int i = 0; i < Keys; i++)
+            batch.Put($"k{i:D4}", expected[$"k{i:D4}"] = Noise($"{i}"));
+        await db.WriteAsync(batch);
+
+        int tables = 0;
+        store.Writing = (name, bytes) =>
+            name.Contains("/tables/", StringComparison.Ordinal) && Interlocked.Increment(ref tables) == InterruptedAt
+                ? throw new IOException("The store is away.")
+                : Task.FromResult(bytes);
+        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
+        Assert.That(store.Puts.Count(static name => name.EndsWith("progress.json", StringComparison.Ordinal)), Is.LessThan(Keys / 5));
+
+        await db.BackupAsync(store, options);
+        Assert.That(tables, Is.InRange(Keys, Keys + (Keys / 30)), "few SSTables were sent again");
+        await CheckAsync(store, encryption: null, expected);
+    }
+
+    [Test]
     public async Task An_interrupted_restore_resumes_even_if_the_chain_has_grown()
     {
         MemoryStore store = new();

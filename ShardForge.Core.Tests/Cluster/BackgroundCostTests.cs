@@ -82,10 +82,14 @@ public sealed class BackgroundCostTests
     [Test]
     public async Task A_shard_that_cannot_be_split_is_sampled_once_and_named_by_health()
     {
-        await using ShardForgeTestCluster cluster = await StartAsync(new() { Nodes = 1, PartitionRule = PartitionRule.FixedLength(1) });
+        await using ShardForgeTestCluster cluster = await StartAsync(
+            new() { Nodes = 1, HistoryWindow = TimeSpan.FromSeconds(1), PartitionRule = PartitionRule.FixedLength(1) });
         ShardForgeCluster node = cluster[0];
         await LoadAsync(node);
         await node.Admin.CompactAsync();
+
+        // The search for garbage after the load reads a few blocks too.
+        await UntilIdleAsync(node, new Traffic(cluster), windows: 13);
         Traffic traffic = new(cluster);
 
         await node.Settings.SetAsync(ClusterSetting.MaxShardBytes, 1 << 20);
@@ -121,6 +125,23 @@ public sealed class BackgroundCostTests
         Assert.That(traffic.Written, Is.LessThan(2L * Rows * RowBytes));
         Assert.That(cluster[0].GetStatus().Shards, Has.Count.EqualTo(8));
         Assert.That(await ScanAsync(cluster[0], KeyRange.All), Has.Count.EqualTo(Rows));
+    }
+
+    [Test]
+    public async Task Halves_that_would_only_just_fit_are_split_again_before_they_are_rewritten()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(new() { Nodes = 1 });
+        ShardForgeCluster node = cluster[0];
+        await LoadAsync(node);
+        await node.Admin.CompactAsync();
+        long bytes = node.Node.Replicas.Single().SizeEstimate;
+        Traffic traffic = new(cluster);
+
+        await node.Settings.SetAsync(ClusterSetting.MaxShardBytes, bytes * 52 / 100);
+        await UntilAsync(
+            () => node.Node.Replicas is { Count: >= 4 } all && all.All(static replica => !replica.NeedsCleaning),
+            s_patience, "four clean shards");
+        Assert.That(traffic.Written, Is.LessThan(bytes * 1.3), $"seed {Seed}");
     }
 
     private static Task<ShardForgeTestCluster> StartAsync(ShardForgeTestClusterOptions options) => ShardForgeTestCluster.StartAsync(

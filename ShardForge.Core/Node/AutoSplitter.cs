@@ -26,6 +26,9 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
     /// <summary>A survey of a shard holds until one part in this many has been written or removed.</summary>
     private const int ChangedShare = 10;
 
+    /// <summary>The parts of a split are split again until one part in this many of the limit is free.</summary>
+    private const int HeadroomShare = 10;
+
     /// <summary>Up to this size, a replica that is within the limit is cleaned up at once, because a second rewrite costs little.</summary>
     private const long PromptCleanupBytesMax = 16 * 1024 * 1024;
 
@@ -142,11 +145,13 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
             }
 
             long ownBytes = replica.NeedsCleaning ? known.Survey.OwnBytes : bytes;
-            if (ownBytes <= bytesMax)
+
+            // A half that is close to the limit would be rewritten now, and again after the split that it will soon need.
+            if (ownBytes <= (replica.NeedsCleaning ? bytesMax - (bytesMax / HeadroomShare) : bytesMax))
                 return;
             if (known.Survey.Middle is { } at && core.Metadata.State.Shards.Count < MetadataImage.ShardsMax)
                 await SplitLargeAsync(shard, at, ownBytes, bytesMax).ConfigureAwait(false);
-            else
+            else if (ownBytes > bytesMax)
                 problems.Add(Describe(shard.Shard, ownBytes, bytesMax, hasSplitPoint: known.Survey.Middle is not null));
         }).ConfigureAwait(false);
         (_surveys, _problems) = (surveys, [.. problems]);

@@ -38,8 +38,8 @@ internal sealed record MemoryBudget
 
     public long LogCacheBytes { get; private init; } = long.MaxValue;
 
-    /// <summary>The most memory of flushed write buffers that is kept for reuse.</summary>
-    public long SpareBufferBytes => Bytes is null ? long.MaxValue : Config.StorageResources.WriteBufferBytes / 8;
+    /// <summary>The most memory of flushed write buffers that is kept for reuse. A lone busy shard's memtable fits into it.</summary>
+    public long SpareBufferBytes => Bytes is null ? long.MaxValue : Config.StorageResources.WriteBufferBytes / 4;
 
     /// <summary>Computes the budget of a node.</summary>
     /// <param name="config">The validated settings.</param>

@@ -57,7 +57,7 @@ internal static partial class NodeEvents
         this ILogger logger, string node, ReplicaId replica, ShardId shard, ShardId parent, LogIndex index);
 
     [LoggerMessage(EventId = 1013, Level = LogLevel.Information,
-        Message = "Node {Node}: shard {Shard} has {Bytes} bytes, over {BytesMax}; it is to be split at slot {At} ({Outcome})")]
+        Message = "Node {Node}: shard {Shard} has {Bytes} bytes, near or over {BytesMax}; it is to be split at slot {At} ({Outcome})")]
     public static partial void LogLarge(
         this ILogger logger, string node, ShardId shard, long bytes, long bytesMax, Slot at, MetadataOutcome outcome);
 

@@ -16,7 +16,9 @@ internal sealed class GrowingTable(SqlServers servers, int rows)
 
     private const int UpdatesPerTransaction = 50;
 
-    private readonly Random _random = new(Seed: 1);
+    // A generator without a seed is many times faster, and only the first byte of a body matters.
+    private readonly Random _random = new(Seed: 1), _bodies = new();
+    private int _rounds;
 
     public int Rows => rows;
 
@@ -40,24 +42,26 @@ internal sealed class GrowingTable(SqlServers servers, int rows)
             await copy.StartRowAsync();
             await copy.WriteAsync(id, NpgsqlDbType.Integer);
             await copy.WriteAsync(_random.NextInt64(), NpgsqlDbType.Bigint);
-            await copy.WriteAsync(NewBody(bodyBytes), NpgsqlDbType.Bytea);
+            await copy.WriteAsync(NewBody(bodyBytes, stamp: (byte)id), NpgsqlDbType.Bytea);
         }
 
         await copy.CompleteAsync();
     }
 
     /// <summary>Gives random rows a new body.</summary>
-    public async Task UpdateAsync(int count)
+    public Task UpdateAsync(int count) => UpdateAsync(new UpdateRound(count, Seed: ++_rounds));
+
+    public async Task UpdateAsync(UpdateRound round)
     {
         await using NpgsqlConnection connection = await OpenAsync();
-        for (int done = 0; done < count; done += UpdatesPerTransaction)
+        foreach ((int Id, byte Stamp)[] transaction in round.Pick(rows).Chunk(UpdatesPerTransaction))
         {
             await using NpgsqlBatch batch = new(connection);
-            for (int i = done; i < Math.Min(count, done + UpdatesPerTransaction); i++)
+            foreach ((int id, byte stamp) in transaction)
             {
                 batch.BatchCommands.Add(new("update t set body = $1 where id = $2")
                 {
-                    Parameters = { new() { Value = NewBody(RowBytes) }, new() { Value = _random.Next(rows) } },
+                    Parameters = { new() { Value = NewBody(RowBytes, stamp) }, new() { Value = id } },
                 });
             }
 
@@ -74,6 +78,39 @@ internal sealed class GrowingTable(SqlServers servers, int rows)
             throw new InvalidOperationException($"{servers.Name} has {count} rows instead of {rows}.");
     }
 
+    /// <summary>Reads all rows and the whole index, and fails unless they are what the load and these updates have left.</summary>
+    public async Task CheckAsync(UpdateRound[] rounds, string? database = null)
+    {
+        Dictionary<int, byte> stamps = [];
+        foreach ((int id, byte stamp) in rounds.SelectMany(round => round.Pick(rows)))
+            stamps[id] = stamp;
+        decimal sum = 0;
+        for (int id = 0; id < rows; id++)
+            sum += (id + 1L) * stamps.GetValueOrDefault(id, (byte)id);
+
+        await using NpgsqlConnection connection = await OpenAsync(database);
+        string[] table = await ReadAsync("select count(*), sum(k), sum(length(body)), sum((id + 1::bigint) * get_byte(body, 0)) from t");
+        string[] index = await ReadAsync("select count(*), sum(k) from t where k >= 0");
+        string[] found = [.. table, .. index], expected = [$"{rows}", table[1], $"{Bytes}", $"{sum}", $"{rows}", table[1]];
+        if (!found.SequenceEqual(expected))
+        {
+            throw new InvalidOperationException(
+                $"The counts and sums of the table and its index are {string.Join(", ", found)} instead of {string.Join(", ", expected)}.");
+        }
+
+        async Task<string[]> ReadAsync(string query)
+        {
+            await using NpgsqlCommand command = new(query, connection);
+            await using NpgsqlDataReader reader = await command.ExecuteReaderAsync();
+            await reader.ReadAsync();
+            return [.. Enumerable.Range(0, reader.FieldCount).Select(column => $"{reader[column]}")];
+        }
+    }
+
+    /// <summary>How many updates a slot sends at least. A transaction that updates a row twice may send it once.</summary>
+    public long CountChanges(UpdateRound round) =>
+        round.Pick(rows).Chunk(UpdatesPerTransaction).Sum(static transaction => transaction.DistinctBy(static it => it.Id).Count());
+
     // The publication lives only as long as its slot, because a large transaction on a published table writes its rows twice.
     public Task CreateSlotAsync(string slot) => ExecuteAsync(
         $"create publication {slot} for table t, marks", $"select pg_create_logical_replication_slot('{slot}', 'pgoutput')");
@@ -81,7 +118,8 @@ internal sealed class GrowingTable(SqlServers servers, int rows)
     public Task MarkAsync(string slot) => ExecuteAsync($"insert into marks values ('{slot}')");
 
     /// <summary>Reads a slot up to its mark, and fails if no update came before that.</summary>
-    public async Task ReadSlotAsync(string slot)
+    /// <returns>The number of updates.</returns>
+    public async Task<long> ReadSlotAsync(string slot)
     {
         await using LogicalReplicationConnection replication = new(servers.ConnectionString());
         replication.WalReceiverTimeout = Timeout.InfiniteTimeSpan;
@@ -92,7 +130,7 @@ internal sealed class GrowingTable(SqlServers servers, int rows)
         {
             updates += message is UpdateMessage ? 1 : 0;
             if (message is InsertMessage { Relation.RelationName: "marks" } && updates > 0)
-                return;
+                return updates;
             if (message is CommitMessage)
                 replication.SetReplicationStatus(message.WalEnd);
         }
@@ -114,10 +152,12 @@ internal sealed class GrowingTable(SqlServers servers, int rows)
         }
     }, $"The slot {slot} stays in use.");
 
-    private byte[] NewBody(int bytes)
+    // The first byte tells a check which write the row has.
+    private byte[] NewBody(int bytes, byte stamp)
     {
         byte[] body = new byte[bytes];
-        _random.NextBytes(body);
+        _bodies.NextBytes(body);
+        body[0] = stamp;
         return body;
     }
 

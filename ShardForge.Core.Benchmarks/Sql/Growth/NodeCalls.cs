@@ -1,3 +1,4 @@
+using ShardForge.Admin;
 using ShardForge.Backup;
 using ShardForge.Replication;
 
@@ -8,8 +9,8 @@ internal static class NodeCalls
 {
     public const string Prefix = "growth ", RestoredDatabase = "restored";
 
-    public const string Backup = "backup", Restore = "restore", Set = "set", IsReady = "ready", IsBusy = "busy", Flush = "flush";
-    public const string Shards = "shards", StoredBytes = "stored";
+    public const string Backup = "backup", Restore = "restore", Set = "set", IsBusy = "busy", Flush = "flush";
+    public const string Shards = "shards", StoredBytes = "stored", Reset = "reset", IsHealthy = "healthy", Verify = "verify";
 
     private const string Chain = "growth";
 
@@ -29,12 +30,19 @@ internal static class NodeCalls
             case Set:
                 await node.Settings.SetAsync(words[1].Split('=')[0], words[1].Split('=')[1]);
                 return 0;
+            case Reset:
+                await node.Settings.ResetAsync(words[1]);
+                return 0;
+            case Verify:
+                DataVerification found = await node.Admin.VerifyAsync();
+                return found is { IsIntact: true, Skipped: [] } ? found.Bytes
+                    : throw new InvalidOperationException(string.Join(' ', found.Damage.Concat<object>(found.Skipped)));
             case Flush:
                 foreach (ShardReplica replica in replicas)
                     await replica.FlushAsync(CancellationToken.None);
                 return 0;
-            case IsReady:
-                return node.GetStatus().IsReady ? 1 : 0;
+            case IsHealthy:
+                return node.GetStatus() is { IsReady: true, Health: ClusterHealth.Healthy } ? 1 : 0;
             case IsBusy:
                 return replicas.Count(static it => it.HasStagedWrites || it.NeedsCleaning || it.EngineStatistics?.CompactionsRunning > 0);
             case Shards:

@@ -165,10 +165,11 @@ internal sealed class NodeProcesses : SqlServers
     }
 
     /// <summary>Starts a new process for a node that has ended.</summary>
-    public Task ReplaceAsync(int node)
+    public async Task ReplaceAsync(int node)
     {
-        _nodes[node].Dispose();
-        return UntilReadyAsync(_nodes[node] = Process.Start(Describe(node))!);
+        // A measurement may look at the processes meanwhile, so the old one is disposed last.
+        using Process ended = _nodes[node];
+        await UntilReadyAsync(_nodes[node] = Process.Start(Describe(node))!);
     }
 
     private static async Task UntilReadyAsync(Process node)

@@ -20,6 +20,28 @@ public sealed class BlockSampleTests
 {
     private const int Rows = 100_000;
 
+    [Test]
+    public async Task Cells_do_not_overlap_although_their_bounds_move_between_requests()
+    {
+        int requests = 0;
+        BlockSample? sample = await BlockSample.DrawAsync([], [(0, SlotRange.All)], request =>
+        {
+            int shift = requests++;
+            Random random = new(request.Seed);
+            return Task.FromResult<CellAnswer?>(new(64_000, [.. Enumerable.Range(0, request.Count)
+                .Select(_ => (10 * random.Next(64_000)) + shift).Select(static start => new[] { KeyOf(start), KeyOf(start + 10) })]));
+        }, new Random(1));
+        KeyRange[] cells =
+            [.. sample!.Cells.Select(static cell => cell.Keys).OrderBy(static keys => keys.Start.ToArray(), ByteOrder.Instance)];
+        Assert.That(cells, Has.Length.InRange(3_600, 4_000));
+        Assert.That(cells.Zip(cells.Skip(1)).Count(static pair => pair.First.End.Span.SequenceCompareTo(pair.Second.Start.Span) > 0),
+            Is.Zero);
+
+        static byte[] KeyOf(int number) => [(byte)(number >> 16), (byte)(number >> 8), (byte)number];
+    }
+
+    [TestCase(1, false)]
+    [TestCase(1, true)]
     [TestCase(3, false)]
     public async Task Estimates_come_close_also_for_clustered_values_and_dead_rows(int nodes, bool staysStaged)
     {
@@ -29,7 +51,7 @@ public sealed class BlockSampleTests
             ShardCount = nodes,
             ReplicationFactor = 1,
             OperationTimeout = SqlCalls.Limit,
-            StorageEngine = StorageEngines.Lsm(new() { BlockBytes = 256, MemtableBytes = 1024 * 1024 }),
+            StorageEngine = StorageEngines.Lsm(new() { BlockBytes = 128, MemtableBytes = 1024 * 1024 }),
         });
         await TestContext.Out.WriteLineAsync($"seed {cluster.Seed}");
         await using ShardForgeConnection session = await cluster[0].Sql.OpenConnectionAsync();

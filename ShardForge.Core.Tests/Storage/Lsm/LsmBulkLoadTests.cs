@@ -49,6 +49,37 @@ internal sealed class LsmBulkLoadTests
             Is.EqualTo(RowsAtOnce * BatchCount));
     }
 
+    [Category("Slow")]
+    [TestCase(256, 1.15)]
+    [TestCase(1_024, 1.8)]
+    public async Task Rows_in_order_are_rewritten_at_most_once_in_an_engine_of_more_than_a_thousand_flushes(int tableKiB, double writesMax)
+    {
+        const int FlushCount = 1_300, RowsPerFlush = 40;
+        LsmOptions options = new() { TableBytes = tableKiB * 1024, LevelBaseBytes = 1024 * 1024, MemtableBytes = 128 * 1024 };
+        await using IStorageEngine engine = await OpenAsync(new InMemoryFileSystem(), options, resources: null);
+        Random random = new(1);
+        byte[] value = new byte[1_000];
+        for (int flush = 0; flush < FlushCount; flush++)
+        {
+            StorageBatch batch = new();
+            for (int row = 0; row < RowsPerFlush; row++)
+            {
+                random.NextBytes(value);
+                batch.Put(Key(Rows, (flush * RowsPerFlush) + row, version: 1), value);
+            }
+
+            batch.Put(Key(State, 0, version: 0), value.AsSpan(0, 8));
+            await engine.WriteAsync(batch, StorageDurability.Buffered);
+            await engine.FlushAsync();
+            await UntilCompactedAsync(engine);
+        }
+
+        StorageStatistics statistics = engine.GetStatistics();
+        Assert.That(statistics.WriteAmplification, Is.LessThan(writesMax));
+        Assert.That(statistics.Levels.Sum(static level => level.Files), Is.LessThan(tableKiB == 256 ? 2 * FlushCount : FlushCount / 2));
+        Assert.That(Read(engine, snapshot: null), Has.Count.EqualTo((FlushCount * RowsPerFlush) + 1));
+    }
+
     [Test]
     public async Task Appends_among_overwrites_deletes_and_snapshots_agree_with_a_model([Range(1, 6)] int seed)
     {

@@ -158,6 +158,25 @@ internal sealed class PartitionedTableTests
         Assert.That(EngineMarker.FindVersion(_files, s_directory), Is.EqualTo(2));
     }
 
+    [TestCase(0, false)]
+    [TestCase(1, false)]
+    [TestCase(0, true)]
+    public async Task A_compaction_does_not_read_an_SSTable_that_is_deleted_for_every_reader(int keysLeft, bool hasSnapshot)
+    {
+        await using IStorageEngine engine = await FillAsync(resources: null);
+        (long size, long before) = (engine.GetStatistics().DiskBytes, Interlocked.Read(ref _bytesRead));
+        using IStorageSnapshot? snapshot = hasSnapshot ? engine.CreateSnapshot() : null;
+        StorageBatch batch = new();
+        batch.DeleteRange(Key(0, ulong.MaxValue), keysLeft == 0 ? Key(2 * Keys, ulong.MaxValue) : Key(2 * (Keys - 1), timestamp: 10));
+        batch.Put(Key(7, timestamp: 20), "newer"u8);
+        await engine.WriteAsync(batch, StorageDurability.Buffered);
+        await engine.CompactAsync();
+
+        Assert.That(Interlocked.Read(ref _bytesRead) - before, keysLeft > 0 || hasSnapshot ? Is.AtLeast(size / 2) : Is.AtMost(size / 20));
+        Assert.That(Find(engine, KeyRange.All, 0, 99).Count, Is.EqualTo(1 + keysLeft));
+        Assert.That(engine.TryGet(Key(2 * 777, timestamp: 10), new ArrayBufferWriter<byte>(), snapshot), Is.EqualTo(hasSnapshot));
+    }
+
     private static byte[] Key(int number, ulong timestamp)
     {
         byte[] key = new byte[sizeof(int) + sizeof(ulong)];

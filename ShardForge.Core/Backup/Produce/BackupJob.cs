@@ -12,12 +12,16 @@ namespace ShardForge.Backup.Produce;
 /// take timestamp T ─► hold history at T ─► find the ranges left to read ─► newest version up to T of each key, in key order
 ///   ─► SSTables ─► manifest ─► the hold keeps tombstones for the next incremental backup
 /// </code>
-/// Writes, shard splits and moves continue during the scan. The progress is stored after each SSTable, and a call that finds an interrupted
+/// Writes, shard splits and moves continue during the scan. The progress is stored as it goes, and a call that finds an interrupted
 /// backup resumes it (<see cref="Coverage"/>). Memory use is two SSTables, plus one page per shard.
 /// </remarks>
 internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOptions options, BackupSource source)
 {
     private const int PaceBytes = 64 * 1024;
+
+    // The progress lists all SSTables, so storing it after each would cost the square of their number. It is stored whenever they have
+    // grown by one part in this many, and an interruption loses no more than that.
+    private const int UnnotedShare = 64;
 
     // These retries outlast a leader election. A longer outage fails the call, and the next call resumes the backup.
     private const int FailuresMax = 5;
@@ -101,15 +105,18 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     private async Task<BackupInfo> WriteAsync(BackupDraft draft, BackupHold hold, CancellationToken cancellationToken)
     {
         bool isResumed = draft.Tables.Count > 0;
+        int noted = draft.Tables.Count;
         RunWriter run = new(store, $"{options.Chain}/{draft.Name}", draft.Key, options.TableBytesMax)
         {
             Stored = async (table, token) =>
             {
                 draft = draft.With(table, hold.At);
-                if (hold.IsResumable)
-                    await _catalog.NoteProgressAsync(
-                        await draft.DescribeAsync(options, source, hold.At, isFinished: false, token).ConfigureAwait(false), token)
-                        .ConfigureAwait(false);
+                if (!hold.IsResumable || draft.Tables.Count - noted <= noted / UnnotedShare)
+                    return;
+                noted = draft.Tables.Count;
+                await _catalog.NoteProgressAsync(
+                    await draft.DescribeAsync(options, source, hold.At, isFinished: false, token).ConfigureAwait(false), token)
+                    .ConfigureAwait(false);
             },
         };
         await using (run.ConfigureAwait(false))

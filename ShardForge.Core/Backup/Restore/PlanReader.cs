@@ -31,13 +31,18 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
     public async IAsyncEnumerable<FetchedTable> FetchAsync(
         IEnumerable<PlanTable> tables, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
+        // Two buffers take turns. The shared pool would round each up to a power of two, and keep some of every size afterwards.
+        PlanTable[] all = [.. tables];
+        int bytesMax = checked((int)all.Select(static table => table.Object.Bytes).DefaultIfEmpty().Max());
+        byte[]?[] buffers = [null, null];
         Task<FetchedTable>? ahead = null;
         try
         {
-            foreach (PlanTable table in tables)
+            foreach ((int at, PlanTable table) in all.Index())
             {
                 Task<FetchedTable>? fetched = ahead;
-                ahead = RunReader.FetchAsync(store, table.Folder, table.Object, table.Key, cancellationToken);
+                byte[] buffer = buffers[at % 2] ??= GC.AllocateUninitializedArray<byte>(bytesMax);
+                ahead = RunReader.FetchAsync(store, table.Folder, table.Object, table.Key, buffer, cancellationToken);
                 if (fetched is null)
                     continue;
                 using FetchedTable before = await fetched.ConfigureAwait(false);
@@ -52,11 +57,7 @@ internal sealed class PlanReader(IObjectStore store, RestorePlan plan, IReadOnly
         finally
         {
             if (ahead is not null)
-            {
                 await ((Task)ahead).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                if (ahead.IsCompletedSuccessfully)
-                    (await ahead.ConfigureAwait(false)).Dispose();
-            }
         }
     }
 

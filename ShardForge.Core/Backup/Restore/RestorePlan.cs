@@ -69,7 +69,11 @@ internal sealed record RestorePlan(Timestamp Target, IReadOnlyList<BackupManifes
     private static Exception NotReachable(string chain, IReadOnlyList<BackupManifest> backups, ArchiveSpan[] spans, RestoreTarget? target)
     {
         if (backups.Count == 0)
-            return new ConfigurationException("Chain", $"The store has no backup of the chain '{chain}'. Nothing was restored.");
+        {
+            return new ConfigurationException("Chain", $"The store has no backup of the chain '{chain}'. Nothing was restored. Check the "
+                + "store's path or address, and list its chains with shardforge backup list or Backups.ListAsync.");
+        }
+
         if (target is not { } wanted)
             return new CorruptionException(chain, 0, "it has only incremental backups whose full backup is gone.");
         List<Timestamp> ends = [];

@@ -1,4 +1,3 @@
-using System.Buffers;
 using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Storage.Lsm;
@@ -8,7 +7,7 @@ namespace ShardForge.Backup.Runs;
 
 /// <summary>A downloaded, decrypted SSTable of a backup, in memory.</summary>
 /// <param name="path">The object's name, for error messages.</param>
-/// <param name="buffer">An array from the shared pool, which this instance owns.</param>
+/// <param name="buffer">The bytes, which stay as they are until this instance is disposed.</param>
 /// <param name="bytes">The length of the SSTable in the buffer.</param>
 internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDisposable
 {
@@ -36,11 +35,7 @@ internal sealed class FetchedTable(string path, byte[] buffer, int bytes) : IDis
         }
     }
 
-    public void Dispose()
-    {
-        if (Interlocked.Exchange(ref _buffer, null) is { } rented)
-            ArrayPool<byte>.Shared.Return(rented);
-    }
+    public void Dispose() => _buffer = null;
 
     private TableReader Open(BlockCache cache)
     {

@@ -1,4 +1,3 @@
-using System.Buffers;
 using System.Security.Cryptography;
 using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Sealing;
@@ -11,17 +10,15 @@ internal static class RunReader
 {
     private const int PieceBytes = 256 * 1024;
 
-    /// <summary>Downloads an SSTable into memory, and decrypts it unless <paramref name="key"/> is null.</summary>
+    /// <summary>Downloads an SSTable into a buffer, and decrypts it unless <paramref name="key"/> is null.</summary>
+    /// <remarks>After an error the buffer must not be used again, because an abandoned request may still write into it.</remarks>
     /// <exception cref="CorruptionException">The object is missing or corrupt.</exception>
     public static async Task<FetchedTable> FetchAsync(
-        IObjectStore store, string folder, ManifestObject part, BackupKey? key, CancellationToken cancellationToken)
+        IObjectStore store, string folder, ManifestObject part, BackupKey? key, byte[] buffer, CancellationToken cancellationToken)
     {
         // Yield first, because a store that completes synchronously would otherwise defeat the caller's prefetching.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         string path = $"{folder}/{part.Name}";
-
-        // After an error the buffer is not returned to the pool, because an abandoned request may still write into it.
-        byte[] buffer = ArrayPool<byte>.Shared.Rent(checked((int)part.Bytes));
         return new FetchedTable(
             path, buffer, await ReadAsync(store, path, part, key, buffer, cancellationToken).ConfigureAwait(false));
     }

@@ -17,7 +17,9 @@ internal sealed class RunWriter : IAsyncDisposable
     public const long TableBytesMax = 64 * 1024 * 1024;
 
     // Small SSTables need little memory and overlap well with uploads. They grow with the backup, because its manifest lists them all.
-    private const long TableBytesMin = 8 * 1024 * 1024, TablesBeforeGrowth = 512;
+    // With the square root, neither cost outgrows the other: they have 8 MiB up to 16 GiB, 16 MiB at 64 GiB, and 64 MiB from 1 TiB on.
+    private const long TableBytesMin = 8 * 1024 * 1024;
+    private const double GrowthFactor = 64;
 
     private const string TablePath = "/table";
 
@@ -57,7 +59,7 @@ internal sealed class RunWriter : IAsyncDisposable
 
     public long Bytes { get; private set; }
 
-    private long FullBytes => Math.Min(_tableBytesMax, Math.Max(TableBytesMin, Bytes / TablesBeforeGrowth));
+    private long FullBytes => Math.Min(_tableBytesMax, Math.Max(TableBytesMin, (long)(GrowthFactor * Math.Sqrt(Bytes))));
 
     /// <summary>Adds a version, which must have a higher key than the previous one, or the same key and an earlier timestamp.</summary>
     /// <remarks>

@@ -40,14 +40,24 @@ internal sealed record BlockSample(long CellCount, List<PlacedRange> Cells)
         List<PlacedRange> cells = [];
         foreach (((int shard, SlotRange slots), CellAnswer? size) in shards.Zip(sizes))
         {
-            HashSet<byte[]> seen = new(ByteOrder.Instance);
+            List<byte[][]> drawn = [];
             for (int left = (int)((size!.CellCount * share) + random.NextDouble()); left > 0; left -= DrawnAtOnce)
             {
                 CellRequest request = new(shard, prefix, Math.Min(left, DrawnAtOnce), (int)(random.NextDouble() * int.MaxValue));
                 if (await ask(request).ConfigureAwait(false) is not { } answer)
                     return null;
-                cells.AddRange(answer.Drawn.Where(cell => seen.Add([.. cell[0], .. cell[1]]))
-                    .Select(cell => new PlacedRange(KeyRange.Between(cell[0], cell[1]), slots)));
+                drawn.AddRange(answer.Drawn);
+            }
+
+            // A flush between two requests moves the bounds, so cells can overlap. A row that was read twice would look like a duplicate.
+            byte[] reached = [];
+            foreach (byte[][] cell in
+                drawn.OrderBy(static each => each[0], ByteOrder.Instance).ThenBy(static each => each[1], ByteOrder.Instance))
+            {
+                if (cell[0].AsSpan().SequenceCompareTo(reached) < 0)
+                    continue;
+                cells.Add(new PlacedRange(KeyRange.Between(cell[0], cell[1]), slots));
+                reached = cell[1];
             }
         }
 

@@ -164,26 +164,11 @@ internal sealed class CompactionRunner(
     private void Merge(CompactionJob job, Subcompaction part)
     {
         CompactionPick pick = job.Pick;
-        List<EntryCursor> cursors = [];
-        List<RangeTombstone> tombstones = [];
-        List<TableFile> merged = [];
-        foreach (CompactionInput input in pick.Inputs)
-        {
-            // Level 0 SSTables may overlap, so each needs its own cursor.
-            TableFile[] tables = [.. input.Tables.Except(job.Untouched)];
-            TableFile[][] levels = input.Level == 0 ? [tables] : [[], tables];
-            ReadState.AddTableCursors(cursors, levels, fillCache: false);
-            merged.AddRange(tables);
-            foreach (TableFile table in tables)
-            {
-                if (table.HasTombstones)
-                    tombstones.AddRange(table.Reader.Tombstones);
-            }
-        }
-
+        List<TableFile> merged = [.. pick.Tables.Except(job.Untouched)];
         if (merged.Count == 0)
             return;
-        using MergeCursor entries = new(cursors.ToArray());
+        RangeTombstone[] tombstones =
+            [.. merged.Where(static table => table.HasTombstones).SelectMany(static table => table.Reader.Tombstones)];
 
         // Order matters: choose the inputs, create the filter, then list the snapshots. A snapshot that is opened later sees everything
         // that the filter read and all of the inputs.
@@ -195,6 +180,16 @@ internal sealed class CompactionRunner(
             environment.CompactionCounters.AddUnfiltered();
         }
 
+        List<EntryCursor> cursors = [];
+        foreach (CompactionInput input in pick.Inputs)
+        {
+            // Level 0 SSTables may overlap, so each needs its own cursor.
+            TableFile[] tables = [.. input.Tables.Except(job.Untouched).Where(table => !IsDeleted(table, tombstones, snapshots))];
+            TableFile[][] levels = input.Level == 0 ? [tables] : [[], tables];
+            ReadState.AddTableCursors(cursors, levels, fillCache: false);
+        }
+
+        using MergeCursor entries = new(cursors.ToArray());
         BackgroundWorkers workers = environment.Shared.Workers;
         MergeTask task = new()
         {
@@ -225,6 +220,11 @@ internal sealed class CompactionRunner(
             environment.Shared.RateLimit.Acquire(written, workers.RunUrgent, job.Stop);
         }
     }
+
+    /// <summary>Whether a range tombstone hides all entries of an SSTable from every reader, so that they need not be read.</summary>
+    private static bool IsDeleted(TableFile table, RangeTombstone[] tombstones, ulong[] snapshots) => Array.Exists(tombstones, each =>
+        each.Sequence > table.Summary.LargestSequence && (snapshots.Length == 0 || each.Sequence <= snapshots[0])
+        && each.Start.AsSpan().SequenceCompareTo(table.Smallest) <= 0 && table.End.AsSpan().SequenceCompareTo(each.End) <= 0);
 
     /// <summary>Creates the owner's compaction filter, if there is one.</summary>
     /// <param name="pick">The compaction.</param>

@@ -17,8 +17,9 @@ internal static class UntouchedTables
 {
     private const int SmallestShare = 64;
 
-    // The larger an engine, the larger an SSTable must be to go deeper as it is, or the number of files would have no bound.
-    private const int EngineShare = 512;
+    // The larger an engine, the larger an SSTable must be to join its data as it is, or there would be too many files. One that has an
+    // eighth of the usual size is large enough for any engine.
+    private const int EngineShare = 512, LargeEnoughShare = 8;
 
     /// <summary>The size below which an SSTable is always merged with its neighbours.</summary>
     public static long SmallestKept(LsmOptions options) => options.TableBytes / SmallestShare;
@@ -30,7 +31,11 @@ internal static class UntouchedTables
         if (pick.IsMove || pick.Inputs[0].Level == pick.OutputLevel)
             return [];
 
-        long stayingMin = SmallestKept(options), movingMin = Math.Clamp(version.Bytes / EngineShare, stayingMin, options.TableBytes / 2);
+        // The upper levels hold little, so small SSTables pass them as they are, and are merged only once, into the base level.
+        bool isUpper = options.CompactionStyle == LsmCompactionStyle.Leveled
+            && pick.OutputLevel < new LevelSizes(version, options).DeepestOutput;
+        long stayingMin = SmallestKept(options);
+        long movingMin = isUpper ? stayingMin : Math.Clamp(version.Bytes / EngineShare, stayingMin, options.TableBytes / LargeEnoughShare);
         TableFile[] all = [.. pick.Tables];
         List<TableFile> untouched = [];
         using TableCursor cursor = new(fillCache: false);
