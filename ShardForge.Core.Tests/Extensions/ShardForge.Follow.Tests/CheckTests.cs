@@ -34,6 +34,19 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
     }
 
     [Test]
+    [Platform(Exclude = "Win")]
+    public async Task A_source_is_followed_over_a_Unix_socket()
+    {
+        using PostgresPeer postgres = Servers.StartPostgres("18");
+        Source = Database.Of(postgres);
+        string address = $"Host={Path.GetDirectoryName(postgres.Data)};Port={postgres.Port};Username=bench;Database=postgres";
+        await OnBothAsync("create table t (id int primary key)");
+        await Source.RunAsync("insert into t values (1)");
+        Follower follower = new(new() { Source = address, Target = Target.ConnectionString, PgDump = Servers.PgDump, Log = Log.Enqueue });
+        Assert.That(await CatchUpAsync(follower), Is.EqualTo("public.t"));
+    }
+
+    [Test]
     public async Task The_source_needs_no_superuser_and_missing_privileges_are_named()
     {
         Database admin = Source;

@@ -189,7 +189,9 @@ internal sealed class Operation(Endpoint? from, Endpoint to, FollowOptions optio
             catch (ServerException error) when (error.IsTransient && (_hasConnected || error.SqlState is "57P01" or "57P03"))
             {
                 error.Endpoint.PreferNextHost();
-                Say($"{error.Message.TrimEnd('.')}. Trying again.");
+                Say(error.SqlState == "57P01"
+                    ? $"The {error.Endpoint.Side} has ended a session, as it does for a restart or a finish (57P01). Connecting again."
+                    : $"{error.Message.TrimEnd('.')}. Trying again.");
             }
             catch (MisfitException error)
             {

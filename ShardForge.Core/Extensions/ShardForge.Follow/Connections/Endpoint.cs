@@ -210,9 +210,6 @@ internal sealed partial class Endpoint
             MaxAutoPrepare = 0,
             CommandTimeout = 0,
             CancellationTimeout = -1,
-            TcpKeepAlive = true,
-            TcpKeepAliveTime = 15,
-            TcpKeepAliveInterval = 5,
             ReadBufferSize = 1 << 16,
             WriteBufferSize = 1 << 16,
             ["Server Compatibility Mode"] = "NoTypeLoading",
@@ -224,6 +221,10 @@ internal sealed partial class Endpoint
             try
             {
                 (settings.Host, settings.Port) = _hosts[at];
+
+                // A Unix socket refuses the options of TCP.
+                (settings.TcpKeepAlive, settings.TcpKeepAliveTime, settings.TcpKeepAliveInterval) =
+                    Path.IsPathRooted(settings.Host) || settings.Host.StartsWith('@') ? (false, 0, 0) : (true, 15, 5);
                 T opened = await open(settings.ConnectionString);
                 _preferred = at;
                 return opened;
