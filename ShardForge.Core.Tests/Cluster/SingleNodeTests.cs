@@ -219,13 +219,13 @@ public sealed class SingleNodeTests
         for (int i = 0; i < 50; i++)
             Assert.That((await node.GetAsync(key))!, Has.Length.EqualTo(100));
 
-        // The limit is boxed here, because a Release build would box it before the counter is read in the assertion.
-        NUnit.Framework.Constraints.Constraint onlyValues = Is.LessThanOrEqualTo(100 * 128);
-        long before = GC.GetAllocatedBytesForCurrentThread();
         bool atOnce = true;
-        for (int i = 0; i < 100; i++)
-            atOnce &= node.GetAsync(key).IsCompletedSuccessfully;
-        Assert.That(GC.GetAllocatedBytesForCurrentThread() - before, onlyValues);
+        long bytes = Allocations.LeastOf(() =>
+        {
+            for (int i = 0; i < 100; i++)
+                atOnce &= node.GetAsync(key).IsCompletedSuccessfully;
+        });
+        Assert.That(bytes, Is.LessThanOrEqualTo(100 * 128));
         Assert.That(atOnce, Is.True);
     }
 

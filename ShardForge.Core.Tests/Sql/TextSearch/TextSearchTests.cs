@@ -76,19 +76,11 @@ public sealed class TextSearchTests
     {
         byte[] vector = Parse(SqlTypes.TsVector, "fat:1,4,9 cat:2A,8 ate:3 rat:5B rats:12").Bytes;
         TsQuery query = TsQuery.Of(Parse(SqlTypes.TsQuery, "fat <-> (cat:A | dog) & ra:* & !cow"));
-        long allocated = long.MaxValue;
-
-        // The first round creates the thread's working memory.
-        for (int round = 0; round < 5; round++)
-        {
-            long before = GC.GetAllocatedBytesForCurrentThread();
-            bool isFound = TsMatch.Matches(new(vector), query)
-                && TsRank.Rank(new(vector), query, TsRank.DefaultWeights, RankNormalization.Length) > 0
-                && CoverDensity.Rank(new(vector), query, TsRank.DefaultWeights, RankNormalization.Length) > 0;
-            allocated = Math.Min(allocated, GC.GetAllocatedBytesForCurrentThread() - before);
-            Assert.That(isFound, Is.True);
-        }
-
+        bool isFound = false;
+        long allocated = Allocations.LeastOf(() => isFound = TsMatch.Matches(new(vector), query)
+            && TsRank.Rank(new(vector), query, TsRank.DefaultWeights, RankNormalization.Length) > 0
+            && CoverDensity.Rank(new(vector), query, TsRank.DefaultWeights, RankNormalization.Length) > 0);
+        Assert.That(isFound, Is.True);
         Assert.That(allocated, Is.Zero);
     }
 

@@ -26,12 +26,12 @@ internal sealed class LsmEngineTests
             await engine.CompactAsync();
         ArrayBufferWriter<byte> value = new(4096);
         byte[] hit = Key(77), miss = Key(777), suffix = new byte[8];
-        for (int round = 0; round < 50; round++)
-            Read();
-        long before = GC.GetAllocatedBytesForCurrentThread();
-        for (int round = 0; round < 100; round++)
-            Read();
-        Assert.That(GC.GetAllocatedBytesForCurrentThread() - before, Is.Zero);
+        long bytes = Allocations.LeastOf(() =>
+        {
+            for (int i = 0; i < 100; i++)
+                Read();
+        });
+        Assert.That(bytes, Is.Zero);
 
         void Read()
         {

@@ -84,10 +84,8 @@ internal sealed class LsmIteratorTests
         }
 
         using IStorageIterator iterator = engine.Scan(KeyRange.All);
-        Assert.That(Walk(), Is.EqualTo(3000));
-        long before = GC.GetAllocatedBytesForCurrentThread();
-        int count = Walk();
-        Assert.That(GC.GetAllocatedBytesForCurrentThread() - before, Is.Zero);
+        int count = 0;
+        Assert.That(Allocations.LeastOf(() => count = Walk()), Is.Zero);
         Assert.That(count, Is.EqualTo(3000));
 
         int Walk()
