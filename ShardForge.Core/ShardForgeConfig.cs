@@ -260,6 +260,9 @@ public sealed partial record ShardForgeConfig
     /// <summary>The feature level of a new cluster. Tests lower it to get a cluster like one that was upgraded.</summary>
     internal int InitialFeatureLevel { get; init; } = Metadata.FeatureLevels.Supported;
 
+    /// <summary>The feature level that the node claims to support. Tests lower it, so that its peers take it for an older build.</summary>
+    internal int SupportedFeatureLevel { get; init; } = Metadata.FeatureLevels.Supported;
+
     /// <summary>What <see cref="StorageNodes"/> makes of this process. It is set when the node is opened.</summary>
     internal NodeRole Role { get; init; } = NodeRole.WithoutList;
 

@@ -76,10 +76,10 @@ public sealed partial class LimitTests
         RegexOptions.Multiline | RegexOptions.ExplicitCapture)]
     private static partial Regex Declaration();
 
-    [GeneratedRegex("Max$|AtOnce$|Target$|(Keys|Rows|Entries|Notes)Per[A-Z]", RegexOptions.ExplicitCapture)]
+    [GeneratedRegex("Max$|Min$|From$|AtOnce$|Target$|(Keys|Rows|Entries|Notes)Per[A-Z]", RegexOptions.ExplicitCapture)]
     private static partial Regex Bound();
 
-    [GeneratedRegex("(?<!(Milliseconds|Seconds|Length))Max$|AtOnce$|Target$|Bytes|Keys|Rows|Entries|NotesPer",
+    [GeneratedRegex("(?<!(Milliseconds|Seconds|Length))(Max|Min)$|From$|AtOnce$|Target$|Bytes|Keys|Rows|Entries|NotesPer",
         RegexOptions.ExplicitCapture)]
     private static partial Regex Size();
 }

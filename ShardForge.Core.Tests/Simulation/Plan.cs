@@ -17,7 +17,7 @@ internal sealed record Plan
     // A copy of a data directory is complete for only a day, and needs an operator who deletes a marker. So cold storage goes only with
     // the operator's faults that make no copy.
     private static readonly string[] s_withoutCopies =
-        ["restart", "stop-all", "scale", "replace", "corrupt-file", "corrupt-log", "lost-disk", "second-process"];
+        ["restart", "stop-all", "scale", "replace", "corrupt-file", "corrupt-log", "lost-disk", "second-process", "placement"];
 
     public required int StorageNodes { get; init; }
 
@@ -87,7 +87,8 @@ internal sealed record Plan
         bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(3);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
         (string Name, string[] Faults)[] workloads = dice.Some(
-            Workload.All.SelectMany(each => Enumerable.Repeat((each.Name, each.Faults), isEven ? 1 : each.Weight)),
+            Workload.All.Where(static each => each.Weight > 0)
+                .SelectMany(each => Enumerable.Repeat((each.Name, each.Faults), isEven ? 1 : each.Weight)),
             isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3));
         bool isAimed = !isGentle && !isOperated && !dice.OneIn(3);
         return new()
@@ -116,6 +117,8 @@ internal sealed record Plan
             [
                 .. workloads.Select(static each => each.Name).Concat(setups.SelectMany(static each => each.Workloads))
                     .DistinctBy(static name => name is "archive" or "schedule" ? "backup" : name, StringComparer.Ordinal),
+                "engine",
+                .. dice.OneIn(5) ? ["chains"] : Array.Empty<string>(),
             ],
             Faults =
             [
@@ -123,7 +126,9 @@ internal sealed record Plan
                 .. Some(Lane.Environment, isGentle ? 0 : isOperated || isAimed ? dice.Below(3) : dice.Between(2, 7)),
                 .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
                 .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
+                .. dice.OneIn(5) && !chosen.HasFlag(Setup.Cold) ? ["disaster"] : Array.Empty<string>(),
                 .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0),
+                .. Some(Lane.Decay, dice.OneIn(3) ? 1 : 0),
                 .. setups.Where(each => !isGentle || each.Setup == Setup.Upgrade).Select(static each => each.Fault),
             ],
         };
@@ -136,48 +141,52 @@ internal sealed record Plan
     /// <summary>
     /// Adds the settings that may differ at each start. Their small sizes make flushes, compactions and snapshots common.
     /// </summary>
-    public ShardForgeConfig Tune(ShardForgeConfig config, World world, SimulatedDisk disk, Dice dice) => config with
+    public ShardForgeConfig Tune(ShardForgeConfig config, World world, Machine machine, Dice dice) => config with
     {
+        Labels = Faults.Contains("placement") ? Placement.DrawLabels(machine.Host, dice) : [],
         DataDirectory = SimulatedDisk.DataDirectory,
         LogDirectory = Has(Setup.Disks) ? dice.Pick(null, "/log1", "/log2") : null,
-        ShardDirectories = Has(Setup.Disks) ? dice.Some(disk.ShardDirectories, dice.Between(1, 3)) : [],
+        ShardDirectories = Has(Setup.Disks) ? dice.Some(machine.Disk.ShardDirectories, dice.Between(1, 3)) : [],
         ShareDirectory = Has(Setup.Shared),
         InitialFeatureLevel = FeatureLevels.Supported - (Has(Setup.Upgrade) ? 1 : 0),
         BackupStores = new Dictionary<string, BackupStoreOptions> { [Valuables.Chain] = new() { Store = world.BackupStore } },
-        ColdStorage = !Has(Setup.Cold) || (MixesEngines && disk.TakesOtherEngine) ? null : new()
+        ColdStorage = !Has(Setup.Cold) || (MixesEngines && machine.Disk.TakesOtherEngine) ? null : new()
         {
             Store = world.ColdStore,
             After = TimeSpan.FromSeconds(dice.Pick(0, 0, 1)),
             CacheBytes = dice.Pick(0, 256 << 10, 4 << 20),
-            BringBack = Scheduler.RunningTime > TimeSpan.FromSeconds(1) && dice.OneIn(4),
+            BringBack = world.IsUnderWay && dice.OneIn(4),
         },
-        Encryption = Has(Setup.Encrypted) && (!BeginsPlain || Scheduler.RunningTime > TimeSpan.FromSeconds(1))
-            ? SimulatedKey.Draw(dice) : null,
+        Encryption = Has(Setup.Encrypted) && (!BeginsPlain || world.IsUnderWay) ? SimulatedKey.Draw(dice) : null,
         Enlist = Workloads.Contains("hosting"),
         ShardCount = Shards,
         HistoryWindow = HistoryWindow,
         OperationTimeout = OperationTimeout,
         MaxShardBytes = MaxShardBytes,
+        MemoryBytes = dice.Pick<long?>(null, null, 256 << 20),
         MoveBytesPerSecond = dice.Pick<long?>(null, 1 << 20),
-        StorageEngine = MixesEngines && disk.TakesOtherEngine ? StorageEngines.InMemory() : StorageEngines.Lsm(new()
-        {
-            MemtableBytes = dice.Pick(16 << 10, 64 << 10, 1 << 20),
-            BlockBytes = dice.Pick(256, 4_096),
-            Compression = dice.Pick(LsmCompression.None, LsmCompression.Lz4),
-            RestartInterval = dice.Pick(1, 8, 8, 64),
-            BloomBitsPerKey = dice.Pick(0, 2, 10, 10),
-            ImmutableMemtablesMax = dice.Pick(1, 2, 4),
-            CompactionStyle = dice.OneIn(4) ? dice.Pick(LsmCompactionStyle.Tiered, LsmCompactionStyle.Universal) : default,
-            LevelZeroTables = dice.Between(2, 4),
-            LevelZeroSlowdownTables = dice.Pick(5, 20),
-            LevelBaseBytes = dice.Pick(8 << 10, 64 << 10),
-            LevelMultiplier = dice.Pick(2, 10),
-            TableBytes = dice.Pick(16 << 10, 1 << 20),
-        }),
+        StorageEngine = MixesEngines && machine.Disk.TakesOtherEngine ? StorageEngines.InMemory()
+            : StorageEngines.Lsm(DrawLsmOptions(dice)),
 
         // A larger cache has several parts, and picks a block's part by an address, which differs between runs.
         StorageResources = new() { BlockCacheBytes = dice.Pick(256 << 10, 1_000 << 10), WriteBufferBytes = 32 << 20 },
         Limits = new() { ScanPageBytesMax = dice.Pick(1_024, 1 << 20), FeedBufferBytesMax = dice.Pick(4_096, 1 << 20) },
+    };
+
+    public static LsmOptions DrawLsmOptions(Dice dice) => new()
+    {
+        MemtableBytes = dice.Pick(16 << 10, 64 << 10, 1 << 20),
+        BlockBytes = dice.Pick(256, 4_096),
+        Compression = dice.Pick(LsmCompression.None, LsmCompression.Lz4),
+        RestartInterval = dice.Pick(1, 8, 8, 64),
+        BloomBitsPerKey = dice.Pick(0, 2, 10, 10),
+        ImmutableMemtablesMax = dice.Pick(1, 2, 4),
+        CompactionStyle = dice.OneIn(4) ? dice.Pick(LsmCompactionStyle.Tiered, LsmCompactionStyle.Universal) : default,
+        LevelZeroTables = dice.Between(2, 4),
+        LevelZeroSlowdownTables = dice.Pick(5, 20),
+        LevelBaseBytes = dice.Pick(8 << 10, 64 << 10),
+        LevelMultiplier = dice.Pick(2, 10),
+        TableBytes = dice.Pick(16 << 10, 1 << 20),
     };
 
     public override string ToString() =>

@@ -68,6 +68,11 @@ internal sealed class Run(World world, Dice dice)
 
     private async Task DirectAsync(TimeSpan length)
     {
+        foreach (Workload workload in _workloads)
+            await workload.RunAloneAsync();
+        if (!_workloads.Any(static workload => workload.Roles.Any()))
+            Scheduler.End();
+        world.Begun = Scheduler.RunningTime;
         Report.Watch(world.SuperviseAsync());
         if (world.Plan.HasShortHistory)
             ErrorJudge.Begin(Effects.LostHistory);
@@ -75,11 +80,12 @@ internal sealed class Run(World world, Dice dice)
             ErrorJudge.Begin(Effects.Outage);
         foreach (Machine machine in world.Serving)
             machine.Start();
+        Nemesis nemesis = new(world, dice.Split(), RequireServiceAsync);
+        await nemesis.DisturbFormationAsync();
         await world.UntilReadyAsync(world.Serving);
         foreach (Workload workload in _workloads)
             await OnNodeAsync(world.Members[0], $"prepares {workload.GetType().Name}", workload.PrepareAsync);
 
-        Nemesis nemesis = new(world, dice.Split(), RequireServiceAsync);
         await UnderLoadAsync(async () =>
         {
             await nemesis.RunAsync(length);
@@ -104,16 +110,33 @@ internal sealed class Run(World world, Dice dice)
         }
 
         await RequireServiceAsync(world.Serving);
-        if (world.Plan.Has(Setup.Upgrade) && dice.OneIn(2))
+
+        // The answers of scripts are those of the newest feature level.
+        if (world.Plan.Has(Setup.Upgrade) && (dice.OneIn(2) || world.Plan.Workloads.Contains("scripts")))
             await OnNodeAsync(dice.Pick(world.Members), "finishes the upgrade", static (db, _) => db.Admin.FinishUpgradeAsync());
         if (world.Plan.Faults.Contains("purge"))
             await OnNodeAsync(world.Members[0], "lets a running purge end", static (db, _) => Purges.CheckAsync(db));
+        world.KeepsSessionsLocal = false;
+        foreach (Workload workload in _workloads)
+            await AsClientAsync(dice.Pick(world.Serving), $"ends {workload.GetType().Name}", workload.AfterFaultsAsync);
+        await OnNodeAsync(dice.Pick(world.Members), "looks for leftovers", (db, sql) => SqlLeftovers.CheckAsync(db, sql, dice.OneIn(2)));
+        if (world.Disasters.Count > 0)
+            await Disasters.UntilPublishedAsync(world);
+        await Quiescence.CheckAsync(world, dice);
         Invariants.End();
+        foreach (Disaster disaster in world.Disasters)
+            await OnNodeAsync(world.Members[0], "recovers from copies of disks", (_, _) => Disasters.RecoverAsync(disaster, dice));
         foreach (Workload workload in _workloads)
             await OnNodeAsync(dice.Pick(world.Serving), $"checks {workload.GetType().Name}", workload.CheckAsync);
         await OnNodeAsync(world.Members[0], "compares indexes with tables", static (db, _) => Administrator.CheckTablesAsync(db));
         foreach (Machine machine in world.Members)
             await OnNodeAsync(machine, "verifies and compares replicas", CheckReplicasAsync);
+        foreach (Fault decay in world.Plan.FaultsOf(Lane.Decay))
+            await decay.StrikeAsync(nemesis);
+        await Leftovers.CheckAsync(world);
+        if (dice.OneIn(4) && new BrokenTables(dice.Split()) is var broken)
+            await OnNodeAsync(world.Members[0], "corrupts its tables, and checks them", (db, _) => broken.CheckAsync(db));
+        await Leftovers.StopAsync(dice.Pick(world.Serving));
         Scheduler.End();
     }
 
@@ -186,10 +209,13 @@ internal sealed class Run(World world, Dice dice)
     }
 
     private Task OnNodeAsync(Machine machine, string what, Func<ShardForgeCluster, ISqlSession, Task> work) =>
+        AsClientAsync(machine, what, (client, sql) => work(client.Db, sql));
+
+    private Task AsClientAsync(Machine machine, string what, Func<Client, ISqlSession, Task> work) =>
         World.UntilAsync($"{machine.Name} {what}", () => machine.CallAsync<string>(async node =>
         {
             Client client = new(world, node, "Director", dice.Split()) { UsesWire = false };
-            Outcome outcome = await client.SqlAsync(what, CallKind.Writes, sql => work(client.Db, sql));
+            Outcome outcome = await client.SqlAsync(what, CallKind.Writes, sql => work(client, sql));
             await client.CloseSessionAsync();
             return outcome == Outcome.Done ? null : client.LastError?.Message;
         }, World.RecoveryLimit, "it does not answer"));

@@ -12,14 +12,16 @@ internal sealed class World
 
     // These go on for longer than a run, and harm nobody.
     private static readonly string[] s_lastingProblems =
-        ["clock", "shard-too-large", "history-held", "slot-lagging", "restore-unfinished", "task-failing"];
+        ["clock", "shard-too-large", "history-held", "slot-lagging", "restore-unfinished", "task-failing", "placement"];
 
     private readonly Dice _dice;
+    private readonly bool _usesHostNames;
 
     public World(Plan plan, Dice dice)
     {
         (Plan, _dice, Network, Colocates) = (plan, dice, new(dice.Split()), plan.Colocates);
         (BackupStore, ColdStore) = (new(dice.Split(), isFolder: dice.OneIn(2)), new(dice.Split(), isFolder: false));
+        _usesHostNames = plan.UsesList && dice.OneIn(3);
         for (int i = 0; i < plan.StorageNodes; i++)
             Members.Add(AddMachine("n"));
         for (int i = 0; i < plan.ClientNodes; i++)
@@ -50,11 +52,20 @@ internal sealed class World
     /// <summary>The machines of the client nodes.</summary>
     public List<Machine> Clients { get; } = [];
 
+    /// <summary>The copies of disks from which the end of the run recovers.</summary>
+    public List<Disaster> Disasters { get; } = [];
+
     /// <summary>The machines that are meant to serve.</summary>
     public Machine[] Serving => [.. Members, .. Clients];
 
     /// <summary>What the application does in each of its processes, once the node is open.</summary>
     public Action<NodeProcess>? Application { get; set; }
+
+    /// <summary>The running time at which the first nodes were started.</summary>
+    public TimeSpan Begun { get; set; }
+
+    /// <summary>Whether a process that starts now is not among the first ones.</summary>
+    public bool IsUnderWay => Scheduler.RunningTime > Begun + TimeSpan.FromSeconds(1);
 
     /// <summary>The option of the database that was last asked for.</summary>
     public bool Colocates { get; set; }
@@ -83,8 +94,14 @@ internal sealed class World
     }
 
     /// <summary>Returns the settings of a machine with a list of the present members.</summary>
-    public ShardForgeConfig ListSettings(Machine machine) =>
-        new() { NodeId = machine.Name, StorageNodes = string.Join(',', Members.Select(static each => $"{each.Name}={each.Address}")) };
+    public ShardForgeConfig ListSettings(Machine machine)
+    {
+        // A storage node finds its entry in a list of host names without being told its id.
+        ShardForgeConfig config = _usesHostNames && Members.Contains(machine) ? new() : new() { NodeId = machine.Name };
+        IEnumerable<string> list =
+            Members.Select(each => _usesHostNames ? $"{each.Name}.db.test:{PeerPort}" : $"{each.Name}={each.Address}");
+        return config with { StorageNodes = string.Join(',', list) };
+    }
 
     /// <summary>Starts the processes that have ended by themselves, as a service manager does.</summary>
     public async Task SuperviseAsync()
@@ -111,7 +128,8 @@ internal sealed class World
                 ? "a group has too few replicas" : null);
     }));
 
-    private static async Task<string?> FindAsync(IEnumerable<Machine> machines, Func<Machine, Task<string?>> find)
+    /// <summary>Returns the first finding on any of the machines.</summary>
+    public static async Task<string?> FindAsync(IEnumerable<Machine> machines, Func<Machine, Task<string?>> find)
     {
         foreach (Machine machine in machines)
         {

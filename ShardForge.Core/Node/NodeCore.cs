@@ -282,6 +282,7 @@ internal sealed class NodeCore
             PartitionRule = Config.PartitionRule,
             HistoryWindow = Config.HistoryWindow,
             InitialFeatureLevel = Config.InitialFeatureLevel,
+            SupportedFeatureLevel = Config.SupportedFeatureLevel,
             NewClusterId = Random.NextGuid(),
             Directory = Directory.Path,
             FileSystem = Location.Files,
@@ -360,7 +361,7 @@ internal sealed class NodeCore
         Run = Directory?.Run ?? 0,
         LogEnd = (ulong)(Directory?.Log.DurablePosition ?? 0),
         LogEndAtStart = (ulong)(Directory?.Log.DurablePosition ?? 0),
-        FeatureLevel = FeatureLevels.Supported,
+        FeatureLevel = (uint)Config.SupportedFeatureLevel,
         AdvertisedEndPoint = Own?.Value,
     };
 

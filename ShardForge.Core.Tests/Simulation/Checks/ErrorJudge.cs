@@ -39,6 +39,9 @@ internal enum Effects
 
     /// <summary>Requests to an object store can fail.</summary>
     StoreOutage = 1_024,
+
+    /// <summary>A replica can differ from the others.</summary>
+    Divergence = 1 << 16,
 }
 
 /// <summary>Fails the run if a call or a node fails in a way that the manual does not allow for the faults that were in force.</summary>
@@ -47,13 +50,13 @@ internal static class ErrorJudge
     public const string LostConnection = "08006", UnknownOutcome = "40003", Cancelled = "cancelled";
 
     private const string Stopped = "stopped";
-    private const int CorruptionEvent = 1064, ArchiveGapEvent = 9002, FailedBackupEvent = 9011;
+    private const int CorruptionEvent = 1064, DivergenceEvent = 1068, ArchiveGapEvent = 9002, FailedBackupEvent = 9011;
 
     /// <summary>How long a fault can be felt after its repair. The longest lease is 15 s, and a call may have waited for its end.</summary>
     public static readonly TimeSpan Aftermath = TimeSpan.FromSeconds(30);
 
     // Log events that only a bug explains: unexpected errors of handlers and loops, corruption, and replicas that differ.
-    private static readonly int[] s_bugEvents = [CorruptionEvent, 1068, 2007, 2009, 3021, 3022, 3106, 10001];
+    private static readonly int[] s_bugEvents = [CorruptionEvent, DivergenceEvent, 2007, 2009, 3021, 3022, 3106, 10001];
 
     private static readonly List<Period> s_periods = [];
 
@@ -84,10 +87,15 @@ internal static class ErrorJudge
         _ => error.GetType().Name,
     };
 
+    /// <summary>Whether a SQLSTATE says that a statement with a valid syntax does not fit the objects or the rows.</summary>
+    public static bool IsInvalid(string code) => code is "55000" or "55006" or "55P04" or "0A000" or "0LP01" or "3F000" or "2BP01"
+        or ['2', '2' or '3', _, _, _] or (['4', '2', _, _, _] and not "42601");
+
     public static bool Allows(Client client, CallKind kind, string code, Effects effects, bool wasCancelled) => code switch
     {
         "57014" or Cancelled or "57P01" or LostConnection or UnknownOutcome when kind.HasFlag(CallKind.Sql)
             && effects.HasFlag(Effects.Interruption) => code != UnknownOutcome || kind.HasFlag(CallKind.Writes),
+        _ when kind.HasFlag(CallKind.MayBeInvalid) && IsInvalid(code) => true,
         "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.Rewrite),
         "40P01" => kind.HasFlag(CallKind.MayDeadlock) || effects.HasFlag(Effects.Rewrite),
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
@@ -107,9 +115,7 @@ internal static class ErrorJudge
 
     public static void JudgeOpen(NodeProcess node, Exception error)
     {
-        bool needsStore = error is ConfigurationException { InnerException: IOException } && !node.Machine.Disk.HasUsedColdStorage
-            && Since(Scheduler.RunningTime).HasFlag(Effects.StoreOutage);
-        if (!node.IsStopping && !HasDiskFault && !needsStore && !(node.MayBeRefused && error is ShardForgeException))
+        if (!node.IsStopping && !HasDiskFault && !NeedsStore(node, error) && !(node.MayBeRefused && error is ShardForgeException))
             Report.Fail($"{node.Process.Name} cannot open its node, although its disk and settings are sound: {error}");
     }
 
@@ -124,13 +130,20 @@ internal static class ErrorJudge
         if ((id == CorruptionEvent || error?.GetBaseException() is CorruptionException)
             && Since(Scheduler.RunningTime).HasFlag(Effects.Corruption))
             return;
+        if (id == DivergenceEvent && Since(Scheduler.RunningTime).HasFlag(Effects.Divergence))
+            return;
         bool isBug = s_bugEvents.Contains(id) || error is NullReferenceException or IndexOutOfRangeException or InvalidCastException;
         Effects effects = Since(Scheduler.RunningTime);
-        bool isExplained = (id == FailedBackupEvent && (effects & (Effects.Outage | Effects.LostHistory)) != Effects.None)
+        bool isExplained = NeedsStore(node, error)
+            || (id == FailedBackupEvent && (effects & (Effects.Outage | Effects.LostHistory)) != Effects.None)
             || (id == ArchiveGapEvent && (Since(TimeSpan.Zero) & (Effects.LostHistory | Effects.FullDisk)) != Effects.None);
         if (isBug || (level >= LogLevel.Error && !isExplained && !node.IsStopping && !HasDiskFault && !node.MayBeRefused))
             Report.Fail($"{node.Process.Name} logs event {id}, which no fault explains: {text} {error}");
     }
+
+    // The first start with cold storage tries the store, whether it opens a directory or takes one over.
+    private static bool NeedsStore(NodeProcess node, Exception? error) => error is ConfigurationException { InnerException: IOException }
+        && !node.Machine.Disk.HasUsedColdStorage && Since(Scheduler.RunningTime).HasFlag(Effects.StoreOutage);
 
     private sealed class Period(Effects effects)
     {

@@ -13,6 +13,9 @@ internal static class Report
     private const long EventsMax = 20_000_000;
 
     private static readonly TimeSpan s_batonLimit = TimeSpan.FromMinutes(5), s_eventCpuLimit = TimeSpan.FromSeconds(30);
+
+    // A bug can make each event dearer than the last. No seed needs this long without one.
+    private static readonly TimeSpan s_bugCpuLimit = TimeSpan.FromSeconds(60);
     private static readonly List<Line> s_trace = [];
     private static readonly SortedDictionary<string, long> s_counts = new(StringComparer.Ordinal);
     private static RunOptions s_options = null!;
@@ -24,6 +27,16 @@ internal static class Report
     public static void WatchProcess()
     {
         AppDomain.CurrentDomain.UnhandledException += static (_, crash) => Abort($"The process has crashed: {crash.ExceptionObject}");
+
+        // The library catches most errors of its background work and goes on, but only a bug throws these.
+        AppDomain.CurrentDomain.FirstChanceException += static (_, thrown) =>
+        {
+            if (thrown.Exception is NullReferenceException or IndexOutOfRangeException && RuntimeInternals.IsSimulated && Invariants.Apply
+                && !ErrorJudge.Since(TimeSpan.Zero).HasFlag(Effects.Corruption))
+            {
+                Invariants.Fail($"throws {thrown.Exception.GetType().Name}\n{Environment.StackTrace}");
+            }
+        };
         new Thread(WatchBaton) { IsBackground = true }.Start();
     }
 
@@ -101,6 +114,8 @@ internal static class Report
             Thread.Sleep(TimeSpan.FromSeconds(5));
             if (s_options is null || !ReferenceEquals(seen.Run, s_options) || seen.Events != Scheduler.EventCount)
                 seen = (s_options, Scheduler.EventCount, Stopwatch.GetTimestamp(), Environment.CpuUsage.TotalTime);
+            if (s_options is { Bug.Length: > 0 } && Environment.CpuUsage.TotalTime - s_cpu > s_bugCpuLimit)
+                Abort($"The run has not ended after {s_bugCpuLimit.TotalSeconds} CPU seconds.");
             if (seen.Events > EventsMax)
                 Abort($"The run has not ended after {EventsMax:N0} events.");
             if (Stopwatch.GetElapsedTime(seen.At) > s_batonLimit || Environment.CpuUsage.TotalTime - seen.Cpu > s_eventCpuLimit)

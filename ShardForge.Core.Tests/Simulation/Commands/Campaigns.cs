@@ -52,7 +52,8 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
                 }
 
                 // A bug can leave the library's statics or its native memory corrupt, for which the next one must not get the credit.
-                if (result.Problem is not null && worker.IsRunning && worker.Run(options).Hash != without.Hash)
+                RunResult cheapest = withoutBugs.Where(static each => each.Problem is null).MinBy(static each => each.CpuSeconds)!;
+                if (result.Problem is not null && worker.IsRunning && worker.Run(cheapest.Options).Hash != cheapest.Hash)
                     worker.Dispose();
             }
         });
@@ -79,14 +80,21 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
             .Where(static name => name.StartsWith(Calls, StringComparison.Ordinal)).Select(name => $"{name[Calls.Length..]} {Sum(name)}");
         Console.WriteLine($"Outcomes of calls: {string.Join(", ", outcomes)}.");
 
+        // A run with a bug does not say what it has reached.
         HashSet<int> reached = [.. results.SelectMany(static each => each.ReachedSites).Where(Probes.Names.ContainsKey)];
-        string file = Path.Combine(RunOptions.Folder, "unreached.txt");
-        File.WriteAllLines(file, Probes.Names.Keys.Except(reached).Select(static site => Probes.Names[site]).Order(StringComparer.Ordinal));
-        Console.WriteLine($"The seeds reached {reached.Count} of {Probes.Names.Count} methods of the protocol. The others are in {file}");
+        if (reached.Count > 0)
+            ListUnreached(reached);
         Console.WriteLine($"{results.Count(static each => each.Problem is not null)} of {results.Length} seeds failed. "
             + $"{Sum("faults")} faults took {Sum("cpu"):0} CPU s, which is {Sum("faults") * 3_600 / Sum("cpu"):0} an hour.");
 
         double Sum(string name) => results.Sum(each => each.Number(name));
+    }
+
+    private static void ListUnreached(HashSet<int> reached)
+    {
+        string file = Path.Combine(RunOptions.Folder, "unreached.txt");
+        File.WriteAllLines(file, Probes.Names.Keys.Except(reached).Select(static site => Probes.Names[site]).Order(StringComparer.Ordinal));
+        Console.WriteLine($"The seeds reached {reached.Count} of {Probes.Names.Count} methods of the protocol. The others are in {file}");
     }
 
     // The seeds run in another order, in a new process with other settings of the compiler and the collector, and write their traces.

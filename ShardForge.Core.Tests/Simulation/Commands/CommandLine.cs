@@ -49,7 +49,7 @@ internal static class CommandLine
     private static readonly Option<int> s_mutants =
         new("--mutants") { Description = "How many mutants are drawn.", DefaultValueFactory = static _ => 200 };
 
-    private static readonly Option<ulong> s_draw = new("--draw") { Description = "The seed that picks the mutants." };
+    private static readonly Option<long> s_draw = new("--draw") { Description = "The seed that picks the mutants." };
 
     public static int Run(string[] arguments) => new RootCommand("Runs whole clusters under faults, in virtual time.")
     {
@@ -57,7 +57,7 @@ internal static class CommandLine
             Prepare(given, given.GetValue(s_bug)?.Split(',') ?? [], given.GetValue(s_coverage))
                 .Run(RunsOf(given, given.GetValue(s_bug) ?? ""), given.GetValue(s_cpu) ?? double.MaxValue, given.GetValue(s_repeat))),
         Command("mutate", "Draws mutants, and tries seeds on each for 100 CPU seconds.", [s_mutants, s_draw], static given =>
-            Hunt(given, Mutants.Draw(given.GetValue(s_mutants), new(given.GetValue(s_draw))), 100)),
+            Hunt(given, Mutants.Draw(given.GetValue(s_mutants), given.GetValue(s_draw)), 100)),
         Command("bugs", "Puts known bugs back one at a time, and tries seeds on each for ten CPU minutes.", [s_bug], static given =>
             Hunt(given, (given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names).ToDictionary(static bug => bug, static _ => ""), 600)),
     }.Parse(arguments).Invoke();

@@ -16,7 +16,12 @@ internal static class Administrator
     });
 
     public static Task SplitAsync(Nemesis nemesis) => CommandAsync(nemesis, "splits a shard", static (db, dice) =>
-        db.GetStatus().Shards is { Count: < ShardsMax } shards ? db.SplitShardAsync(dice.Pick(shards).ShardId) : Task.CompletedTask);
+        db.GetStatus().Shards is not { Count: < ShardsMax } shards ? Task.CompletedTask : dice.Below(6) switch
+        {
+            0 => db.SplitShardAsync(dice.Letters(4)),
+            1 => db.SplitShardAsync(dice.Below(shards.Count + 2), firstSlot: dice.Below(Slot.Count)),
+            _ => db.SplitShardAsync(dice.Pick(shards).ShardId),
+        });
 
     public static Task CompactAsync(Nemesis nemesis) =>
         CommandAsync(nemesis, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
@@ -28,9 +33,28 @@ internal static class Administrator
     {
         (string name, string value) = nemesis.Dice.Pick(
             ("replication.factor", nemesis.Dice.Pick("3", "5")), ("node.replace-after", nemesis.Dice.Pick("1s", "none")),
+            ("shard.max-bytes", nemesis.Dice.Pick("128KiB", "none")),
+            ("sql.auto-analyze", nemesis.Dice.Pick("on", "off")),
             ("move.bytes-per-second", nemesis.Dice.Pick("1MiB", "none")));
         return CommandAsync(nemesis, $"sets {name} to {value}", (db, _) => db.Settings.SetAsync(name, value));
     }
+
+    /// <summary>Asks what a console asks. These calls read the state of parts that are changing.</summary>
+    public static Task InspectAsync(Nemesis nemesis) => CommandAsync(nemesis, "inspects the cluster", static async (db, dice) =>
+    {
+        IClusterAdmin admin = db.Admin;
+        Func<Task>[] calls =
+        [
+            () => admin.GetStatusAsync(), () => admin.GetLocksAsync(), () => admin.GetTransactionsAsync(), () => admin.GetTablesAsync(),
+            () => admin.GetDatabasesAsync(), () => admin.GetSessionsAsync(), () => admin.GetEventsAsync(), () => admin.GetSettingsAsync(),
+            () => admin.GetSettingHistoryAsync(), () => admin.GetBackupsAsync(), () => admin.PingAsync(commits: dice.OneIn(2)),
+            () => admin.RecordActionAsync("An administrator has looked."), () => admin.RemoveNodeAsync(db.NodeId, dryRun: true),
+            () => admin.DrainNodeAsync(db.NodeId, dryRun: true), () => admin.FinishUpgradeAsync(dryRun: true),
+            () => admin.GetTasksAsync(),
+        ];
+        foreach (Func<Task> call in dice.Some(calls, 6))
+            await call();
+    });
 
     /// <summary>Finds what is wrong now, before a later write or schema change covers it up.</summary>
     public static Task CheckAsync(Nemesis nemesis) => CommandAsync(nemesis, "checks tables or replicas",

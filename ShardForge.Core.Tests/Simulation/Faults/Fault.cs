@@ -14,12 +14,15 @@ internal enum Lane
 
     /// <summary>Faults that strike a healthy cluster after all others, and are not repaired until it has served in spite of them.</summary>
     Lasting,
+
+    /// <summary>Silent changes of a node's data, which strike when the workloads have ended and are checked.</summary>
+    Decay,
 }
 
 /// <summary>A kind of fault.</summary>
 /// <param name="Name">Its name for <c>--faults</c>.</param>
 /// <param name="Lane">Who causes it.</param>
-/// <param name="Weight">How likely a seed is to choose it, or zero if only a workload or a setup brings it along.</param>
+/// <param name="Weight">How likely a seed is to choose it, or zero if it comes along in another way.</param>
 /// <param name="StrikeAsync">Causes the fault, and ends when it is repaired. It runs in the director's process.</param>
 internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, Task> StrikeAsync)
 {
@@ -53,13 +56,16 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
         new("purge", Lane.Administrator, 1, Purges.StartAsync),
         new("check", Lane.Administrator, 1, Administrator.CheckAsync),
+        new("inspect", Lane.Administrator, 2, Administrator.InspectAsync),
         new("tune", Lane.Administrator, 1, Administrator.ChangeSettingAsync),
         new("finish", Lane.Administrator, 0, Administrator.FinishUpgradeAsync),
         new("move", Lane.Administrator, 2, Administrator.MoveDatabaseAsync),
         new("restart", Lane.Operator, 2, Operator.RestartAsync),
         new("stop-all", Lane.Operator, 6, Operator.StopAllAsync),
         new("scale", Lane.Operator, 3, Operator.ScaleAsync),
+        new("placement", Lane.Operator, 4, Placement.StrikeAsync),
         new("replace", Lane.Operator, 3, Operator.ReplaceDiskAsync),
+        new("disaster", Lane.Operator, 0, Disasters.StrikeAsync),
         new("lost-disk", Lane.Operator, 0, StorageFaults.LoseShardDirectoryAsync),
         new("second-process", Lane.Operator, 0, StorageFaults.ReplaceProcessAsync),
         new("corrupt-log", Lane.Operator, 2, StorageFaults.CorruptLogAsync),
@@ -76,5 +82,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("lost-node", Lane.Lasting, 2, LastingFaults.LoseNodeAsync),
         new("long-snapshot", Lane.Lasting, 1, SnapshotFaults.OutliveAsync),
         new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
+        new("diverge", Lane.Decay, 1, Decay.DivergeAsync),
+        new("corrupt-small", Lane.Decay, 1, Decay.CorruptSmallFileAsync),
     ];
 }

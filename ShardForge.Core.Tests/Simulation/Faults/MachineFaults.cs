@@ -74,7 +74,7 @@ internal static class MachineFaults
         await EndAsync(nemesis, [machine]);
         while (nemesis.Dice.OneIn(3))
         {
-            await Task.Delay(nemesis.Dice.AnyScale(1, 300));
+            await (nemesis.Dice.OneIn(2) ? Task.Delay(nemesis.Dice.AnyScale(1, 300)) : UntilDiskChangesAsync(nemesis, machine));
             await EndAsync(nemesis, [machine]);
         }
     }
@@ -156,6 +156,21 @@ internal static class MachineFaults
             await Administrator.CommandAsync(nemesis, machine, "verifies its replicas", static (db, _) => db.Admin.VerifyAsync());
             return machine.Disk.FindCorruptFile();
         });
+    }
+
+    // The thread stays in front of its change until the caller next waits. So a kill leaves a step half done, and its page cache full.
+    private static async Task UntilDiskChangesAsync(Nemesis nemesis, Machine machine)
+    {
+        TaskCompletionSource reached = new();
+        int changes = nemesis.Dice.Between(1, 40);
+        using IDisposable trap = Probes.Trap([Probes.Disk], _ =>
+        {
+            if (Scheduler.Current.Process.Host != machine.Host || !Scheduler.MayPreempt() || --changes != 0)
+                return;
+            Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => reached.TrySetResult());
+            Scheduler.Sleep(TimeSpan.FromMilliseconds(5));
+        });
+        await Task.WhenAny(reached.Task, Task.Delay(500));
     }
 
     private static string NamesOf(Machine[] machines) => string.Join(", ", machines.Select(static machine => machine.Name));

@@ -24,6 +24,13 @@ internal static class Purges
         while (await db.Admin.GetPurgeAsync() is { State: PurgeState.Running } status
             && !status.Obstacles.Any(static obstacle => s_lasting.Any(obstacle.Contains)))
         {
+            // History ages only while the cluster runs, so after a pause of all nodes it outlasts the window by the wall clock.
+            if (Scheduler.RunningTime > end && Scheduler.Now - Scheduler.RunningTime > s_limit
+                && status.Obstacles.Any(static obstacle => obstacle.Contains("keeps its history", StringComparison.Ordinal)))
+            {
+                return;
+            }
+
             if (Scheduler.RunningTime > end)
                 Report.Fail($"The purge does not end: {string.Join(' ', status.Obstacles)}");
             await Task.Delay(500);

@@ -43,7 +43,7 @@ internal static class StorageFaults
         await nemesis.QuietlyAsync(() => world.UntilReadyAsync(world.Members));
     }
 
-    /// <summary>Destroys one of the disks that hold a node's replicas, and takes it off the list. The node must rebuild them.</summary>
+    /// <summary>Unmounts one of the disks with a node's replicas for a while, or destroys it and takes it off the list.</summary>
     public static async Task LoseShardDirectoryAsync(Nemesis nemesis)
     {
         World world = nemesis.World;
@@ -52,6 +52,15 @@ internal static class StorageFaults
         Machine machine = nemesis.Dice.Pick(world.Members);
         await nemesis.QuietlyAsync(world.UntilHealthyAsync);
         using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.FailingDisk, $"{machine.Name} loses a shard directory");
+        if (nemesis.Dice.OneIn(2))
+        {
+            // The disk comes back, before or after the node has rebuilt its replicas on another one.
+            using (machine.Disk.Unmount())
+                await Task.Delay(nemesis.Dice.AnyScale(1_000, 5_000));
+            await nemesis.QuietlyAsync(world.UntilHealthyAsync);
+            return;
+        }
+
         if (nemesis.Dice.OneIn(2))
             machine.Kill();
         await Operator.RestartAsync(nemesis, machine, "without that disk", () => machine.Disk = machine.Disk.WithoutShardDirectory());

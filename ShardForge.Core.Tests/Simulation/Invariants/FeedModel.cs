@@ -19,6 +19,13 @@ internal sealed class FeedModel
             _pages[i].Page.Check(key, version);
     }
 
+    /// <summary>Returns the versions of all keys above a timestamp, newest first.</summary>
+    public IEnumerable<(KeyModel Key, KeyModel.Version Version)> Above(Timestamp after)
+    {
+        for (int i = _versions.Count - 1; i >= 0 && _versions[i].Version.Commit > after; i--)
+            yield return _versions[i];
+    }
+
     public void CheckPage(ChangesRequest request, PartitionRule rule, ShardResponse response, StoreModel store)
     {
         if (response.Timestamp <= request.After)
@@ -31,8 +38,8 @@ internal sealed class FeedModel
             each => (store[each.Key], each.Timestamp), static each => each.Value is null ? (ulong?)null : KeyModel.HashOf(each.Value));
         Page page = new(new(StoreModel.Copy(request.Range), request.Slots, rule), request.After,
             omits ? changes[^1].Timestamp.Previous : response.Timestamp, sent);
-        for (int i = _versions.Count - 1; i >= 0 && _versions[i].Version.Commit > request.After; i--)
-            page.Check(_versions[i].Key, _versions[i].Version);
+        foreach ((KeyModel key, KeyModel.Version version) in Above(request.After))
+            page.Check(key, version);
         _pages.Add((page, Timestamp.Later(_pages.LastOrDefault().HighestSoFar, page.UpTo)));
     }
 

@@ -24,7 +24,25 @@ internal sealed class KeyModel(byte[] bytes)
 
     public static ulong HashOf(ReadOnlySpan<byte> value) => System.IO.Hashing.XxHash3.HashToUInt64(value);
 
-    public Version VersionAt(Timestamp at) => Versions.FindLast(version => version.Commit <= at);
+    public static ulong? HashOrNull(byte[]? value) => value is null ? null : HashOf(value);
+
+    public Version VersionAt(Timestamp at) => PlaceAt(at) is >= 0 and int place ? Versions[place] : default;
+
+    /// <summary>Whether a read at some timestamp of an interval may find the value with a hash, or none.</summary>
+    public bool MayHaveHad(ulong? value, Timestamp from, Timestamp upTo)
+    {
+        for (int i = PlaceAt(from), last = PlaceAt(upTo); i <= last; i++)
+        {
+            Version version = i < 0 ? default : Versions[i];
+            if (value is null ? version.IsAbsentAt(upTo) || version.Commit <= ErasedUpTo
+                : version.Value == value && !version.IsAbsentAt(from))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
 
     public void NoteRead(Timestamp at) => HighestRead = Timestamp.Later(HighestRead, at);
 
@@ -46,10 +64,23 @@ internal sealed class KeyModel(byte[] bytes)
 
     public override string ToString() => ByteOrder.Show(bytes);
 
+    private int PlaceAt(Timestamp at)
+    {
+        int place = Versions.Count - 1;
+        while (place >= 0 && Versions[place].Commit > at)
+            place--;
+        return place;
+    }
+
     /// <summary>A version, with the hash of its value, or null for a tombstone.</summary>
     internal readonly record struct Version(Timestamp Commit, OperationId Writer, ulong? Value, Timestamp Expiry)
     {
+        /// <summary>When the first replica began to apply it.</summary>
+        public TimeSpan AppliedAt { get; } = Scheduler.Now;
+
         /// <summary>Whether the version may be collected although it is the newest.</summary>
         public bool MayBeCollected => Value is null || (!Expiry.IsZero && Expiry <= TimestampInvariants.Issued.Next.Spaced);
+
+        public bool IsAbsentAt(Timestamp at) => Value is null || (!Expiry.IsZero && Expiry <= at);
     }
 }

@@ -40,9 +40,13 @@ internal static class RaftInvariants
         return newest;
     }
 
+    /// <summary>Whether the cluster has committed and applied an entry.</summary>
+    public static bool WasApplied(ShardId shard, (Term Term, LogIndex Index) entry) =>
+        s_applied.TryGetValue((shard, entry.Index), out (Term Term, ulong) applied) && applied.Term == entry.Term;
+
     // The objects of a killed process still show what its log had reported as durable.
-    [Hook(typeof(RaftNode), "Add", Kind = HookKind.Observes)]
-    public static void OpenGroup(object node, RaftGroup group)
+    [Hook(typeof(RaftGroup), "StartAsync", Kind = HookKind.Observes)]
+    public static void OpenGroup(RaftGroup group, CancellationToken cancellationToken)
     {
         if (!Invariants.Apply)
             return;

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
@@ -17,22 +18,55 @@ internal static class ShardInvariants
     public static ValueTask<ShardResponse> AnswerAsLeaderAsync(ShardReplica replica, ShardCall call, CancellationToken cancellationToken)
     {
         (Arrival arrival, Term newest) = (new(replica), RaftInvariants.NewestTerm(replica.Shard));
-        return Invariants.ThenAsync(HookAttribute.Original(replica).ExecuteAsync(call, cancellationToken), response =>
+        call = Watch(call);
+        ValueTask<ShardResponse> answer = HookAttribute.Original(replica).ExecuteAsync(call, cancellationToken);
+        return UnwatchAsync(Invariants.ThenAsync<ShardResponse>(answer, response =>
         {
             bool isRead = response.Status == ShardStatus.ConditionFailed || (response.Status == ShardStatus.Ok && call.Request
                 is ChangesRequest or ValidateRequest or ((GetRequest or GetManyRequest or ScanRequest) and ReadRequest { Staged: null }));
             if (isRead && RaftInvariants.NewestTerm(replica.Shard, replica.Replica) < newest)
                 Invariants.Fail($"answers a read of shard {replica.Shard} that has arrived after another leader's election");
             Check(arrival, call.Request, response);
-        });
+        }));
     }
 
     [Hook(typeof(ShardReplica), nameof(ShardReplica.ReadClosedAsync), Kind = HookKind.Wraps)]
     public static ValueTask<ShardResponse?> AnswerAsFollowerAsync(ShardReplica replica, ShardCall call, CancellationToken cancellationToken)
     {
         Arrival arrival = new(replica);
-        return Invariants.ThenAsync(
-            HookAttribute.Original(replica).ReadClosedAsync(call, cancellationToken), response => Check(arrival, call.Request, response));
+        call = Watch(call);
+        return UnwatchAsync(Invariants.ThenAsync(
+            HookAttribute.Original(replica).ReadClosedAsync(call, cancellationToken), response => Check(arrival, call.Request, response)));
+    }
+
+    [Hook(typeof(ShardReplica), nameof(ShardReplica.TryLockNow), Kind = HookKind.Wraps)]
+    public static ShardResponse? TryLockLocally(ShardReplica replica, PessimisticLockRequest request, Epoch epoch)
+    {
+        Arrival arrival = new(replica);
+        ShardResponse? response = HookAttribute.Original(replica).TryLockNow(request, epoch);
+        if (Invariants.Apply)
+            Check(arrival, request, response);
+        return response;
+    }
+
+    [Hook(typeof(ShardReplica), nameof(ShardReplica.TryGetNow), Kind = HookKind.Wraps)]
+    public static bool TryGetKnownLocally(ShardReplica replica, KnownVersion known, Epoch epoch, Timestamp readAt, out byte[]? value)
+    {
+        Arrival arrival = new(replica);
+        bool isRead = HookAttribute.Original(replica).TryGetNow(known, epoch, readAt, out value);
+        if (isRead && Invariants.Apply)
+            arrival.NoteGet(known.Key, readAt, KeyModel.HashOrNull(value));
+        return isRead;
+    }
+
+    [Hook(typeof(ShardReplica), nameof(ShardReplica.ReadNow), Kind = HookKind.Wraps)]
+    public static void ReadBatchLocally(ShardReplica replica, ReadBatch batch, Span<int> places, Epoch epoch, Timestamp readAt)
+    {
+        Arrival arrival = new(replica);
+        int[] asked = Array.FindAll(places.ToArray(), place => !batch.IsKnown(place));
+        HookAttribute.Original(replica).ReadNow(batch, places, epoch, readAt);
+        foreach (int place in asked.Where(place => Invariants.Apply && batch.IsKnown(place)))
+            arrival.NoteGet(batch.KeyAt(place), readAt, batch.TryGetValue(place, out ReadOnlySpan<byte> it) ? KeyModel.HashOf(it) : null);
     }
 
     [Hook(typeof(ShardReplica), nameof(ShardReplica.TryGetNow), Kind = HookKind.Wraps)]
@@ -41,7 +75,7 @@ internal static class ShardInvariants
         Arrival arrival = new(replica);
         bool isRead = HookAttribute.Original(replica).TryGetNow(key, epoch, readAt, out value);
         if (isRead && Invariants.Apply)
-            Store[key].NoteRead(arrival.TimestampOf(readAt));
+            arrival.NoteGet(key, readAt, KeyModel.HashOrNull(value));
         return isRead;
     }
 
@@ -89,6 +123,17 @@ internal static class ShardInvariants
             Store[id].Believe(commit);
     }
 
+    private static ShardCall Watch(ShardCall call) =>
+        Invariants.Apply && call.Request is ScanRequest { Staged: null, Program: { } program and not ISearchPushdown } scan
+            ? call with { Request = scan with { Program = new WatchedPushdown(program) } } : call;
+
+    private static async ValueTask<T> UnwatchAsync<T>(ValueTask<T> answer)
+    {
+        T response = await answer.ConfigureAwait(false);
+        return response is ShardResponse { Computed: WatchedPushdown.Page page } watched
+            ? (T)(object)(watched with { Computed = page.Result }) : response;
+    }
+
     private static void Check(Arrival arrival, ShardRequest request, ShardResponse? response)
     {
         Chronicle.NoteCall(arrival.Replica, request, response);
@@ -100,12 +145,19 @@ internal static class ShardInvariants
         {
             case GetRequest get:
                 Store.CheckGet(Store[get.Key.Span], arrival.TimestampOf(get.ReadAt ?? Timestamp.Max), response.Timestamp, response.Value);
+                arrival.NoteGet(get.Key.Span, get.ReadAt ?? Timestamp.Max, KeyModel.HashOrNull(response.Value));
+                break;
+            case PessimisticLockRequest locking:
+                Store.Reads.NoteGet(locking.Key.Span, response.Timestamp, response.Timestamp, KeyModel.HashOrNull(response.Value));
                 break;
             case GetManyRequest many:
-                Store[many.Keys[0].Span].NoteRead(arrival.TimestampOf(many.ReadAt));
+                byte[]?[] values = new byte[many.Keys.Count][];
+                for (int i = 0, count = ValuePage.Read(response.Value, values); i < count; i++)
+                    arrival.NoteGet(many.Keys[i].Span, many.ReadAt, KeyModel.HashOrNull(values[i]));
                 break;
             case ScanRequest scan:
                 Store.NoteRead(arrival.Replica.Shard, scan.Range, arrival.TimestampOf(scan.ReadAt));
+                NotePage(arrival, scan, response);
                 break;
             case ChangesRequest changes:
                 Store.Feeds.CheckPage(changes, arrival.Replica.Options.PartitionRule, response, Store);
@@ -123,6 +175,22 @@ internal static class ShardInvariants
         }
     }
 
+    private static void NotePage(Arrival arrival, ScanRequest scan, ShardResponse page)
+    {
+        if (scan.Program is not (null or WatchedPushdown) || arrival.OwnKeys is not { } isOwn)
+            return;
+        ScanRecord record = new(scan.Range, isOwn)
+        {
+            At = scan.ReadAt,
+            Reverse = scan.Reverse,
+            After = scan.After,
+            Entries = (page.Computed as WatchedPushdown.Page)?.Entries ?? [],
+            IsComplete = !page.HasMore,
+        };
+        record.AddPage(page, scan.Content);
+        Store.Reads.NoteScan(record);
+    }
+
     // A validation is a read at the commit timestamp, which must find nothing above the start (R16).
     private static void CheckValidation(Arrival arrival, ValidateRequest reads)
     {
@@ -130,10 +198,15 @@ internal static class ShardInvariants
         {
             Store[key.Span].CheckUnchanged(reads.Transaction, reads.Start, reads.Commit);
             Store[key.Span].NoteRead(reads.Commit);
+            Store.Reads.NoteValidation(Store[key.Span], reads.Start, reads.Commit);
         }
 
         foreach (KeyRange range in reads.ReadRanges)
+        {
             Store.NoteRead(arrival.Replica.Shard, range, reads.Commit);
+            if (arrival.OwnKeys is { } isOwn)
+                Store.Reads.NoteValidation(StoreModel.Copy(range), isOwn, reads.Start, reads.Commit);
+        }
     }
 
     private static void CheckWrite(Arrival arrival, WriteRequest write, Timestamp commit)
@@ -166,14 +239,30 @@ internal static class ShardInvariants
         });
     }
 
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_core")]
+    private static extern ref ReplicaCore CoreOf(ShardReplica replica);
+
     /// <summary>What was true when a request arrived at a replica.</summary>
     private readonly struct Arrival(ShardReplica replica)
     {
+        private readonly ShardShape _shape = CoreOf(replica).Shape;
+
         public ShardReplica Replica { get; } = replica;
 
         public Timestamp Issued { get; } = TimestampInvariants.Issued;
 
         public Timestamp HistoryLimit { get; } = replica.HistoryLimit;
+
+        /// <summary>Tells the keys of the shard. It is null if a split has come between the request and its answer.</summary>
+        public Func<KeyModel, bool>? OwnKeys => CoreOf(Replica).Shape == _shape && (_shape.Slots, Replica.Options.PartitionRule)
+            is var (slots, rule) ? key => slots.Contains(rule.SlotOf(key.Bytes)) : null;
+
+        public void NoteGet(ReadOnlySpan<byte> key, Timestamp readAt, ulong? value)
+        {
+            Timestamp from = TimestampOf(readAt);
+            Store[key].NoteRead(from);
+            Store.Reads.NoteGet(key, from, readAt == Timestamp.Max ? TimestampInvariants.Issued.Next.Spaced : readAt, value);
+        }
 
         /// <summary>Checks the timestamp of a read that was answered. A read of the newest is one at the oracle's last (R08).</summary>
         public Timestamp TimestampOf(Timestamp readAt)

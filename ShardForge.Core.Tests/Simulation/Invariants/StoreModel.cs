@@ -23,6 +23,11 @@ internal sealed class StoreModel
 
     public FeedModel Feeds => _feeds;
 
+    public ReadModel Reads => field ??= new(this);
+
+    /// <summary>The index of each shard's last entry with commands.</summary>
+    public Dictionary<ShardId, LogIndex> LastEntries { get; } = [];
+
     public KeyModel this[ReadOnlySpan<byte> key] =>
         CollectionsMarshal.GetValueRefOrAddDefault(_keys, Encoding.Latin1.GetString(key), out _) ??= new(key.ToArray());
 
@@ -58,6 +63,7 @@ internal sealed class StoreModel
 
     public void Apply(ShardId shard, LogIndex index, ReadOnlySpan<byte> entry)
     {
+        LastEntries[shard] = index;
         ShardEntryReader commands = new(entry);
         List<(TransactionModel Transaction, Timestamp Commit)> resolved = [];
         while (commands.MoveNext())

@@ -5,6 +5,7 @@ using ShardForge.Network;
 using ShardForge.Node;
 using ShardForge.Sql;
 using ShardForge.Sql.PgWire;
+using ShardForge.Testing;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -52,7 +53,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         };
         try
         {
-            ShardForgeConfig config = world.Plan.Tune(_settings, world, machine.Disk, dice) with { LoggerFactory = log };
+            ShardForgeConfig config = world.Plan.Tune(_settings, world, machine, dice) with { LoggerFactory = log };
             Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
             Report.Watch(WatchLivenessAsync());
             if (!_isStranger)
@@ -90,7 +91,22 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         IsStopping = true;
         await (_postgres?.StopAsync(isKill: false) ?? Task.CompletedTask);
         await Db.DisposeAsync();
-        return HasStopped = true;
+        HasStopped = true;
+
+        // The application runs on for a while, and another process may take the directory. Only SSTables and spill files may still go.
+        if (world.Network.Open.Find(end => end.Process == process && end.Remote is IPEndPoint { Port: World.PeerPort }) is { } open)
+            Report.Fail($"{process.Name} has stopped its node, but is still connected to {open.Remote}.");
+        Action<FileOperation> watch = operation =>
+        {
+            if (Scheduler.Current.Process == process && !operation.Path.Contains("/tmp", StringComparison.Ordinal)
+                && operation.Kind is not (FileOperationKind.Look or FileOperationKind.Read or FileOperationKind.Delete))
+            {
+                Report.Fail($"{process.Name} has stopped its node, but still uses its disk: {operation}\n{Environment.StackTrace}");
+            }
+        };
+        process.Disk!.Files.BeforeOperation += watch;
+        await Task.Delay(dice.AnyScale(2, 100));
+        return true;
     }
 
     private static async Task<string?> FindFailureAsync(IHealthCheck check) =>

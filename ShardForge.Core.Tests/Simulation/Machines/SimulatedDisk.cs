@@ -18,10 +18,13 @@ internal sealed class SimulatedDisk
     public SimulatedDisk(Dice dice)
     {
         (_dice, TakesOtherEngine) = (dice, dice.OneIn(2));
-        Files = new(_memory, LostFiles, flushInner: false) { BeforeOperation = Delay };
+        Files = new(_memory, LostFiles, flushInner: false) { BeforeOperation = Prepare };
+        Durability = new(Files);
     }
 
     public FaultyFileSystem Files { get; }
+
+    public Durability Durability { get; }
 
     /// <summary>The directories that can be given to the replicas.</summary>
     public string[] ShardDirectories { get; private init; } = [DataDirectory, "/disk1", "/disk2"];
@@ -33,7 +36,7 @@ internal sealed class SimulatedDisk
     public bool TakesOtherEngine { get; private init; }
 
     /// <summary>Whether an fsync has failed since the last boot, so that the page cache has bytes which the disk will never get.</summary>
-    public bool NeedsReboot { get; private set; }
+    public bool NeedsReboot => Durability.HasFailedFsync;
 
     /// <summary>Whether a node may start on this disk while its cold store is down.</summary>
     public bool HasUsedColdStorage => new ColdLedger(_memory, DataDirectory).Exists;
@@ -51,7 +54,9 @@ internal sealed class SimulatedDisk
         Files.FailWhen(operation =>
         {
             bool fails = operation.Kind == kind && _dice.OneIn(3);
-            NeedsReboot |= fails && kind is FileOperationKind.Flush or FileOperationKind.FlushDirectory;
+            Durability.HasFailedFsync |= fails && kind is FileOperationKind.Flush or FileOperationKind.FlushDirectory;
+            if (fails)
+                Durability.ForgiveDebts();
             return fails;
         });
         return new Undo(Files.FailNothing);
@@ -63,6 +68,10 @@ internal sealed class SimulatedDisk
         if (_dice.Some(ListFiles(Root, ".sst"), 1) is not [string path] || Read(path) is not [_, ..] bytes)
             return null;
         int offset = _dice.Below(bytes.Length);
+
+        // Nothing reads the zeros that fill up the header of an encrypted file.
+        if (offset is >= SealedLayout.HeaderUsedBytes and < SealedLayout.HeaderBytes && bytes.AsSpan(1).StartsWith("SFSEAL"u8))
+            offset = SealedLayout.HeaderBytes + _dice.Below(bytes.Length - SealedLayout.HeaderBytes);
         bytes[offset] ^= (byte)(1 << _dice.Below(8));
         using IFile file = _memory.Open(path, FileOpenMode.ReadWrite);
         file.Write(bytes.AsSpan(offset, 1), offset);
@@ -70,8 +79,63 @@ internal sealed class SimulatedDisk
         return path;
     }
 
-    /// <summary>Returns a path of the corrupt SSTable, which a split may have linked under another, or null if it is gone.</summary>
-    public string? FindCorruptFile() => ListFiles(Root, ".sst").FirstOrDefault(path => Read(path).AsSpan().StartsWith(_corrupt));
+    /// <summary>Flips a bit in the last byte of a file with one of some endings, and returns its path, or null if there is none.</summary>
+    public string? CorruptEnd(params string[] endings)
+    {
+        if (_dice.Some(endings.SelectMany(ending => ListFiles(Root, ending)).Where(IsInUse), 1) is not [string path])
+            return null;
+        _corrupt = Read(path);
+        _corrupt[^1] ^= (byte)(1 << _dice.Below(8));
+        using IFile file = _memory.Open(path, FileOpenMode.ReadWrite);
+        file.Write(_corrupt, 0);
+        return path;
+
+        // A directory that the node has forgotten may still have its identity.
+        bool IsInUse(string each) => each.StartsWith(DataDirectory, StringComparison.Ordinal)
+            || IsLocked($"{Path.GetDirectoryName(each)}/LOCK");
+    }
+
+    /// <summary>Takes the identity file from one of the replicas' disks until the result is disposed, like an unmounted volume.</summary>
+    public IDisposable? Unmount()
+    {
+        string path = $"{_dice.Pick(ShardDirectories[1..])}/disk";
+        if (!_memory.FileExists(path) || Durability.Unsynced.HasChange(path))
+            return null;
+        _memory.Rename(path, "/unmounted");
+        return new Undo(() =>
+        {
+            if (!_memory.FileExists(path) && !Durability.Unsynced.HasChange(path))
+                _memory.Rename("/unmounted", path);
+        });
+    }
+
+    /// <summary>Flips a bit in some file of a directory, cuts it short or deletes it. Returns its path, or null if there is none.</summary>
+    public string? Damage(string directory)
+    {
+        if (_dice.Some(ListFiles(directory, "").Where(each => Read(each).Length > 0), 1) is not [string path])
+            return null;
+        byte[] bytes = Read(path);
+        int length = bytes.AsSpan().LastIndexOfAnyExcept((byte)0) + 1;
+
+        // Headers, indexes and footers are short, and lie at the ends.
+        int reach = Math.Min(length, _dice.Pick(32, 300, length, length)), offset = _dice.Below(Math.Max(1, reach));
+        offset = _dice.OneIn(3) || length == 0 ? offset : length - 1 - offset;
+        using (IFile file = _memory.Open(path, FileOpenMode.ReadWrite))
+        {
+            if (_dice.OneIn(6))
+                file.SetLength(offset);
+            else
+                file.Write([(byte)(bytes[offset] ^ (1 << _dice.Below(8)))], offset);
+        }
+
+        if (_dice.OneIn(10))
+            _memory.Delete(path);
+        return path;
+    }
+
+    /// <summary>Returns a path of the corrupt file, which a split may have linked under another, or null if it is gone.</summary>
+    public string? FindCorruptFile(string ending = ".sst") =>
+        ListFiles(Root, ending).FirstOrDefault(path => Read(path).AsSpan().StartsWith(_corrupt));
 
     /// <summary>Picks a byte that the log has written. The result flips a bit of it, and returns the path, or null if it is gone.</summary>
     public Func<string?> PlanCorruptionOfLog()
@@ -95,7 +159,7 @@ internal sealed class SimulatedDisk
         long capacity = _memory.CapacityBytes;
         _memory.CapacityBytes = long.MaxValue;
         Files.PowerCut(_dice.Below(int.MaxValue));
-        (_memory.CapacityBytes, NeedsReboot) = (capacity, false);
+        (_memory.CapacityBytes, Durability.HasFailedFsync) = (capacity, false);
     }
 
     /// <summary>Returns a copy of this moment, like a volume snapshot.</summary>
@@ -139,6 +203,18 @@ internal sealed class SimulatedDisk
             using IFile to = target.Open(file, FileOpenMode.CreateNew);
             to.Write(Read(file), 0);
         }
+    }
+
+    private bool IsLocked(string path)
+    {
+        using IDisposable? held = _memory.FileExists(path) ? _memory.TryLock(path) : new Undo(static () => { });
+        return held is null;
+    }
+
+    private void Prepare(FileOperation operation)
+    {
+        Delay(operation);
+        Durability.Check(operation);
     }
 
     private void Delay(FileOperation operation)

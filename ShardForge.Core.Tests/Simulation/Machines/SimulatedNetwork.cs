@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Net;
 using System.Threading.Channels;
 using ShardForge.Network;
@@ -83,7 +84,11 @@ internal sealed class SimulatedNetwork(Dice dice)
         }
 
         public ValueTask<ITransportConnection> ConnectAsync(EndPoint endPoint, CancellationToken cancellationToken) =>
-            network.ConnectAsync(process, endPoint, cancellationToken);
+            network.ConnectAsync(process, endPoint is DnsEndPoint name ? Resolve(name) : endPoint, cancellationToken);
+
+        // The first label is a machine's name, which is a letter and its number.
+        private static IPEndPoint Resolve(DnsEndPoint name) =>
+            AddressOf(new(int.Parse(name.Host.Split('.')[0][1..], CultureInfo.InvariantCulture) - 1), name.Port);
     }
 
     private sealed class Listener(SimulatedProcess process, EndPoint address) : ITransportListener

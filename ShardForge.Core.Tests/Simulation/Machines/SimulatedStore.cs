@@ -8,16 +8,24 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>An object store that all machines reach, for backups or cold storage. Its requests take time, and fail in an outage.</summary>
 internal sealed class SimulatedStore : IObjectStore
 {
+    public const string Folder = "/share";
+
     private readonly Dice _dice;
     private readonly FaultyFileSystem? _share;
     private readonly IObjectStore _inner;
 
     /// <param name="dice">The source of all choices.</param>
     /// <param name="isFolder">Whether the store is a folder on a network share, and not a service such as S3.</param>
-    public SimulatedStore(Dice dice, bool isFolder)
+    /// <param name="hasLinks">Whether the share has hard links. Without them, a kill can block a name for a day.</param>
+    public SimulatedStore(Dice dice, bool isFolder, bool hasLinks = true)
     {
         (_dice, _share) = (dice, isFolder ? new() : null);
-        _inner = _share is null ? new MemoryStore() : new FolderObjectStore("/share", _share);
+        _inner = _share is null ? new MemoryStore() : new FolderObjectStore(Folder, _share);
+        if (_share is null)
+            return;
+        Durability durability = new(_share);
+        _share.BeforeOperation = operation => durability.Check(operation.Kind == FileOperationKind.Link && !hasLinks
+            ? throw new IOException("The share has no hard links.") : operation);
     }
 
     /// <summary>For each outage in force, how rare a request is that fails.</summary>

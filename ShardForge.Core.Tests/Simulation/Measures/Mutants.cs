@@ -1,3 +1,5 @@
+using System.IO.Hashing;
+using System.Text;
 using Mono.Cecil;
 
 namespace ShardForge.Tests.Simulation;
@@ -6,13 +8,17 @@ namespace ShardForge.Tests.Simulation;
 internal static class Mutants
 {
     /// <summary>The sentence for each mutant that changes nothing which a user could notice.</summary>
-    public static IReadOnlyDictionary<string, string> Harmless { get; } = Scope.ReadLines("Harmless.txt")
-        .Select(static line => line.Split(": ", 2)).ToDictionary(static line => line[0], static line => line[1], StringComparer.Ordinal);
+    /// <remarks>The list is no part of the build, so a command can resume after a survivor has been explained.</remarks>
+    public static IReadOnlyDictionary<string, string> Harmless => field ??= File
+        .ReadLines(Path.Combine(SourceMap.Folder + ".Tests", "Simulation", "Measures", "Harmless.txt"))
+        .Where(static line => line is [not '#', ..]).Select(static line => line.Split(": ", 2))
+        .ToDictionary(static line => line[0], static line => line[1], StringComparer.Ordinal);
 
     public static bool IsName(string bug) => bug.Contains('-', StringComparison.Ordinal);
 
     /// <summary>Returns the names of some mutants, with their places. The kinds take turns, because fsyncs are few.</summary>
-    public static Dictionary<string, string> Draw(int count, Dice dice)
+    /// <remarks>A mutant's rank depends only on its name and the seed, so a change of the library keeps most of a draw.</remarks>
+    public static Dictionary<string, string> Draw(int count, long seed)
     {
         List<(string Kind, string Name, string Place)> all = [];
         using DefaultAssemblyResolver resolver = new();
@@ -24,7 +30,8 @@ internal static class Mutants
                 .Select(static each => (each.Kind, each.Name, $"{each.Statement.File}:{each.Statement.Start.Line}")));
         }
 
-        return dice.Some(all, all.Count).DistinctBy(static each => each.Name, StringComparer.Ordinal)
+        return all.DistinctBy(static each => each.Name, StringComparer.Ordinal)
+            .OrderBy(each => XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(each.Name), seed))
             .GroupBy(static each => each.Kind, StringComparer.Ordinal).SelectMany(static kind => kind.Index())
             .OrderBy(static each => each.Index).Take(count)
             .ToDictionary(static each => each.Item.Name, static each => each.Item.Place, StringComparer.Ordinal);

@@ -60,8 +60,14 @@ internal sealed record Mutation(string Kind, Statement Statement, Action<Instruc
 
         // An encoder that leaves out bytes fails at once, which would only flatter the result.
         bool isEncoder = type.Name is "BinaryPrimitives" or "ByteList" || type.Name.EndsWith("Writer", StringComparison.Ordinal);
-        if (isVoid && !isEncoder && Array.Exists(s_writes, verb => called.Name.StartsWith(verb, StringComparison.Ordinal)))
+
+        // A message that lacks a word keeps all data.
+        bool isMessage = type.Name is "StringBuilder" || type.Name.EndsWith("InterpolatedStringHandler", StringComparison.Ordinal);
+        if (isVoid && !isEncoder && !isMessage
+            && Array.Exists(s_writes, verb => called.Name.StartsWith(verb, StringComparison.Ordinal)))
+        {
             return ("write", drop);
+        }
 
         // The task goes on, but a completed one is awaited in its place.
         if (called is { Name: "ConfigureAwait", Parameters: [{ ParameterType.MetadataType: MetadataType.Boolean }] })

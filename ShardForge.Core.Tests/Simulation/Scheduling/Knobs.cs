@@ -1,8 +1,10 @@
 using System.Diagnostics;
+using System.Runtime.CompilerServices;
 using ShardForge.Consensus;
 using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Network;
+using ShardForge.Node;
 using ShardForge.Replication;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
@@ -18,6 +20,8 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>The library must be correct with any of these values.</remarks>
 internal static class Knobs
 {
+    private const int ShardsMax = 10;
+
     private static int s_retainedLogBytes, s_logTailBytes, s_logCacheBytes, s_messageBytes, s_smallTableRows;
     private static TimeSpan s_closedLag;
 
@@ -127,6 +131,11 @@ internal static class Knobs
         return fails ? LoseReplyAsync(reply.AsTask()) : reply;
     }
 
+    // Tiny shards would split a workload of megabytes into a hundred, whose heartbeats would take most of the CPU time.
+    [Hook(typeof(AutoSplitter), "SplitAllAsync", Kind = HookKind.Wraps)]
+    public static Task SplitUnlessManyAsync(AutoSplitter splitter) =>
+        CoreOf(splitter).Metadata.State.Shards.Count >= ShardsMax ? Task.CompletedTask : SplitAllAsync(HookAttribute.Original(splitter));
+
     // DDL on a larger table is an online job.
     [Hook(typeof(SchemaChangeService), "get_" + nameof(SchemaChangeService.SmallTableRowsMax))]
     public static int SmallTableRows(object service) => s_smallTableRows;
@@ -142,6 +151,12 @@ internal static class Knobs
         if (Scheduler.Randomness.OneIn(16) && !ErrorJudge.Since(Scheduler.RunningTime).HasFlag(Effects.Corruption))
             LevelChecker.Verify(HookAttribute.Original(version), suffixBytes);
     }
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<core>P")]
+    private static extern ref NodeCore CoreOf(AutoSplitter splitter);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Method)]
+    private static extern Task SplitAllAsync(AutoSplitter splitter);
 
     // The request may still be on its way when its sender goes on.
     private static async ValueTask<PeerBuffer> LoseReplyAsync(Task reply)

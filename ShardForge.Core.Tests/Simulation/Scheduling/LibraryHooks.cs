@@ -12,6 +12,7 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>Replaces the library's native waits, and what all nodes of a real process share.</summary>
 internal static class LibraryHooks
 {
+    private static readonly FieldInfo s_threadSlot = Field(typeof(ReadEpoch), "s_threadSlot");
     private static readonly FieldInfo s_spareAlarms = Field(typeof(Deadline).GetNestedType("Alarm", BindingFlags.NonPublic)!, "s_spare");
     private static Meter? s_meter;
     private static Instruments? s_instruments;
@@ -22,6 +23,8 @@ internal static class LibraryHooks
         s_meter?.Dispose();
         s_instruments = null;
         SnapshotFaults.Reset();
+        Durability.Reset();
+        OpenFiles.Reset();
         Field(typeof(ColdWaits), "s_poolThreads").SetValue(null, 0);
         Field(typeof(PeerCalls), "s_lastCorrelation").SetValue(null, 0UL);
         Field(typeof(ReadEpoch), "s_isCollectQueued").SetValue(null, 0);
@@ -36,6 +39,13 @@ internal static class LibraryHooks
         using Outside outside = new();
         from.SpareAlarms ??= s_spareAlarms.GetValue(null);
         s_spareAlarms.SetValue(null, to.SpareAlarms);
+    }
+
+    /// <summary>Returns the address of the calling thread's read epoch, or 0 if it has never entered one.</summary>
+    public static unsafe nint EpochOfThread()
+    {
+        using Outside outside = new();
+        return (nint)Pointer.Unbox(s_threadSlot.GetValue(null)!);
     }
 
     [Hook(typeof(ShortSleep), nameof(ShortSleep.For))]

@@ -23,7 +23,7 @@ internal static class Scheduler
     private const int StackBytes = 8 * 1024 * 1024, FirstThreadId = 1_000_000;
 
     private static readonly PriorityQueue<ScheduledEvent, Due> s_events = new();
-    private static readonly List<SimulatedThread> s_waiters = [], s_started = [];
+    private static readonly List<SimulatedThread> s_waiters = [], s_readers = [], s_started = [];
     private static readonly Stack<SimulatedThread> s_idle = new();
     private static readonly XxHash3 s_hash = new();
     private static Dice s_order = null!;
@@ -70,6 +70,7 @@ internal static class Scheduler
             worker.GiveBaton();
         s_events.Clear();
         s_waiters.Clear();
+        s_readers.Clear();
         s_started.Clear();
     }
 
@@ -126,6 +127,8 @@ internal static class Scheduler
         SimulatedThread me = Current;
         (me.WaitsFor, me.WasWoken) = (on, false);
         me.Version++;
+        if (me.Epoch == 0 && (me.Epoch = LibraryHooks.EpochOfThread()) != 0)
+            s_readers.Add(me);
         if (on is not null)
             s_waiters.Add(me);
         if (time != Timeout.InfiniteTimeSpan)
@@ -152,7 +155,14 @@ internal static class Scheduler
         }
     }
 
-    public static void ForgetWaiters(SimulatedProcess process) => s_waiters.RemoveAll(thread => thread.Process == process);
+    public static void ForgetWaiters(SimulatedProcess process)
+    {
+        s_waiters.RemoveAll(thread => thread.Process == process);
+
+        // The processes share their read epochs. A thread that dies inside one would keep all others from deleting their files.
+        foreach (SimulatedThread thread in s_readers.Where(thread => thread.Process == process))
+            Marshal.WriteInt64(thread.Epoch, 0);
+    }
 
     /// <summary>Takes over a thread that is about to start, and returns the body that it must run instead of its own.</summary>
     public static ParameterizedThreadStart Adopt(Thread real, Action<object?> body)
@@ -165,6 +175,7 @@ internal static class Scheduler
             thread.TakeBaton();
             RuntimeInternals.IsSimulated = true;
             body(argument);
+            Durability.CollectDebts();
             s_started.Remove(thread);
             Wake(real, wakesAll: true);
             PassBaton();
@@ -257,6 +268,7 @@ internal static class Scheduler
                 ((Action)target)();
             else
                 RuntimeInternals.DispatchWorkItem(null, target, real);
+            Durability.CollectDebts();
             RuntimeInternals.ResetThreadPoolThread(null, real);
             me.Work = null;
             s_idle.Push(me);

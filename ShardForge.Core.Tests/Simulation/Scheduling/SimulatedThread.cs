@@ -34,6 +34,9 @@ internal sealed unsafe partial class SimulatedThread
     /// <summary>Counts the waits, so that the timeout of an earlier one is ignored.</summary>
     public long Version { get; set; }
 
+    /// <summary>The address of the thread's read epoch, or 0 if it had none when it last began to wait.</summary>
+    public nint Epoch { get; set; }
+
     public void GiveBaton() => _ = Post(_baton);
 
     public void TakeBaton()

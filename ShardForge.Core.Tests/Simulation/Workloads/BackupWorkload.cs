@@ -60,6 +60,8 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
                 store, moments.Length == 0 ? promised : dice.Pick(promised, dice.Pick(moments), dice.Pick(moments).Previous));
             Report.Count("restores to a time");
         }
+
+        await BrokenBackups.CheckAsync(store, _data, listed[^1].Timestamp, dice);
     }
 
     private Task BackUpAsync(Client client) =>

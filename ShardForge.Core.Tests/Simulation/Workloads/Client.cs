@@ -26,6 +26,9 @@ internal enum CallKind
     /// <summary>It runs SQL statements, which <see cref="Interruptions"/> may give up.</summary>
     Sql = 256,
 
+    /// <summary>It may not fit the objects and rows that exist when it runs.</summary>
+    MayBeInvalid = 512,
+
     /// <summary>It sends requests to the store of the backups.</summary>
     UsesStore = 1_024,
 }
@@ -152,8 +155,8 @@ internal sealed class Client(World world, NodeProcess node, string role, Dice di
     }
 
     /// <summary>Connects to some node by PostgreSQL's protocol. Each further name and value at startup ends with a zero.</summary>
-    public Task<WireSession> OpenWireAsync(string parameters = "") =>
-        WireSession.OpenAsync(node.Transport, ChooseServer().Host, parameters);
+    public Task<WireSession> OpenWireAsync(string parameters = "", string user = "shardforge", string database = "shardforge") =>
+        WireSession.OpenAsync(node.Transport, ChooseServer().Host, parameters, user, database);
 
     private Machine ChooseServer() =>
         !world.KeepsSessionsLocal && Array.FindAll(world.Serving, static each => each.Node is { IsOpen: true }) is [_, ..] open

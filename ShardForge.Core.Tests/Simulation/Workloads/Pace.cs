@@ -6,6 +6,9 @@ internal static class Pace
     /// <summary>More clients than this share the calls that so many would make, so that a larger cluster costs little more.</summary>
     private const int Crowd = 12;
 
+    /// <summary>After so many events a run has cost as much as three others, and its clients make only a call or two in a rush.</summary>
+    private const int DearEvents = 250_000;
+
     private static readonly List<(SimulatedProcess Process, TaskCompletionSource Wait)> s_dawdling = [];
     private static TimeSpan s_rushEnd;
 
@@ -30,6 +33,7 @@ internal static class Pace
         if (!rushes)
             s_dawdling.Add((Scheduler.Current.Process, wait));
         TimeSpan pause = dice.Milliseconds(0, rushes ? 6 : 1_500 * Math.Max(Dawdling().Count, Crowd) / Crowd);
+        pause *= rushes && Scheduler.EventCount > DearEvents ? 10 : 1;
         Scheduler.Post(Scheduler.Current.Process, pause, () => wait.TrySetResult());
         return wait.Task;
     }

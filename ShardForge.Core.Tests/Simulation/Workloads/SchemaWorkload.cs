@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Simulation;
 internal sealed class SchemaWorkload(Dice dice) : Workload
 {
     private const CallKind Kind = CallKind.Writes | CallKind.MayConflict | CallKind.MayDeadlock | CallKind.MayViolateConstraint;
+    private const string Copies = "with things as materialized (select * from things), odds as materialized (select * from odds)";
 
     private readonly RandomSchema _schema = new(dice.Split());
     private string? _ddl;
@@ -61,7 +62,7 @@ internal sealed class SchemaWorkload(Dice dice) : Workload
     {
         string[] found = [.. (await sql.QueryAsync(query)).Select(Show)];
         await SwitchFastPathsAsync(sql, "off");
-        string[] due = [.. (await sql.QueryAsync($"with things as materialized (select * from things) {query}")).Select(Show)];
+        string[] due = [.. (await sql.QueryAsync($"{Copies} {query}")).Select(Show)];
         await SwitchFastPathsAsync(sql, "on");
         if (!found.SequenceEqual(due, StringComparer.Ordinal))
             Report.Fail($"'{query}' returns {string.Join(' ', found)}, but without indexes and fast paths {string.Join(' ', due)}.");
@@ -85,8 +86,20 @@ internal sealed class SchemaWorkload(Dice dice) : Workload
 
     private Task WriteAsync(Client client)
     {
-        string text = string.Join("; ", Enumerable.Range(0, dice.Pick(1, 1, 3)).Select(_ => _schema.AnyWrite()));
-        return client.SqlAsync($"runs {text}", Kind, sql => sql.QueryAsync(text));
+        string text = string.Join("; ", Enumerable.Range(0, dice.Pick(1, 1, 3))
+            .Select(_ => dice.OneIn(6) ? _schema.AnyLock() : _schema.AnyWrite()));
+        if (dice.OneIn(2))
+            return client.SqlAsync($"runs {text}", Kind, sql => sql.QueryAsync(text));
+
+        // Others wait for this transaction, and then find their rows changed, moved or gone.
+        text = $"begin isolation level {dice.Pick("read committed", "read committed", "repeatable read")}; {text}";
+        string last = _schema.AnyWrite();
+        return client.SqlAsync($"runs {text}; {last}", Kind, async sql =>
+        {
+            await sql.QueryAsync(text);
+            await Task.Delay(dice.AnyScale(1, 60));
+            await sql.QueryAsync($"{last}; commit");
+        });
     }
 
     private Task MigrateAsync(Client client)

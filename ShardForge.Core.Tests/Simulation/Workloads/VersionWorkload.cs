@@ -34,7 +34,7 @@ internal sealed class VersionWorkload(Dice dice) : Workload
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
     {
         TimeSpan begun = Scheduler.Now;
-        _history.Saw("the last scan", begun, await ScanAsync(db.ScanAsync(Prefix)));
+        _history.Saw("the last scan", begun, await ScanAsync(db, new()));
         FeedPosition end = await db.GetFeedPositionAsync();
         Action<Timestamp, Seen[]> take = _history.Follow("the last feed", _moments[0]);
         bool isComplete = true;
@@ -66,11 +66,21 @@ internal sealed class VersionWorkload(Dice dice) : Workload
 
     private static CallKind Patience(Client client) => client.Dice.OneIn(2) ? CallKind.Impatient : CallKind.Reads;
 
-    private async Task<Seen[]> ScanAsync(IAsyncEnumerable<KeyValuePair<byte[], byte[]>> scan)
+    private static ScanOptions AnyScan(Client client) =>
+        new() { Reverse = client.Dice.OneIn(2), Limit = client.Dice.Pick<int?>(null, 1, 4) };
+
+    // A scan that reaches its limit says nothing about the keys after its last.
+    private async Task<Seen[]> ScanAsync(IKeyValueStore store, ScanOptions options, CancellationToken token = default)
     {
-        Dictionary<string, byte[]> found =
-            await scan.ToDictionaryAsync(static each => Encoding.UTF8.GetString(each.Key), static each => each.Value);
-        return Array.ConvertAll(_keys, key => Parse(key, found.GetValueOrDefault(key)));
+        List<Seen> found = await store.ScanAsync(Prefix, options, token)
+            .Select(static each => Parse(Encoding.UTF8.GetString(each.Key), each.Value)).ToListAsync(token);
+        int order = options.Reverse ? -1 : 1;
+        if (found.Count > options.Limit || found.Zip(found.Skip(1)).Any(pair => !IsBefore(pair.First.Key, pair.Second.Key)))
+            Report.Fail($"A scan with {options} returns {string.Join(", ", found)}.");
+        return [.. _keys.Where(key => found.Count != options.Limit || !IsBefore(found[^1].Key, key))
+            .Select(key => new Seen(key, found.Find(each => each.Key == key).Write))];
+
+        bool IsBefore(string one, string other) => order * string.CompareOrdinal(one, other) < 0;
     }
 
     private byte[] ValueOf(VersionWrite write) =>
@@ -78,6 +88,7 @@ internal sealed class VersionWorkload(Dice dice) : Workload
 
     private async Task WriteAsync(Client client)
     {
+        await (client.Dice.OneIn(16) ? InvalidCalls.MakeAsync(client) : Task.CompletedTask);
         string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 1, 1, 2, 4));
         int puts = client.Dice.Between(1, keys.Length);
         VersionWrite write = _history.Add(client, keys[..puts], keys[puts..], []);
@@ -109,13 +120,14 @@ internal sealed class VersionWorkload(Dice dice) : Workload
             TimeSpan begun = Scheduler.Now;
             await using ShardForgeTransaction transaction = await client.Db.BeginTransactionAsync(options, token);
             _history.Took(client.Name, begun, transaction.SnapshotTimestamp);
+            Seen[] scanned = !locks && client.Dice.OneIn(4) ? await ScanAsync(transaction, AnyScan(client), token) : [];
             Seen[] seen = Parse(keys, await (locks ? transaction.GetForUpdateAsync(keys, token) : transaction.GetManyAsync(keys, token)));
             if (!locks)
-                _history.Saw(client.Name, begun, seen, transaction.SnapshotTimestamp);
+                _history.Saw(client.Name, begun, [.. seen, .. scanned], transaction.SnapshotTimestamp);
             if (client.Dice.OneIn(6))
                 await client.LingerAsync();
             int puts = client.Dice.Between(1, written.Length);
-            write = _history.Add(client, written[..puts], written[puts..], isSerializable ? seen : seen[..written.Length]);
+            write = _history.Add(client, written[..puts], written[puts..], isSerializable ? [.. seen, .. scanned] : seen[..written.Length]);
             client.Note($"sees {string.Join(", ", seen)}, and commits #{write.Number} to {string.Join(' ', written)}");
             foreach (string key in written)
                 await (write.Puts.Contains(key) ? transaction.PutAsync(key, ValueOf(write), token) : transaction.DeleteAsync(key, token));
@@ -127,6 +139,10 @@ internal sealed class VersionWorkload(Dice dice) : Workload
             (write.Outcome, write.Ended) = (outcome, Scheduler.Now);
     }
 
+    private static async Task<Seen[]> GetAsync(ShardForgeCluster db, string[] keys, ReadOptions? options, CancellationToken token) =>
+        keys is [string key] ? [Parse(key, await db.GetAsync(key, options, token))]
+            : Parse(keys, await db.GetManyAsync(keys, options, token));
+
     private Task GetAsync(Client client)
     {
         string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 1, 1, 4));
@@ -136,8 +152,7 @@ internal sealed class VersionWorkload(Dice dice) : Workload
         return client.CallAsync($"gets {string.Join(' ', keys)} {staleness}", kind, async token =>
         {
             TimeSpan begun = Scheduler.Now;
-            Seen[] seen = keys is [string key] ? [Parse(key, await client.Db.GetAsync(key, options, token))]
-                : Parse(keys, await client.Db.GetManyAsync(keys, options, token));
+            Seen[] seen = await GetAsync(client.Db, keys, options, token);
             client.Note($"sees {string.Join(", ", seen)}");
             _history.Saw(client.Name, begun, seen, staleness: staleness);
         });
@@ -146,14 +161,33 @@ internal sealed class VersionWorkload(Dice dice) : Workload
     private Task ReadSnapshotAsync(Client client) => client.CallAsync("reads a snapshot", Patience(client), async token =>
     {
         TimeSpan begun = Scheduler.Now;
+        string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 4));
+        if (client.Dice.OneIn(8))
+        {
+            TimeSpan? staleness = client.Dice.OneIn(4) ? null : client.Dice.AnyScale(20, 3_000);
+            Seen[] seen = await ScanAsync(client.Db, AnyScan(client) with { MaxStaleness = staleness }, token);
+            _history.Saw(client.Name, begun, seen, staleness: staleness);
+            return;
+        }
+
         if (client.Dice.OneIn(3))
         {
             Timestamp past = client.Dice.OneIn(2) ? client.Dice.Pick(_moments) : _moments[^1];
             bool mayBeFuture = client.Dice.OneIn(4);
             Timestamp at = mayBeFuture ? new(past.Value + ((ulong)client.Dice.Between(1, 50) << Timestamp.CounterBits)) : past;
+
+            // A time stands for the last timestamp of its millisecond.
+            ReadOptions when =
+                !mayBeFuture && client.Dice.OneIn(3) ? new() { At = past.Time.AddMilliseconds(-1) } : new() { AtTimestamp = at };
             try
             {
-                Take(await ScanAsync(client.Db.ScanAsync(Prefix, new() { AtTimestamp = at, Reverse = client.Dice.OneIn(2) }, token)), at);
+                Seen[] seen = client.Dice.OneIn(3) ? await GetAsync(client.Db, keys, when, token)
+                    : await ScanAsync(client.Db, AnyScan(client) with { At = when.At, AtTimestamp = when.AtTimestamp }, token);
+                Take(seen, when.AtTimestamp ?? new(((ulong)past.Milliseconds << Timestamp.CounterBits) - 1));
+            }
+            catch (ClockOffsetException error) when (when.At is not null && ClockOffsetException.IsExcessive(error.Offset))
+            {
+                client.Note($"may not read at a time, because its clock is {error.Offset} behind");
             }
             catch (ArgumentOutOfRangeException) when (mayBeFuture)
             {
@@ -167,8 +201,7 @@ internal sealed class VersionWorkload(Dice dice) : Workload
             await client.Db.BeginTransactionAsync(new() { Timeout = TimeSpan.FromMinutes(1) }, token);
         _history.Took(client.Name, begun, snapshot.SnapshotTimestamp);
         _moments.Add(snapshot.SnapshotTimestamp);
-        string[] keys = client.Dice.Some(_keys, client.Dice.Pick(1, 4));
-        Take(client.Dice.OneIn(3) ? await ScanAsync(snapshot.ScanAsync(Prefix, null, token))
+        Take(client.Dice.OneIn(3) ? await ScanAsync(snapshot, AnyScan(client), token)
             : keys is [string key] ? [Parse(key, await snapshot.GetAsync(key, token))]
             : Parse(keys, await snapshot.GetManyAsync(keys, token)), snapshot.SnapshotTimestamp);
 
@@ -182,14 +215,20 @@ internal sealed class VersionWorkload(Dice dice) : Workload
     // A feed costs as much as all other clients together, so only every other machine has one.
     private async Task WatchAsync(Client client)
     {
-        Timestamp position = _moments[^1];
+        FeedPosition from = client.Dice.Pick(new(_moments[^1]), new(_moments[^1]), FeedPosition.Now, FeedPosition.Beginning);
         while (!client.IsStopping && client.Node.Process.Host.Index % 2 == 0 && client.LastError is not HistoryGoneException)
         {
-            Action<Timestamp, Seen[]> take = _history.Follow(client.Name, position);
-            await client.CallAsync($"watches from {position.Value}", CallKind.Endless, async token =>
+            // Where the library chooses the start, the feed is followed from its first set on.
+            Action<Timestamp, Seen[]>? take =
+                from == FeedPosition.Now || from == FeedPosition.Beginning ? null : _history.Follow(client.Name, from.Timestamp);
+            await client.CallAsync($"watches from {from}", CallKind.Endless, async token =>
             {
-                await foreach (ChangeSet set in client.Db.WatchAsync(Prefix, new(position), null, token))
-                    take(position = set.Position.Timestamp, ChangesOf(set));
+                await foreach (ChangeSet set in client.Db.WatchAsync(Prefix, from, null, token))
+                {
+                    from = set.Position;
+                    take?.Invoke(from.Timestamp, ChangesOf(set));
+                    take ??= _history.Follow(client.Name, from.Timestamp);
+                }
             });
             await Task.Delay(100);
         }

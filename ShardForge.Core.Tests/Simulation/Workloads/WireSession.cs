@@ -17,12 +17,12 @@ internal sealed class WireSession(Stream stream) : ISqlSession
     /// <summary>How the client gives up a running statement, or null if it never does.</summary>
     public Action? Interrupt { get; set; }
 
-    public static async Task<WireSession> OpenAsync(ITransport transport, Host server, string parameters = "")
+    public static async Task<WireSession> OpenAsync(ITransport transport, Host server, string parameters, string user, string database)
     {
         try
         {
             WireSession session = new(await ConnectAsync(transport, server));
-            byte[] startup = Encoding.UTF8.GetBytes($"user\0shardforge\0database\0shardforge\0{parameters}\0");
+            byte[] startup = Encoding.UTF8.GetBytes($"user\0{user}\0database\0{database}\0{parameters}\0");
             await session.ExchangeAsync(Message(' ', [.. Int32(ProtocolVersion), .. startup])[1..]);
             return session;
         }
@@ -38,6 +38,17 @@ internal sealed class WireSession(Stream stream) : ISqlSession
         using IDisposable? interruption = Interrupt is null ? null : Interruptions.Plan(Interrupt);
         return await ExchangeAsync(batch is [{ Parameters: [] } query] ? Message('Q', Encoding.UTF8.GetBytes(query.Text + '\0'))
             : [.. batch.SelectMany(Execution), .. Message('S', [])]);
+    }
+
+    /// <summary>Runs COPY FROM STDIN. The data does not wait for the server, which ignores it if the statement fails.</summary>
+    public async Task CopyAsync(string statement, byte[] data)
+    {
+        using IDisposable? interruption = Interrupt is null ? null : Interruptions.Plan(Interrupt);
+        await ExchangeAsync(
+        [
+            .. Message('Q', Encoding.UTF8.GetBytes(statement + '\0')),
+            .. data.Chunk(Scheduler.Randomness.Pick(100, 8_192)).SelectMany(static part => Message('d', part)), .. Message('c', []),
+        ]);
     }
 
     /// <summary>Sends a cancel request for this session to any node.</summary>

@@ -9,6 +9,8 @@ namespace ShardForge.Tests.Sql.Wire;
 /// </summary>
 internal sealed class PgOutputReplica
 {
+    private const string Unchanged = "\0";
+
     private Dictionary<string, string?[]> _rows = new(StringComparer.Ordinal);
 
     /// <summary>The position after the last transaction that was applied.</summary>
@@ -21,7 +23,8 @@ internal sealed class PgOutputReplica
 
     internal sealed class Reader(PgOutputReplica replica)
     {
-        private readonly List<(string? OldKey, string?[]? Row)> _changes = [];
+        private readonly List<(Func<string?[], bool>? IsOld, string?[]? Row)> _changes = [];
+        private readonly Dictionary<int, List<int>> _identities = [];
         private ulong _lastCommit;
 
         /// <returns>The bytes after the message.</returns>
@@ -34,11 +37,15 @@ internal sealed class PgOutputReplica
                     Require(_changes.Count == 0, "A transaction begins inside another one.");
                     break;
                 case 'R':
-                    Take(ref bytes, 4);
+                    List<int> identity = _identities[BinaryPrimitives.ReadInt32BigEndian(Take(ref bytes, 4))] = [];
                     Take(ref bytes, bytes.IndexOf((byte)0) + 1);
                     Take(ref bytes, bytes.IndexOf((byte)0) + 2);
-                    for (int count = BinaryPrimitives.ReadInt16BigEndian(Take(ref bytes, 2)); count > 0; count--)
-                        Take(ref bytes, bytes[1..].IndexOf((byte)0) + 10);
+                    for (int i = 0, count = BinaryPrimitives.ReadInt16BigEndian(Take(ref bytes, 2)); i < count; i++)
+                    {
+                        if (Take(ref bytes, bytes[1..].IndexOf((byte)0) + 10)[0] == 1)
+                            identity.Add(i);
+                    }
+
                     break;
                 case 'T':
                     Take(ref bytes, (4 * BinaryPrimitives.ReadInt32BigEndian(bytes)) + 5);
@@ -48,9 +55,10 @@ internal sealed class PgOutputReplica
                     Commit(BinaryPrimitives.ReadUInt64BigEndian(Take(ref bytes, 25)[9..]));
                     break;
                 case var kind:
-                    Take(ref bytes, 5);
-                    string?[] row = ReadTuple(ref bytes);
-                    _changes.Add((kind == 'I' ? null : row[0], kind == 'D' ? null : row));
+                    List<int> key = _identities[BinaryPrimitives.ReadInt32BigEndian(Take(ref bytes, 4))];
+                    bool hasTwo = Take(ref bytes, 1)[0] != 'N' && kind == 'U';
+                    string?[] old = ReadTuple(ref bytes), row = hasTwo && Take(ref bytes, 1)[0] == 'N' ? ReadTuple(ref bytes) : old;
+                    _changes.Add((kind == 'I' ? null : stored => key.TrueForAll(i => stored[i] == old[i]), kind == 'D' ? null : row));
                     break;
             }
 
@@ -69,8 +77,13 @@ internal sealed class PgOutputReplica
             string?[] row = new string?[BinaryPrimitives.ReadInt16BigEndian(Take(ref bytes, 2))];
             for (int i = 0; i < row.Length; i++)
             {
-                if (Take(ref bytes, 1)[0] == 't' && BinaryPrimitives.ReadInt32BigEndian(Take(ref bytes, 4)) is var length)
-                    row[i] = Encoding.UTF8.GetString(Take(ref bytes, length));
+                row[i] = (char)Take(ref bytes, 1)[0] switch
+                {
+                    't' when BinaryPrimitives.ReadInt32BigEndian(Take(ref bytes, 4)) is var length =>
+                        Encoding.UTF8.GetString(Take(ref bytes, length)),
+                    'u' => Unchanged,
+                    _ => null,
+                };
             }
 
             return row;
@@ -94,11 +107,13 @@ internal sealed class PgOutputReplica
         private Dictionary<string, string?[]> Apply(ulong end)
         {
             Dictionary<string, string?[]> rows = new(replica._rows, StringComparer.Ordinal);
-            foreach ((string? key, string?[]? row) in _changes)
+            foreach ((Func<string?[], bool>? isOld, string?[]? sent) in _changes)
             {
-                if (key is null && row is null)
+                if (isOld is null && sent is null)
                     rows.Clear();
-                Require(key is null || rows.Remove(key), $"The commit at {end} changes row {key}, which does not exist.");
+                string?[]? old = isOld is null ? null : rows.Values.FirstOrDefault(isOld);
+                Require(isOld is null || (old is not null && rows.Remove(old[0]!)), $"The commit at {end} changes a missing row.");
+                string?[]? row = sent?.Select((value, i) => value == Unchanged ? old![i] : value).ToArray();
                 Require(row is null || (rows.Values.All(other => other[1] != row[1]) && rows.TryAdd(row[0]!, row)),
                     $"The commit at {end} duplicates a value of row {row?[0]}.");
             }

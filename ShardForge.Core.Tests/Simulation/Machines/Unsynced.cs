@@ -1,0 +1,60 @@
+using System.Runtime.CompilerServices;
+using ShardForge.Common;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Tells what a power cut at this moment could take from a volume. Asking is no operation of that volume.</summary>
+internal sealed class Unsynced(FaultyFileSystem files)
+{
+    /// <summary>The files as a running program sees them.</summary>
+    public IFileSystem Visible => InnerOf(files);
+
+    private List<NameChange> Changes => ChangesOf(JournalOf(files));
+
+    public static FaultyContent? ContentOf(IFile file) => file.Beneath() is FaultyFile stored ? ContentOf(stored) : null;
+
+    public static long DurableLengthOf(FaultyContent content) => DurableLength(content);
+
+    /// <summary>Returns a file that is open or has unsynced bytes, or null.</summary>
+    public FaultyContent? Find(string path) => ContentsOf(files).GetValueOrDefault(path);
+
+    public bool HasBytes(string path) => Find(path) is { HasUnflushed: true };
+
+    /// <summary>Whether a name was added, removed or given to another file since its directory was fsynced.</summary>
+    public bool HasChange(string path) => Changes.Exists(change => IsOf(change, path));
+
+    /// <summary>Whether a name can be gone. That of a file which has replaced another cannot.</summary>
+    public bool MayVanish(string path) => Changes.Exists(change => IsOf(change, path) && change.Old is null);
+
+    /// <summary>Returns a directory, or one of its parents, that can be gone, or null.</summary>
+    public string? FindVanishing(string? directory) => directory is null || Changes.Count == 0 ? null
+        : MayVanish(directory) ? directory : FindVanishing(Path.GetDirectoryName(directory));
+
+    /// <summary>Returns a deleted entry of a directory that can come back, or null.</summary>
+    public string? FindReturning(string directory) =>
+        Changes.Find(change => change is { Old: not null, HasNew: false, Group: 0 } && change.Pending.Contains(directory))?.Path;
+
+    // A change has the path of its own time, and the present paths of the directories that it waits for.
+    private static bool IsOf(NameChange change, string path) => change.NewPath == path
+        || (Path.GetFileName(change.Path.AsSpan()).SequenceEqual(Path.GetFileName(path.AsSpan()))
+            && change.Pending.Contains(Path.GetDirectoryName(path) ?? ""));
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_inner")]
+    private static extern ref IFileSystem InnerOf(FaultyFileSystem files);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_journal")]
+    private static extern ref NameJournal JournalOf(FaultyFileSystem files);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_contents")]
+    private static extern ref Dictionary<string, FaultyContent> ContentsOf(FaultyFileSystem files);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_changes")]
+    private static extern ref List<NameChange> ChangesOf(NameJournal journal);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<content>P")]
+    private static extern ref FaultyContent? ContentOf(FaultyFile file);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_durableLength")]
+    private static extern ref long DurableLength(FaultyContent content);
+}
