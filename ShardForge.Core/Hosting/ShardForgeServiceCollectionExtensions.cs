@@ -61,10 +61,15 @@ public static class ShardForgeServiceCollectionExtensions
         return services.AddShardForge(_ => configuration.GetShardForgeConfig(), options);
     }
 
-    /// <inheritdoc cref="AddShardForge(IServiceCollection, ShardForgeConfig, ShardForgeHostingOptions?)"/>
+    /// <summary>
+    /// Registers one node with settings that are created from other services. See
+    /// <see cref="AddShardForge(IServiceCollection, ShardForgeConfig, ShardForgeHostingOptions?)"/>.
+    /// </summary>
     /// <param name="services">The application's services.</param>
     /// <param name="configure">Creates the settings, once, from the container's services (configuration, options, other services).</param>
     /// <param name="options">The hosting options, or null for the defaults.</param>
+    /// <returns><paramref name="services"/>.</returns>
+    /// <exception cref="InvalidOperationException">A node is registered already.</exception>
     public static IServiceCollection AddShardForge(
         this IServiceCollection services, Func<IServiceProvider, ShardForgeConfig> configure, ShardForgeHostingOptions? options = null)
     {

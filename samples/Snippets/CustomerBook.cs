@@ -1,5 +1,7 @@
 // snippet: customers
 using System.Text.Json;
+// end
+// snippet: customers customers-used
 using ShardForge;
 // end
 

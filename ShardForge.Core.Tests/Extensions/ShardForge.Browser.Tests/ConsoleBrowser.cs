@@ -4,7 +4,7 @@ using Microsoft.Playwright;
 
 namespace ShardForge.Tests.Browser;
 
-/// <summary>A tab of the Chromium on the path that shows the console, and collects everything that goes wrong in it.</summary>
+/// <summary>A tab of the Chromium on the path that shows the console or the site, and collects everything that goes wrong in it.</summary>
 internal sealed class ConsoleBrowser(IPlaywright playwright, IBrowser browser, IPage page) : IAsyncDisposable
 {
     private const int LimitMilliseconds = 150_000;
