@@ -1,6 +1,7 @@
 using System.Net;
 using System.Text;
 using System.Text.RegularExpressions;
+using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Cli;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Docs;
@@ -78,6 +79,7 @@ public sealed partial class ManualExampleTests
             ListenEndPoint = (IPEndPoint)member.Value,
             Members = members,
             ShardCount = 3,
+            LoggerFactory = NullLoggerFactory.Instance,
         })))];
         await UntilAsync(() => nodes[0].GetStatus() is { Health: ClusterHealth.Healthy } status
             && status.Shards.Select(static shard => shard.LeaderNodeId).SequenceEqual(members.Keys),

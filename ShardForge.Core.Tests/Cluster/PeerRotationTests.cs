@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Tests.Cli;
 
 namespace ShardForge.Tests.Cluster;
@@ -201,6 +202,7 @@ public sealed class PeerRotationTests
                 DataDirectory = Path.Combine(_folder, $"n{index}"),
                 StorageNodes = StorageNodes,
                 ShardCount = 1,
+                LoggerFactory = NullLoggerFactory.Instance,
             })).WaitAsync(TimeSpan.FromMinutes(1));
 
         private Task ProgressAsync(int index)

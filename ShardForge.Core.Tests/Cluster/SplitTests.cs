@@ -416,20 +416,22 @@ public sealed class SplitTests
     {
         ShardGroupStatus status = cluster[0].GetStatus().Shards.Single(it => it.ShardId == shard);
         byte[] value = new byte[1024 * 1024];
-        for (int i = 0, written = 0; written < 20; i++)
-        {
-            byte[] key = Bytes($"large{i}");
-            if (PartitionRule.WholeKey.SlotOf(key).Value > status.LastSlot)
-                continue;
-            await cluster[0].PutAsync(key, value);
-            written++;
-        }
+        byte[] key = Enumerable.Range(0, 100).Select(static i => Bytes($"large{i}"))
+            .First(each => PartitionRule.WholeKey.SlotOf(each).Value <= status.LastSlot);
 
+        // The tail of the log and the log that is retained for an absent node have 16 MiB each.
+        for (int written = 0; written < 48; written++)
+            await cluster[0].PutAsync(key, value);
         for (int node = 0; node < 2; node++)
         {
             foreach (ShardReplica replica in cluster[node].Node.Replicas)
                 await replica.ReleaseLogAsync(CancellationToken.None);
         }
+
+        await UntilAsync(
+            () => new[] { cluster[0], cluster[1] }.Any(
+                static node => node.GetStatus().ProblemDetails.Any(static problem => problem.Kind == "snapshot-needed")),
+            "the absent node to need a snapshot");
     }
 
     private static bool IsLevel(ShardForgeTestCluster cluster, ShardReplica replica) =>

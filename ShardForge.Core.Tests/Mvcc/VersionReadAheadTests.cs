@@ -28,9 +28,13 @@ internal sealed class VersionReadAheadTests
         await using IStorageEngine model = await OpenAsync(StorageEngines.InMemory(), isOnDisk: false);
         byte[][] keys = CreateKeys(random);
         List<(IStorageSnapshot? OfTables, IStorageSnapshot? OfModel)> snapshots = [default];
+
+        // A scan of changes makes point reads, which rely on a key's versions being written in order. Other scans do not.
+        bool isInOrder = seed % 2 == 0;
         for (int round = 0; round < 6; round++)
         {
-            StorageBatch batch = CreateBatch(random, keys, count: round == 0 ? 3 * KeyCount : 4 << random.Next(7));
+            (int oldest, int newest) = !isInOrder ? (1, TimestampMax - 1) : round == 0 ? (1, 6) : (5 + round, 6 + round);
+            StorageBatch batch = CreateBatch(random, keys, count: round == 0 ? 3 * KeyCount : 4 << random.Next(7), oldest, newest);
             if (round == 4 && seed % 4 == 0)
                 batch.DeleteRange(EngineKey(keys[200], 1), EngineKey(keys[230], 1));
             await tables.WriteAsync(batch, StorageDurability.Buffered);
@@ -44,7 +48,7 @@ internal sealed class VersionReadAheadTests
             {
                 KeyRange range = KeyRange.Between(keys[random.Next(100)], keys[^random.Next(1, 100)]);
                 Timestamp readAt = new((ulong)random.Next(1, TimestampMax + 2));
-                Timestamp? after = random.Next(4) == 0 ? new(readAt.Value / 2) : null;
+                Timestamp? after = isInOrder && random.Next(2) == 0 ? new(readAt.Value / 2) : null;
                 using MvccCursor ahead = new(tables, range, readAt, reverse: false, ofTables, after: after);
                 using MvccCursor steps = new(model, range, readAt, reverse: false, ofModel, after: after);
                 using MvccCursor back = new(tables, range, readAt, reverse: true, ofTables, after: after);
@@ -86,14 +90,14 @@ internal sealed class VersionReadAheadTests
             i => (byte[])[.. head, (byte)(i >> 4), (byte)i, .. tail, .. new byte[random.Next(60) == 0 ? random.Next(4_000) : 0]])];
     }
 
-    private static StorageBatch CreateBatch(Random random, byte[][] keys, int count)
+    private static StorageBatch CreateBatch(Random random, byte[][] keys, int count, int oldest, int newest)
     {
         StorageBatch batch = new();
         for (int i = 0; i < count; i++)
         {
-            byte[] key = EngineKey(keys[random.Next(KeyCount)], random.Next(1, TimestampMax)), value = new byte[1 << random.Next(8)];
+            int kind = random.Next(20), timestamp = random.Next(kind == 0 ? 1 : oldest, newest + 1);
+            byte[] key = EngineKey(keys[random.Next(KeyCount)], timestamp), value = new byte[1 << random.Next(8)];
             random.NextBytes(value);
-            int kind = random.Next(20);
             if (kind == 0)
                 batch.Delete(key);
             else

@@ -131,6 +131,8 @@ public sealed class RandomOperatorTests
 
         private async Task ReplaceMachinesAsync(int first)
         {
+            // A storage node that was scaled in is down, and not ready, until the others have rebuilt its replicas.
+            await (growsByJoin ? UntilHealthyAsync() : Task.CompletedTask);
             foreach (int copy in Enumerable.Range(first, CopiesMin).Select(each => each % _listed))
             {
                 await UntilReadyAsync();
