@@ -615,8 +615,15 @@ internal sealed class TableScanNode : PlanNode
 
                     if (isFiltered || (++readCount < RareOneIn * PushdownScans.FirstRows && (readBytes += value.Length) < JudgedBytesMax))
                         continue;
-                    if (passedCount * RareOneIn < readCount && (entries = TryPushDownFilter(range, key, run, seed)) is not null)
+
+                    // A change that searches wide rows would evict the whole block cache (ScanOptions.IsForChange).
+                    bool passesCacheBy = KeySlot >= 0 && readBytes >= JudgedBytesMax;
+                    if (passedCount * RareOneIn < readCount
+                        && (entries = TryPushDownFilter(range, key, run, seed, passesCacheBy)) is not null)
+                    {
                         break;
+                    }
+
                     (readCount, readBytes, passedCount) = (0, 0, 0);
                 }
             }
@@ -636,12 +643,12 @@ internal sealed class TableScanNode : PlanNode
     /// node.
     /// </summary>
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>>? TryPushDownFilter(
-        PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed)
+        PlacedRange range, byte[] key, StatementRun run, SqlValue[] seed, bool passesCacheBy)
     {
         if ((run.FastPaths & FastPaths.Pushdown) == FastPaths.None || !CanPushFilterDown || range.Slots is not { Count: > 1 })
             return null;
         PushdownProgram program = new PushdownProgram(FilterDecoder, _filter, Stage: null, seed, run).WithConstants();
-        if (run.Store.TryPushDown(range.After(key), program, run.Cancellation) is not { } results)
+        if (run.Store.TryPushDown(range.After(key), program with { PassesCacheBy = passesCacheBy }, run.Cancellation) is not { } results)
             return null;
         run.Store.Instruments.Count(FastPaths.Pushdown);
         return PushdownScans.InKeyOrderAsync(results, run, Scanned);

@@ -43,6 +43,8 @@ internal sealed record PushdownProgram(RowDecoder Decoder, BoundExpression[] Fil
 
     public bool OnlyCounts => Filter.Length == 0 && Stage is { OnlyCounts: true } && Decoder.Stored.Length == 0;
 
+    public bool PassesCacheBy { get; init; }
+
     public long Owner => Run.Owner;
 
     /// <summary>Whether the scan has proved to be large, so that preparations for each execution pay off.</summary>
