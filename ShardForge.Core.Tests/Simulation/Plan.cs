@@ -124,6 +124,7 @@ internal sealed record Plan
             [
                 .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3)),
                 .. Some(Lane.Environment, isGentle ? 0 : isOperated || isAimed ? dice.Below(3) : dice.Between(2, 7)),
+                .. Some(Lane.Standing, isGentle ? 0 : dice.Pick(0, 1, 2)),
                 .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
                 .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
                 .. dice.OneIn(5) && !chosen.HasFlag(Setup.Cold) ? ["disaster"] : Array.Empty<string>(),

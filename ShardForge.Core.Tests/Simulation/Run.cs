@@ -45,6 +45,7 @@ internal sealed class Run(World world, Dice dice)
         Chronicle.Reset(options.Explains);
         Interruptions.Reset();
         Overload.Reset();
+        RarePaths.Reset();
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
@@ -133,7 +134,8 @@ internal sealed class Run(World world, Dice dice)
             await OnNodeAsync(machine, "verifies and compares replicas", CheckReplicasAsync);
         foreach (Fault decay in world.Plan.FaultsOf(Lane.Decay))
             await decay.StrikeAsync(nemesis);
-        await Leftovers.CheckAsync(world);
+        await Leftovers.CheckAsync(world, dice);
+        LooseWork.CheckErrors();
         if (dice.OneIn(4) && new BrokenTables(dice.Split()) is var broken)
             await OnNodeAsync(world.Members[0], "corrupts its tables, and checks them", (db, _) => broken.CheckAsync(db));
         await Leftovers.StopAsync(dice.Pick(world.Serving));

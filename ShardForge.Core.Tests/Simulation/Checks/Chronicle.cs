@@ -15,14 +15,16 @@ namespace ShardForge.Tests.Simulation;
 internal static class Chronicle
 {
     private static readonly List<Line> s_lines = [];
-    private static bool s_isKept;
     private static (SstWriter? Writer, bool IsFlush) s_table;
 
-    private static bool Applies => s_isKept && Invariants.Apply;
+    public static bool IsKept { get; private set; }
+
+    private static bool Applies => IsKept && Invariants.Apply;
 
     public static void Reset(bool isKept)
     {
-        s_isKept = isKept;
+        IsKept = isKept;
+        TableRows.Reset();
         s_lines.Clear();
     }
 
@@ -67,7 +69,7 @@ internal static class Chronicle
         }
     }
 
-    /// <summary>Returns a heading and the history of the keys and transactions that a problem names, or of the last key read.</summary>
+    /// <summary>Returns a heading and the history of the keys, transactions or rows that a problem is about.</summary>
     public static string[] Explain(string problem)
     {
         HashSet<string> words = [.. Regex.Split(problem, @"[\s,;()'\[\]]+").Select(static word => word.TrimEnd('.', ':', '…'))];
@@ -75,13 +77,11 @@ internal static class Chronicle
             [.. s_lines.Select(static line => line.Id).Distinct().Where(id => !id.IsNone && words.Contains($"{id}"))];
         HashSet<string> keys =
             [.. s_lines.Select(static line => line.Key).Distinct().Where(key => words.Contains(key) || words.Contains(HexOf(key)))];
-        string heading = "The history of the keys and transactions in question:";
-        Line? last = s_lines.FindLast(static line => line.Text.StartsWith("answers a get", StringComparison.Ordinal));
-        if (keys.Count + ids.Count == 0 && last is not null)
-            (keys, heading) = ([last.Key], "The problem names no key. The history of the one that was read last:");
+        if (keys.Count + ids.Count == 0)
+            keys = [.. TableRows.FindInQuestion(s_lines.Select(static line => line.Key).Distinct(), words, Scheduler.Current.Process)];
         string[] lines =
             [.. s_lines.Where(line => keys.Contains(line.Key) || ids.Contains(line.Id)).Select(static line => line.ToString())];
-        return lines.Length == 0 ? [] : [heading, .. lines];
+        return lines.Length == 0 ? [] : ["The history of the keys and transactions in question:", .. lines];
     }
 
     private static string HexOf(string key) => ByteOrder.Show(Encoding.Latin1.GetBytes(key)).Split('…')[0];
@@ -95,6 +95,7 @@ internal static class Chronicle
     private sealed record Line(TimeSpan Time, string Who, string Key, OperationId Id, string Text)
     {
         public override string ToString() => $"{Time.TotalSeconds,12:F6}  {Who} "
-            + $"{(Key.All(static each => each is > ' ' and <= '~') ? Key : HexOf(Key))}: {Text}{(Id.IsNone ? "" : $", for {Id}")}";
+            + $"{TableRows.Describe(Key) ?? (Key.All(static each => each is > ' ' and <= '~') ? Key : HexOf(Key))}: {Text}"
+            + $"{(Id.IsNone ? "" : $", for {Id}")}";
     }
 }

@@ -76,6 +76,10 @@ internal static class ErrorJudge
     public static Effects Since(TimeSpan begun) =>
         s_periods.Aggregate(Effects.None, (all, period) => period.FeltUntil >= begun ? all | period.Effects : all);
 
+    /// <summary>Waits until no fault that was repaired can be felt.</summary>
+    public static Task UntilAftermathEndsAsync() => Task.Delay(s_periods.Where(static period => period.FeltUntil != TimeSpan.MaxValue)
+        .Select(static period => period.FeltUntil - Scheduler.RunningTime).Append(TimeSpan.Zero).Max() + TimeSpan.FromSeconds(1));
+
     /// <summary>Returns the SQLSTATE of an error, or a name for one that has none.</summary>
     public static string CodeOf(Exception error) => error switch
     {

@@ -7,16 +7,20 @@ using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Tests.Simulation;
 
-/// <summary>Checks that a healthy cluster without clients gives back the space and the files that nothing refers to.</summary>
+/// <summary>Checks that a healthy cluster without clients gives back the space, the files and the memory that nothing refers to.</summary>
 internal static class Leftovers
 {
-    public static async Task CheckAsync(World world)
+    public static async Task CheckAsync(World world, Dice dice)
     {
         foreach (Machine machine in world.Members)
         {
             await World.UntilAsync($"{machine.Name} keeps nothing that it does not need", () => machine.CallAsync(
                 static node => Task.FromResult(node.IsOpen ? Find(node).FirstOrDefault() : "it is opening"), otherwise: "it is down"));
         }
+
+        Machine searched = dice.Pick(world.Serving);
+        await World.UntilAsync($"{searched.Name} keeps nothing in memory that it does not need", () => searched.CallAsync(
+            static node => Task.FromResult(node.IsOpen ? HeldMemory.Find(node.Db!.Node) : "it is opening"), otherwise: "it is down"));
     }
 
     /// <summary>Stops a node, which must end and close all its files.</summary>

@@ -92,7 +92,11 @@ internal static class Report
             Console.WriteLine($"#{what}={count}");
         Console.WriteLine($"#plan={s_plan}\n#hash={Scheduler.Hash:x16}");
         if (s_options.Bug.Length == 0)
+        {
             Console.WriteLine($"#reached={string.Join(' ', Probes.Reached)}\n#branches={Branches.Encode()}");
+            Console.WriteLine($"#acts={string.Join(' ', Probes.Acts.Select(static each => $"{each.Site}:{each.Count}"))}");
+        }
+
         TimeSpan cpu = Environment.CpuUsage.TotalTime;
         Console.WriteLine($"#cpu={(cpu - s_cpu).TotalSeconds}\n#bytes={Environment.WorkingSet}");
         s_cpu = cpu;

@@ -14,64 +14,52 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
     /// <param name="runs">The seeds.</param>
     /// <param name="cpuSecondsMax">The CPU time after which no further seed begins.</param>
     /// <param name="repeats">How many of the last seeds are then checked for determinism.</param>
-    public int Run(IEnumerable<RunOptions> runs, double cpuSecondsMax, int repeats)
-    {
-        ConcurrentQueue<RunResult> results = [];
-        ForEach(runs.TakeWhile(_ => results.Sum(static each => each.CpuSeconds) < cpuSecondsMax), (worker, options) =>
-        {
-            RunResult result = Run(worker, options);
-            results.Enqueue(result);
-            Console.WriteLine(result.Problem is null ? result : Explain(worker, result));
-        });
-        return Conclude([.. results], repeats) ? 0 : 1;
-    }
+    public int Run(IEnumerable<RunOptions> runs, double cpuSecondsMax, int repeats) =>
+        Conclude(RunAll(runs, cpuSecondsMax), repeats) ? 0 : 1;
 
-    /// <summary>Runs each seed without a bug, and then with each bug that it reaches and no earlier seed has found.</summary>
+    /// <summary>Runs seeds without a bug, and then with each bug that they reach, until one finds it.</summary>
     /// <param name="bugs">The known bugs or the mutants, each with its place if it has one.</param>
     /// <param name="runs">The seeds.</param>
-    /// <param name="cpuSecondsMax">The CPU time that each bug gets. Seeds that do not reach it count too.</param>
-    /// <param name="repeats">How many of the last seeds are then checked for determinism.</param>
-    public int Hunt(IReadOnlyDictionary<string, string> bugs, IEnumerable<RunOptions> runs, double cpuSecondsMax, int repeats)
+    /// <param name="cpuSecondsMax">The CPU time after which no further seed without a bug begins.</param>
+    /// <param name="bugSecondsMax">The CPU time that each bug gets, for those of the seeds that reach it.</param>
+    /// <param name="repeats">How many of the last seeds are checked for determinism.</param>
+    public int Hunt(
+        IReadOnlyDictionary<string, string> bugs, IEnumerable<RunOptions> runs, double cpuSecondsMax, double bugSecondsMax, int repeats)
     {
-        Prey[] all = [.. bugs.Select(static bug => new Prey(bug.Key, bug.Value))];
-        ConcurrentQueue<RunResult> withoutBugs = [];
-        Console.WriteLine("| bug | place | seed | CPU seconds | what failed |\n|---|---|---|---|---|");
-        ForEach(runs.TakeWhile(_ => all.Any(IsOpen)), (worker, options) =>
+        RunResult[] results = RunAll(runs, cpuSecondsMax), passed = Array.FindAll(results, static each => each.Problem is null);
+        bool areSound = Conclude(results, repeats);
+        Prey[] all = [.. bugs.Select(bug => new Prey(bug.Key, bug.Value, passed))];
+        RunResult? cheapest = passed.MinBy(static each => each.Number("events"));
+        Console.WriteLine("\n| bug | place | seed | CPU seconds | what failed |\n|---|---|---|---|---|");
+        ForEach(all, (worker, bug) =>
         {
-            RunResult without = Run(worker, options);
-            withoutBugs.Enqueue(without);
-            Console.Error.WriteLine(without);
-            foreach (Prey bug in all.Where(bug => without.Problem is null && IsOpen(bug)))
+            foreach (RunResult without in bug.ChooseRuns().TakeWhile(_ => bug is { IsSuspect: true, IsFound: false }
+                && bug.CpuSeconds < bugSecondsMax))
             {
-                bool isReached = KnownBugs.IsReached(bug.Name, without);
-                RunResult result = isReached ? Run(worker, options with { Bug = bug.Name }) : without;
-                if (bug.Note(result, isReached, hasActed: result.Hash != without.Hash))
-                {
-                    string problem = string.Concat(result.Problem!.Split('\n')[0].Take(LengthMax));
-                    Console.WriteLine($"| {bug.Name} | {bug.Place} | {options.Seed} | {bug.CpuSeconds:0} | {problem} |");
-                }
+                RunResult result = Run(worker, without.Options with { Bug = bug.Name });
+                bug.Note(result, without);
+                if (result.Problem is null)
+                    continue;
+                string problem = string.Concat(result.Problem.Split('\n')[0].Take(LengthMax));
+                Console.WriteLine($"| {bug.Name} | {bug.Place} | {without.Options.Seed} | {bug.CpuSeconds:0} | {problem} |");
 
                 // A bug can leave the library's statics or its native memory corrupt, for which the next one must not get the credit.
-                RunResult cheapest = withoutBugs.Where(static each => each.Problem is null).MinBy(static each => each.CpuSeconds)!;
-                if (result.Problem is not null && worker.IsRunning && worker.Run(cheapest.Options).Hash != cheapest.Hash)
+                if (worker.HasJustRun(result) && worker.Run(cheapest!.Options).Hash != cheapest.Hash)
                     worker.Dispose();
             }
+
+            if (!bug.IsFound)
+                Console.WriteLine($"| {bug.Name} | {bug.Place} | | over {bug.CpuSeconds:0} | {bug.DescribeSurvival()} |");
         });
 
-        foreach (Prey bug in all.Where(static bug => !bug.IsFound))
-            Console.WriteLine($"| {bug.Name} | {bug.Place} | | over {bug.CpuSeconds:0} | {bug.DescribeSurvival()} |");
         int found = all.Count(static bug => bug.IsFound), survivors = all.Count(static bug => bug is { IsFound: false, IsSuspect: true });
-        Console.WriteLine($"\n{found} of {all.Length} bugs were found, and {survivors} that were reached have survived. "
-            + "The rest is about the same seeds without a bug.");
-        bool areAllFound = Array.TrueForAll(all, static bug => bug.IsFound || (Mutants.IsName(bug.Name) && !bug.IsSuspect));
-        return Conclude([.. withoutBugs], repeats) && areAllFound ? 0 : 1;
-
-        bool IsOpen(Prey bug) => !bug.IsFound && bug.CpuSeconds < cpuSecondsMax && !Mutants.Harmless.ContainsKey(bug.Name);
+        Console.WriteLine($"\n{found} of {all.Length} bugs were found, and {survivors} that were reached have survived.");
+        return areSound && Array.TrueForAll(all, static bug => bug.IsFound || (Mutants.IsName(bug.Name) && !bug.IsSuspect)) ? 0 : 1;
     }
 
     // A seed repeats exactly, so only one that has failed pays for the history of every key. One that has ended its process is left alone.
-    private static RunResult Explain(Worker worker, RunResult failed) =>
-        worker.IsRunning && worker.Run(failed.Options with { Explains = true }) is { Problem: not null } explained ? explained : failed;
+    private static RunResult Explain(Worker worker, RunResult failed) => worker.HasJustRun(failed)
+        && worker.Run(failed.Options with { Explains = true }) is { Problem: not null } explained ? explained : failed;
 
     private static void Summarize(RunResult[] results)
     {
@@ -132,6 +120,18 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
         return File.ReadLines(events).Zip(File.ReadLines(events + "2")).Index().Where(static each => each.Item.First != each.Item.Second)
             .Select(each => $"Line {each.Index + 1} of {events} is the first that differs:\n  {each.Item.First}\n  {each.Item.Second}")
             .FirstOrDefault("A third run had the same events as the second.");
+    }
+
+    private RunResult[] RunAll(IEnumerable<RunOptions> runs, double cpuSecondsMax)
+    {
+        ConcurrentQueue<RunResult> results = [];
+        ForEach(runs.TakeWhile(_ => results.Sum(static each => each.CpuSeconds) < cpuSecondsMax), (worker, options) =>
+        {
+            RunResult result = Run(worker, options);
+            results.Enqueue(result);
+            Console.WriteLine(result.Problem is null ? result : Explain(worker, result));
+        });
+        return [.. results.OrderBy(static each => each.Options.Seed)];
     }
 
     private RunResult Run(Worker worker, RunOptions options) => journal?.Run(worker, options) ?? worker.Run(options);

@@ -35,9 +35,9 @@ internal static class CommandLine
 
     private static readonly Option<string> s_knobs = new("--knobs")
     {
-        Description = $"The limits of Limits.txt that are small, separated by commas, or {LimitKnobs.Every} or {LimitKnobs.None}.",
+        Description = $"What is small of Limits.txt and Periods.txt, with commas, or {LimitKnobs.Every} or {LimitKnobs.None}.",
         Validators = { static given => Validate(given, static name => name is LimitKnobs.Every or LimitKnobs.None
-            || LimitKnobs.All.Any(each => each.Name == name)) },
+            || LimitKnobs.All.Any(each => each.Name == name) || PeriodKnobs.Names.Contains(name)) },
     };
 
     private static readonly Option<double?> s_coverage =
@@ -51,14 +51,16 @@ internal static class CommandLine
 
     private static readonly Option<long> s_draw = new("--draw") { Description = "The seed that picks the mutants." };
 
+    private static readonly Option<double?> s_bugCpu = new("--bug-seconds") { Description = "The CPU time that each bug gets." };
+
     public static int Run(string[] arguments) => new RootCommand("Runs whole clusters under faults, in virtual time.")
     {
-        Command("run", "Runs seeds.", [s_bug, s_coverage], static given =>
-            Prepare(given, given.GetValue(s_bug)?.Split(',') ?? [], given.GetValue(s_coverage))
+        Command("run", "Runs seeds.", [s_bug], static given =>
+            Prepare(given, given.GetValue(s_bug)?.Split(',') ?? [])
                 .Run(RunsOf(given, given.GetValue(s_bug) ?? ""), given.GetValue(s_cpu) ?? double.MaxValue, given.GetValue(s_repeat))),
-        Command("mutate", "Draws mutants, and tries seeds on each for 100 CPU seconds.", [s_mutants, s_draw], static given =>
-            Hunt(given, Mutants.Draw(given.GetValue(s_mutants), given.GetValue(s_draw)), 100)),
-        Command("bugs", "Puts known bugs back one at a time, and tries seeds on each for ten CPU minutes.", [s_bug], static given =>
+        Command("mutate", "Runs seeds, and then with each mutant that they reach, for 100 CPU seconds.", [s_mutants, s_draw, s_bugCpu],
+            static given => Hunt(given, Mutants.Draw(given.GetValue(s_mutants), given.GetValue(s_draw)), 100)),
+        Command("bugs", "Runs seeds, and then with each known bug that they reach, for ten CPU minutes.", [s_bug, s_bugCpu], static given =>
             Hunt(given, (given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names).ToDictionary(static bug => bug, static _ => ""), 600)),
     }.Parse(arguments).Invoke();
 
@@ -67,6 +69,7 @@ internal static class CommandLine
         Command command = new(name, description)
         {
             s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_setups, s_encrypted, s_knobs, s_trace, s_repeat, s_resume,
+            s_coverage,
         };
         Array.ForEach(own, command.Add);
         command.SetAction(given =>
@@ -79,15 +82,14 @@ internal static class CommandLine
         return command;
     }
 
-    private static int Hunt(ParseResult given, Dictionary<string, string> bugs, double cpuSeconds) =>
-        Prepare(given, bugs.Keys, coverage: null)
-            .Hunt(bugs, RunsOf(given, ""), given.GetValue(s_cpu) ?? cpuSeconds, given.GetValue(s_repeat));
+    private static int Hunt(ParseResult given, Dictionary<string, string> bugs, double bugSeconds) => Prepare(given, bugs.Keys).Hunt(
+        bugs, RunsOf(given, ""), given.GetValue(s_cpu) ?? double.MaxValue, given.GetValue(s_bugCpu) ?? bugSeconds,
+        given.GetValue(s_repeat));
 
-    private static Campaigns Prepare(ParseResult given, IEnumerable<string> bugs, double? coverage)
+    private static Campaigns Prepare(ParseResult given, IEnumerable<string> bugs)
     {
         string[] mutants = [.. bugs.Where(Mutants.IsName)];
-        if (mutants.Length > 0 && coverage is not null)
-            throw new InvalidOperationException("Coverage cannot be measured with a mutant.");
+        double? coverage = given.GetValue(s_coverage);
         PrivateRuntime.Prepare(new(coverage is not null, mutants));
         Probes.Load(PrivateRuntime.App);
         Branches.Load(PrivateRuntime.App);

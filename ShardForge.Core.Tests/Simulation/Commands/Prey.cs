@@ -1,10 +1,13 @@
 namespace ShardForge.Tests.Simulation;
 
-/// <summary>A known bug or a mutant, with what the seeds have done about it so far.</summary>
-internal sealed class Prey(string name, string place)
+/// <summary>A known bug or a mutant, with the seeds that reach it and what they have done about it so far.</summary>
+internal sealed class Prey(string name, string place, RunResult[] passed)
 {
-    private readonly Lock _noting = new();
-    private int _reached, _acted;
+    // A run costs about as much as so many events before it has any.
+    private const int FixedEvents = 30_000;
+
+    private readonly RunResult[] _reaching = Array.FindAll(passed, each => KnownBugs.IsReached(name, each));
+    private int _tried, _changed;
 
     public string Name => name;
 
@@ -15,19 +18,25 @@ internal sealed class Prey(string name, string place)
     public bool IsFound { get; private set; }
 
     /// <summary>Whether a seed has reached the bug, and nobody has explained why it does no harm.</summary>
-    public bool IsSuspect => _reached > 0 && !Mutants.Harmless.ContainsKey(name);
+    public bool IsSuspect => _reaching.Length > 0 && !Mutants.Harmless.ContainsKey(name);
 
-    /// <returns>True if this is the first run that has found the bug.</returns>
-    public bool Note(RunResult result, bool isReached, bool hasActed)
+    /// <summary>Returns the runs whose history the bug can change.</summary>
+    /// <remarks>Those in which a mutant acts most often for their cost take turns with the others, which are more diverse.</remarks>
+    public IEnumerable<RunResult> ChooseRuns()
     {
-        lock (_noting)
-        {
-            (CpuSeconds, _reached, _acted) = (CpuSeconds + result.CpuSeconds, _reached + (isReached ? 1 : 0), _acted + (hasActed ? 1 : 0));
-            return !IsFound && (IsFound = result.Problem is not null);
-        }
+        if (!Mutants.IsName(name))
+            return _reaching;
+        int site = Probes.BugSites[name];
+        RunResult[] acting = Array.FindAll(_reaching, each => each.Acts.ContainsKey(site));
+        return acting.OrderByDescending(each => each.Acts[site] / (FixedEvents + each.Number("events"))).Zip(acting)
+            .SelectMany(static pair => new[] { pair.First, pair.Second }).DistinctBy(static each => each.Options.Seed);
     }
 
+    public void Note(RunResult result, RunResult without) => (CpuSeconds, IsFound, _tried, _changed) =
+        (CpuSeconds + result.CpuSeconds, result.Problem is not null, _tried + 1, _changed + (result.Hash != without.Hash ? 1 : 0));
+
     public string DescribeSurvival() => Mutants.Harmless.TryGetValue(name, out string? why) ? $"It is harmless. {why}"
-        : _reached == 0 ? "No seed has reached it."
-        : $"It has survived {_reached} seeds that reach it, and changed the history of {_acted}.";
+        : _reaching.Length == 0 ? "No seed has reached it."
+        : _tried == 0 ? $"It has survived, because it acts in none of the {_reaching.Length} seeds that reach it."
+        : $"It has survived {_tried} of the {ChooseRuns().Count()} seeds in which it acts, and changed the history of {_changed}.";
 }

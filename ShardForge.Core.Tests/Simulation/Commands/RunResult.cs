@@ -17,6 +17,13 @@ internal sealed record RunResult(RunOptions Options, string? Problem, IReadOnlyD
     public IEnumerable<int> ReachedSites => Figures.GetValueOrDefault("reached", "").Split(' ', StringSplitOptions.RemoveEmptyEntries)
         .Select(static site => int.Parse(site, CultureInfo.InvariantCulture));
 
+    /// <summary>How often each mutant would have acted, by its site.</summary>
+    [JsonIgnore]
+    public IReadOnlyDictionary<int, long> Acts => field ??= Figures.GetValueOrDefault("acts", "")
+        .Split(' ', StringSplitOptions.RemoveEmptyEntries).Select(static each => each.Split(':')).ToDictionary(
+            static each => int.Parse(each[0], CultureInfo.InvariantCulture),
+            static each => long.Parse(each[1], CultureInfo.InvariantCulture));
+
     public static RunResult Parse(RunOptions options, IEnumerable<string> output)
     {
         ILookup<bool, string> lines = output.ToLookup(static line => line.StartsWith('#'));

@@ -13,12 +13,14 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
 {
     public const string Command = "--worker", EndOfRun = "#end";
 
-    /// <summary>The threads and the memory of killed nodes are never freed, so a process is replaced at this size.</summary>
+    /// <summary>The native memory of nodes that do not stop is never freed, so a process is replaced at this size.</summary>
     private const long BytesMax = 2_500L * 1024 * 1024;
 
     private Process? _process;
+    private RunResult? _last;
 
-    public bool IsRunning => _process is not null;
+    /// <summary>Whether a result is the last one of the present process, and not one that has ended a process or was resumed.</summary>
+    public bool HasJustRun(RunResult result) => _process is not null && ReferenceEquals(result, _last);
 
     public RunResult Run(RunOptions options)
     {
@@ -31,7 +33,7 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
         RunResult result = RunResult.Parse(options, line is null ? [.. lines, "The process of the simulation has ended."] : lines);
         if (line is null || result.Number("bytes") > BytesMax)
             Dispose();
-        return result;
+        return _last = result;
     }
 
     public void Dispose()

@@ -62,8 +62,12 @@ internal static class Administrator
 
     public static async Task CheckTablesAsync(ShardForgeCluster db)
     {
-        foreach (ConsistencyProblem problem in (await db.Admin.CheckAsync()).Problems)
+        // A script's trigger can cancel a cascade, as in PostgreSQL, and a backup may have that script's database.
+        foreach (ConsistencyProblem problem in (await db.Admin.CheckAsync()).Problems.Where(static each =>
+            !each.Table.StartsWith("script", StringComparison.Ordinal) || !each.Name.EndsWith("_fkey", StringComparison.Ordinal)))
+        {
             Report.Fail($"Table {problem.Table}, {problem.Name}: {problem.Description} ({string.Join("; ", problem.Examples)})");
+        }
     }
 
     /// <summary>Rewrites every table and moves every sequence, which puts schema changes beside any workload (R47, R48, R122).</summary>

@@ -6,6 +6,9 @@ internal enum Lane
     /// <summary>Machines, disks, clocks, the network and the application. Up to three of these faults overlap.</summary>
     Environment,
 
+    /// <summary>Faults that are in force for as long as others begin, and strike the code that those make run.</summary>
+    Standing,
+
     /// <summary>Commands that no client may notice.</summary>
     Administrator,
 
@@ -51,6 +54,8 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("connection", Lane.Environment, 3, NetworkFaults.BreakConnectionsAsync),
         new("detour", Lane.Environment, 5, NetworkFaults.DetourAsync),
         new("request", Lane.Environment, 4, NetworkFaults.FailRequestsAsync),
+        new("rare-timeout", Lane.Standing, 1, RarePaths.TimeOutAsync),
+        new("rare-stall", Lane.Standing, 1, RarePaths.StallAsync),
         new("transfer", Lane.Administrator, 3, Administrator.TransferLeadershipAsync),
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),

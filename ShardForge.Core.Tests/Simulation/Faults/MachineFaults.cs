@@ -52,19 +52,20 @@ internal static class MachineFaults
             $"Threads of {(host is null ? "all nodes" : nemesis.World.Machines[host.Index].Name)} stall for up to {longest} ms");
         using IDisposable trap = Probes.Trap(sites, site =>
         {
-            if ((host ?? Scheduler.Current.Process.Host) != Scheduler.Current.Process.Host || stallsLeft[site] == 0 || dice.OneIn(2)
-                || !Scheduler.MayPreempt())
-            {
-                return;
-            }
-
-            TimeSpan length = dice.AnyScale(longest / 30, longest);
-            stallsLeft[site]--;
-            if (length.TotalMilliseconds > 10)
-                Report.Detail($"stalls for {length.TotalMilliseconds} ms in {Probes.Names[site]}");
-            Scheduler.Sleep(length);
+            if ((host ?? Scheduler.Current.Process.Host) == Scheduler.Current.Process.Host && dice.OneIn(2) && stallsLeft[site]-- > 0)
+                Stall(site, dice.AnyScale(longest / 30, longest));
         });
         await nemesis.BrieflyAsync();
+    }
+
+    /// <summary>Holds up the running thread, unless that would hold up other processes too.</summary>
+    public static void Stall(int site, TimeSpan length)
+    {
+        if (!Scheduler.MayPreempt())
+            return;
+        if (length.TotalMilliseconds > 10)
+            Report.Detail($"stalls for {length.TotalMilliseconds} ms in {Probes.Names[site]}");
+        Scheduler.Sleep(length);
     }
 
     /// <summary>Kills a process or cuts its power, and sometimes does so again during its recovery.</summary>

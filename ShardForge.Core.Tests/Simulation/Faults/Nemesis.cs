@@ -25,6 +25,9 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
 
     public Dice Dice => dice;
 
+    /// <summary>Completes when no further fault begins.</summary>
+    public Task Ended { get; private set; } = Task.CompletedTask;
+
     /// <summary>The settings that each machine had before a deployment changed them.</summary>
     public List<(Machine Machine, ShardForgeConfig Settings)> OldSettings { get; } = [];
 
@@ -45,8 +48,10 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
         TimeSpan end = Scheduler.RunningTime + length;
         Pace.Rush();
         await Task.Delay(300);
+        Ended = Task.Delay(length);
         await Task.WhenAll(
         [
+            .. world.Plan.FaultsOf(Lane.Standing).Select(fault => fault.StrikeAsync(this)),
             .. Enumerable.Range(0, world.Plan.Overlap).Select(_ => RunLaneAsync(Lane.Environment, end)),
             RunLaneAsync(Lane.Administrator, end),
             RunLaneAsync(Lane.Operator, end),
@@ -123,9 +128,10 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
     {
         if (target is null && dice.OneIn(world.Plan.FollowsOneIn))
             return await FollowEventAsync();
-        int[] sites = dice.Some(target is null ? ChooseSites() : s_sites[target], SitesAimedAt);
+        bool isAnyRare = target is null && dice.OneIn(3);
+        int[] sites = isAnyRare ? Probes.Rare : dice.Some(target is null ? ChooseSites() : s_sites[target], SitesAimedAt);
         TaskCompletionSource<Machine> victim = new();
-        int passes = dice.Between(1, sites is [Probes.Clock] ? 200 : 4);
+        int passes = dice.Between(1, sites is [Probes.Clock] ? 200 : isAnyRare ? 30 : 4);
         using IDisposable trap = Probes.Trap(dice.OneIn(4) ? [] : sites, site =>
         {
             SimulatedProcess process = Scheduler.Current.Process;

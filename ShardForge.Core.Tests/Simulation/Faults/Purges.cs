@@ -21,9 +21,14 @@ internal static class Purges
     public static async Task CheckAsync(ShardForgeCluster db)
     {
         TimeSpan end = Scheduler.RunningTime + s_limit;
+        long rewritten = 0;
         while (await db.Admin.GetPurgeAsync() is { State: PurgeState.Running } status
             && !status.Obstacles.Any(static obstacle => s_lasting.Any(obstacle.Contains)))
         {
+            // With tiny ranges, each of which goes back to cold storage, a purge takes minutes.
+            if (status.Nodes.Sum(static node => node.RewrittenBytes) is var bytes && bytes > rewritten)
+                (rewritten, end) = (bytes, Scheduler.RunningTime + s_limit);
+
             // History ages only while the cluster runs, so after a pause of all nodes it outlasts the window by the wall clock.
             if (Scheduler.RunningTime > end && Scheduler.Now - Scheduler.RunningTime > s_limit
                 && status.Obstacles.Any(static obstacle => obstacle.Contains("keeps its history", StringComparison.Ordinal)))

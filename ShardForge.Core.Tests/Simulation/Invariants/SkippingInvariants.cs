@@ -20,12 +20,16 @@ internal static class SkippingInvariants
         if (!Invariants.Apply || snapshot is null || s_scans++ % ScansPerCheck != 0)
             return;
         List<string> skipping = List(window), whole = List(skips: null);
-        if (!skipping.SequenceEqual(whole, StringComparer.Ordinal))
+
+        // While a scan waits for the disk, a compaction may collect versions below the history limit, also under a snapshot.
+        if (!AreEqual(skipping, whole) && !AreEqual(skipping = List(window), whole) && AreEqual(whole, List(skips: null)))
         {
             Invariants.Fail(
                 $"finds {skipping.Count} versions from {window.Oldest} to {window.Newest} by skipping and {whole.Count} without; "
                 + $"the first that differs is {skipping.Except(whole).Concat(whole.Except(skipping)).FirstOrDefault()}");
         }
+
+        static bool AreEqual(List<string> one, List<string> other) => one.SequenceEqual(other, StringComparer.Ordinal);
 
         List<string> List(TimestampWindow? skips)
         {

@@ -105,6 +105,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             }
         };
         process.Disk!.Files.BeforeOperation += watch;
+        LooseWork.WatchStopped(process);
         await Task.Delay(dice.AnyScale(2, 100));
         return true;
     }

@@ -6,7 +6,8 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>A small bug that the patcher can put at one instruction, behind a switch.</summary>
 /// <param name="Kind">What goes wrong: an <c>fsync</c>, a <c>wait</c>, a <c>guard</c>, a <c>write</c> or a <c>comparison</c>.</param>
 /// <param name="Statement">The statement that it changes.</param>
-/// <param name="Apply">Changes the method. It gets instructions that note the mutant as reached, and load whether it is on.</param>
+/// <param name="Apply">Changes the method. It gets instructions that take whether the mutant would change anything in this pass, note
+/// that, and load whether it is to do so.</param>
 internal sealed record Mutation(string Kind, Statement Statement, Action<Instruction[]> Apply)
 {
     private static readonly string[] s_writes =
@@ -32,17 +33,27 @@ internal sealed record Mutation(string Kind, Statement Statement, Action<Instruc
             OpCode neighbour = s_neighbours.SelectMany(static pair => new[] { pair, (pair.Other, pair.One) })
                 .FirstOrDefault(pair => pair.Item1 == jump.OpCode, (default, OpCodes.Nop)).Item2;
             Instruction target = (Instruction)jump.Operand, pass = Instruction.Create(OpCodes.Brtrue, target);
+            MetadataType? operand = neighbour == OpCodes.Nop ? null : Differences.FindInteger(method, jump.Previous);
             if (neighbour != OpCodes.Nop)
-                yield return new("comparison", statement, isOn => Replace(method, jump, isOn, Instruction.Create(neighbour, target)));
+                yield return new("comparison", statement, isOn =>
+                    Replace(method, jump, [.. Differences.OfJump(method, operand), .. isOn], Instruction.Create(neighbour, target)));
             else if (jump == statement.Code[^1] && Leaves(jump))
-                yield return new("guard", statement, isOn => Edges.Divert(method, jump, [[.. isOn, pass], []]));
+                yield return new("guard", statement, isOn => Edges.Divert(method, jump, [[Differences.Always(), .. isOn, pass], []]));
         }
 
         foreach (Instruction call in statement.Own.Where(static each => each.OpCode == OpCodes.Call || each.OpCode == OpCodes.Callvirt))
         {
             MethodReference called = (MethodReference)call.Operand;
-            if (call.Previous?.OpCode.FlowControl != FlowControl.Meta && Substitute(called) is (string kind, Instruction[] instead))
-                yield return new(kind, statement, isOn => Replace(method, call, isOn, instead));
+            if (call.Previous?.OpCode.FlowControl == FlowControl.Meta || Substitute(called) is not (string kind, Instruction[] instead))
+                continue;
+            yield return new(kind, statement, isOn => Replace(method, call, [.. FindDifference(), .. isOn], instead));
+
+            Instruction[] FindDifference() => kind switch
+            {
+                "wait" => Differences.OfAwait(method, called.DeclaringType),
+                "comparison" => Differences.OfOperators(method, called, (MethodReference)instead[0].Operand),
+                _ => [Differences.Always()],
+            };
         }
     }
 

@@ -88,6 +88,10 @@ internal sealed class Patcher
         TypeDefinition type = method.DeclaringType;
         if (!method.HasBody || method.Body.Instructions.Count < ProbedInstructionsMin || method.IsSpecialName)
             return null;
+
+        // The generated metadata of JSON is built by the first seed of a process, under a lock that all nodes share.
+        if (type.BaseType?.Name == "JsonSerializerContext")
+            return null;
         if (method.Name == "MoveNext" && type.Name.Contains(">d__", StringComparison.Ordinal) && type.Name[1] != '<')
             return $"{type.DeclaringType.FullName}.{type.Name[1..type.Name.IndexOf('>', StringComparison.Ordinal)]}";
         bool isGenerated = method.FullName.Contains("/<", StringComparison.Ordinal) || method.Name[0] == '<'
@@ -104,7 +108,12 @@ internal sealed class Patcher
         // These run before Main or on the runtime's own threads, so they get constant bodies.
         SetBody(Find("System.Marvin", "GenerateSeed"), Instruction.Create(OpCodes.Ldc_I8, 0x5EED5EED5EEDL));
         SetBody(Find("System.HashCode", "GenerateGlobalSeed"), Instruction.Create(OpCodes.Ldc_I4, 0x5EED));
-        SetBody(Find("System.GC", "RunFinalizers"), Instruction.Create(OpCodes.Ldc_I4_0));
+
+        // No finalizer runs, because the collector would choose its time. The objects still leave the queue, which would keep them alive.
+        MethodDefinition finalizers = Find("System.GC", "RunFinalizers");
+        Instruction finalize = finalizers.Body.Instructions.Single(static each => each.OpCode == OpCodes.Calli);
+        (finalize.OpCode, finalize.Operand) = (OpCodes.Pop, null);
+        Edges.InsertAfter(finalizers, finalize, [Instruction.Create(OpCodes.Pop)]);
 
         // This one is native, and needs a body before it can get a hook.
         MethodDefinition threadId = Find("System.Environment", "get_CurrentManagedThreadId");
@@ -135,8 +144,17 @@ internal sealed class Patcher
         File.WriteAllLines(LimitKnobs.ListOf(folder, name), LimitPatch.Apply(_module, statements,
             knob => _table.Fields.FirstOrDefault(each => each.Name == knob) ?? AddField(knob, _module.TypeSystem.Int64)));
 
+        foreach (FieldDefinition period in _module.GetTypes().SelectMany(static type => type.Fields)
+            .Where(static each => each.IsStatic && PeriodKnobs.Names.Contains($"{each.DeclaringType.Name}.{each.Name}")))
+        {
+            period.IsInitOnly = false;
+        }
+
         FieldDefinition mutates = AddField(nameof(Probes.Mutates), _module.TypeSystem.IntPtr);
-        CallSite signature = new(_module.TypeSystem.Boolean) { Parameters = { new(_module.TypeSystem.Int32) } };
+        CallSite signature = new(_module.TypeSystem.Boolean)
+        {
+            Parameters = { new(_module.TypeSystem.Boolean), new(_module.TypeSystem.Int32) },
+        };
         foreach (Mutation mutation in mutations)
         {
             mutation.Apply(

@@ -161,6 +161,8 @@ internal static class Knobs
     // The request may still be on its way when its sender goes on.
     private static async ValueTask<PeerBuffer> LoseReplyAsync(Task reply)
     {
+        _ = reply.ContinueWith(
+            static lost => lost.Exception, CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
         await Task.WhenAny(reply, Task.Delay(Scheduler.Randomness.AnyScale(0.5, 20))).ConfigureAwait(false);
         throw new PeerUnavailableException(PeerFailure.HandlerFailed, mayHaveLeft: true, "The request may have taken effect.");
     }

@@ -51,7 +51,7 @@ internal static class LimitKnobs
         }
     }
 
-    /// <summary>Makes some limits small. Each knob has its own dice, so that it gets the same value when others are left out.</summary>
+    /// <summary>Makes some limits and periods small. Each has its own dice, so that it keeps its value when others are left out.</summary>
     /// <param name="dice">The source of all choices.</param>
     /// <param name="names">The knobs to set, <see cref="Every"/>, <see cref="None"/>, or nothing if the seed is to choose.</param>
     public static void Choose(Dice dice, string names)
@@ -61,16 +61,30 @@ internal static class LimitKnobs
         List<string> drawn = [];
         foreach (LimitKnob knob in All.Where(static each => s_usable.Contains(each.Name)))
         {
-            Dice own = new(salt ^ XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(knob.Name)));
+            Dice own = DiceOf(knob.Name);
             long value = own.Pick(knob.Values);
-            bool isSmall = names.Length == 0 ? own.OneIn(oneIn) : names == Every || names.Split(',').Contains(knob.Name);
+            bool isSmall = IsDrawn(knob.Name, own);
             foreach (Type table in tables)
                 table.GetField(knob.Name)?.SetValue(null, isSmall ? value ^ (knob.Constant ?? 0) : 0);
             if (isSmall)
                 drawn.Add($"{knob.Name}={value}");
         }
 
+        foreach (string name in PeriodKnobs.Names)
+        {
+            Dice own = DiceOf(name);
+            int milliseconds = PeriodKnobs.Draw(name, own);
+            bool isShort = IsDrawn(name, own);
+            PeriodKnobs.Set(name, isShort ? milliseconds : null);
+            if (isShort)
+                drawn.Add($"{name}={milliseconds}ms");
+        }
+
         Drawn = string.Join(' ', drawn);
+
+        Dice DiceOf(string name) => new(salt ^ XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(name)));
+
+        bool IsDrawn(string name, Dice own) => names.Length == 0 ? own.OneIn(oneIn) : names == Every || names.Split(',').Contains(name);
     }
 
     private static IEnumerable<LimitKnob> Read()

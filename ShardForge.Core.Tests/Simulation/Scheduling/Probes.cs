@@ -19,13 +19,13 @@ internal static class Probes
     /// <summary>The start of the names of sites that only tell whether a run has reached the code of a known bug.</summary>
     public const string BugPrefix = "bug ";
 
-    private const int SitesPerAssembly = 8_192, PassesPerEventMax = 20_000_000;
+    private const int SitesPerAssembly = 8_192, PassesPerEventMax = 20_000_000, RareBelow = 8;
 
     private static readonly string[] s_assemblies =
         ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core", "ShardForge.Core.Storage"];
 
-    private static readonly bool[] s_isReached = new bool[(s_assemblies.Length + 1) * SitesPerAssembly];
-    private static readonly Action<int>?[] s_traps = new Action<int>?[s_isReached.Length];
+    private static readonly long[] s_counts = new long[(s_assemblies.Length + 1) * SitesPerAssembly], s_acts = new long[s_counts.Length];
+    private static readonly Action<int>?[] s_traps = new Action<int>?[s_counts.Length];
     private static int s_initializers, s_passes;
     private static long s_event;        // the one whose passes are counted
 
@@ -47,7 +47,14 @@ internal static class Probes
     /// <summary>The site of each mutant, and of each switch and hook of <see cref="KnownBugs"/>. No fault is aimed at these.</summary>
     public static Dictionary<string, int> BugSites { get; } = [];
 
-    public static IEnumerable<int> Reached => Names.Keys.Concat(BugSites.Values).Where(static site => s_isReached[site]);
+    public static IEnumerable<int> Reached => Names.Keys.Concat(BugSites.Values).Where(static site => s_counts[site] > 0);
+
+    /// <summary>The sites that this run has hardly passed so far, such as those of recovery and of the handling of errors.</summary>
+    public static int[] Rare => [.. Names.Keys.Where(static site => s_counts[site] < RareBelow)];
+
+    /// <summary>How often each mutant would have changed what its statement does. Those with no such pass are left out.</summary>
+    public static IEnumerable<(int Site, long Count)> Acts =>
+        BugSites.Values.Where(static site => s_acts[site] > 0).Select(static site => (site, s_acts[site]));
 
     /// <summary>Whether a static constructor is running. Only the first seed of a process runs it, so it must not affect the run.</summary>
     public static bool IsInitializing => s_initializers > 0;
@@ -80,19 +87,20 @@ internal static class Probes
         foreach (string assembly in s_assemblies)
         {
             HookAttribute.Bind(assembly, nameof(Pass), (nint)(delegate*<int, void>)&Pass);
-            HookAttribute.Bind(assembly, nameof(Mutates), (nint)(delegate*<int, bool>)&Mutates);
+            HookAttribute.Bind(assembly, nameof(Mutates), (nint)(delegate*<bool, int, bool>)&Mutates);
         }
     }
 
     public static void Reset()
     {
-        Array.Clear(s_isReached);
+        Array.Clear(s_counts);
+        Array.Clear(s_acts);
         Array.Clear(s_traps);
     }
 
     public static void Pass(int site)
     {
-        s_isReached[site] = true;
+        s_counts[site] += IsInitializing ? 0 : 1;
         (s_event, s_passes) = (Scheduler.EventCount, s_event == Scheduler.EventCount ? s_passes + 1 : 0);
         if (s_passes == PassesPerEventMax)
             Report.Fail($"A thread of {Scheduler.Current.Process.Name} spins without ever waiting.\n{Environment.StackTrace}");
@@ -102,10 +110,11 @@ internal static class Probes
             trap(site);
     }
 
-    public static bool Mutates(int site)
+    public static bool Mutates(bool acts, int site)
     {
-        s_isReached[site] = true;
-        return site == Mutant;
+        s_counts[site]++;
+        s_acts[site] += acts ? 1 : 0;
+        return acts && site == Mutant;
     }
 
     /// <summary>Makes every thread that passes one of the sites call an action, until the result is disposed.</summary>

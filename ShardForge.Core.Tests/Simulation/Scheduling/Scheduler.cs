@@ -23,7 +23,7 @@ internal static class Scheduler
     private const int StackBytes = 8 * 1024 * 1024, FirstThreadId = 1_000_000;
 
     private static readonly PriorityQueue<ScheduledEvent, Due> s_events = new();
-    private static readonly List<SimulatedThread> s_waiters = [], s_readers = [], s_started = [];
+    private static readonly List<SimulatedThread> s_waiters = [], s_readers = [], s_started = [], s_workers = [];
     private static readonly Stack<SimulatedThread> s_idle = new();
     private static readonly XxHash3 s_hash = new();
     private static Dice s_order = null!;
@@ -64,10 +64,9 @@ internal static class Scheduler
         Current = s_caller = NewThread(Director = new("", new Host(-1)));
         Post(Director, TimeSpan.Zero, start);
         Sleep(Timeout.InfiniteTimeSpan);
-
-        // An idle thread that gets the baton without work ends. Any other stays parked for ever.
-        while (s_idle.TryPop(out SimulatedThread? worker))
-            worker.GiveBaton();
+        SimulatedThread.EndAll([.. s_workers, .. s_started]);
+        s_workers.Clear();
+        s_idle.Clear();
         s_events.Clear();
         s_waiters.Clear();
         s_readers.Clear();
@@ -243,6 +242,7 @@ internal static class Scheduler
     {
         using Outside outside = new();
         SimulatedThread worker = NewThread(process);
+        s_workers.Add(worker);
         new Thread(() => RunWorker(worker), StackBytes) { IsBackground = true }.UnsafeStart();
         return worker;
     }
@@ -275,8 +275,6 @@ internal static class Scheduler
             if (PassBaton())
                 me.TakeBaton();
         }
-
-        RuntimeInternals.IsSimulated = false;
     }
 
     private readonly record struct Due(long Ticks, long Sequence) : IComparable<Due>

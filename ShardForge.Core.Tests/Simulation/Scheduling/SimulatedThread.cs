@@ -9,6 +9,8 @@ internal sealed unsafe partial class SimulatedThread
 
     // A native semaphore, because the runtime's own waits are simulated.
     private readonly void* _baton = NativeMemory.AllocZeroed(SemaphoreBytes);
+    private volatile int _nativeId;
+    private volatile bool _isOver, _stays;
 
     public SimulatedThread(SimulatedProcess process, int id, Thread? real)
     {
@@ -41,11 +43,55 @@ internal sealed unsafe partial class SimulatedThread
 
     public void TakeBaton()
     {
+        _nativeId = _nativeId == 0 ? NativeId() : _nativeId;
         while (Wait(_baton) != 0)
         {
             // A signal has interrupted the wait.
         }
+
+        if (!_isOver)
+            return;
+
+        // The runtime would later read the record of an exception from the stack that is gone.
+        if (Marshal.GetExceptionPointers() == 0)
+            Exit(result: 0);
+        _stays = true;
+        while (true)
+            _ = Wait(_baton);
     }
+
+    /// <summary>Ends threads that wait for the baton, without running their <c>finally</c> blocks.</summary>
+    /// <remarks>
+    /// Their stacks would keep all nodes of a run alive, and every garbage collection would walk them. The runtime notices only at the very
+    /// end that a thread has left its managed frames, so nothing may allocate until all are gone. One that is handling an
+    /// exception stays.
+    /// </remarks>
+    public static void EndAll(List<SimulatedThread> threads)
+    {
+        int process = Environment.ProcessId;
+        foreach (SimulatedThread thread in threads)
+        {
+            while (thread._nativeId == 0)
+                Thread.Yield();
+            thread._isOver = true;
+            thread.GiveBaton();
+        }
+
+        foreach (SimulatedThread thread in threads)
+        {
+            while (!thread._stays && Signal(process, thread._nativeId, signal: 0) == 0)
+                Thread.Sleep(1);
+        }
+    }
+
+    [LibraryImport("libc", EntryPoint = "gettid")]
+    private static partial int NativeId();
+
+    [LibraryImport("libc", EntryPoint = "tgkill")]
+    private static partial int Signal(int process, int thread, int signal);
+
+    [LibraryImport("libc", EntryPoint = "pthread_exit")]
+    private static partial void Exit(nint result);
 
     [LibraryImport("libc", EntryPoint = "sem_init")]
     private static partial int Initialize(void* semaphore, int isShared, uint value);

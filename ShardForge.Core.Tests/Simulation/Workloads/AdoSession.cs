@@ -6,7 +6,7 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>A session of the ADO.NET provider. <see cref="Interruptions"/> concern only an impatient one.</summary>
 internal sealed class AdoSession(ShardForgeConnection connection, bool isImpatient = false) : ISqlSession
 {
-    public async Task<List<string?[]>> RunAsync(params Query[] batch)
+    public async Task<List<string?[]>> SendAsync(params Query[] batch)
     {
         using CancellationTokenSource patience = new();
         using IDisposable? interruption = isImpatient ? Interruptions.Plan(patience.Cancel) : null;

@@ -111,23 +111,30 @@ internal sealed class ChainWorkload(Dice dice) : Workload
             TableBytesMax = dice.Pick(1_000, 1 << 20),
         };
         BackupInfo? made = null;
-        await InterruptAsync(mayInterrupt, async token => made = await source.Db.BackupAsync(_store, options, token));
+        bool isResumed = false;
+        while (await InterruptAsync(mayInterrupt, async token => made = await source.Db.BackupAsync(_store, options, token)))
+        {
+            // A call that was interrupted may have finished its backup. If not, it is mostly made again, while the writes go on.
+            if ((made = (await ListAsync()).Find(each => !_made.Exists(known => known.Info.Name == each.Name))) is not null)
+                break;
+            if (dice.OneIn(3))
+                return;
+            isResumed = true;
+            await WriteAsync(source);
+        }
 
-        // A call that was interrupted may have finished its backup.
-        made ??= (await ListAsync()).Find(each => !_made.Exists(known => known.Info.Name == each.Name));
-        if (made is null)
-            return;
-        _made.Add(new(made, source, key, range,
+        _made.Add(new(made!, source, key, range,
             [.. source.Values.Where(each => _ranges[range].Contains(Encoding.UTF8.GetBytes(each.Key)))]));
-        if (isFull && !made.IsFull)
+        if (isFull && !made!.IsFull)
             Report.Fail($"The full backup {made.Name} is an incremental one.");
+        await (isResumed ? RestoreAsync(_made[^1]) : Task.CompletedTask);
     }
 
     private async Task<bool> InterruptAsync(bool mayInterrupt, Func<CancellationToken, Task> call)
     {
         using CancellationTokenSource patience = new();
         Task running = call(patience.Token);
-        if (!mayInterrupt || !dice.OneIn(3) || await Task.WhenAny(running, Task.Delay(dice.AnyScale(20, 300))) == running)
+        if (!mayInterrupt || dice.OneIn(2) || await Task.WhenAny(running, Task.Delay(dice.AnyScale(20, 300))) == running)
         {
             await running;
             return false;

@@ -9,7 +9,15 @@ internal sealed record Query(string Text, params object[] Parameters);
 internal interface ISqlSession : IAsyncDisposable
 {
     /// <summary>Sends queries together, and returns the rows of all. Without <c>begin</c>, they are one transaction.</summary>
-    Task<List<string?[]>> RunAsync(params Query[] batch);
+    async Task<List<string?[]>> RunAsync(params Query[] batch)
+    {
+        List<string?[]> rows = await SendAsync(batch);
+        TableRows.NoteAnswer(batch);
+        return rows;
+    }
+
+    /// <summary>Does the work of <see cref="RunAsync"/>.</summary>
+    Task<List<string?[]>> SendAsync(params Query[] batch);
 
     Task<List<string?[]>> QueryAsync(string text, params object[] parameters) => RunAsync(new Query(text, parameters));
 

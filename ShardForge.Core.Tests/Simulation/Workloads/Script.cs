@@ -99,7 +99,7 @@ internal sealed partial class Script(Client client, string database)
                 return await CommandAsync(name, words);
             WireSession session = _sessions.GetValueOrDefault(name) ?? await ConnectAsync(name, "shardforge", database);
             return statement.StartsWith("START_REPLICATION", StringComparison.Ordinal) ? await StreamAsync(session, statement, due)
-                : Show((await session.RunAsync(new Query(statement)))
+                : Show((await session.SendAsync(new Query(statement)))
                     .Select(static row => string.Join('|', row.Select(static value => value ?? "null"))));
         }
         catch (DbException error) when (IsAnswer(error, due))

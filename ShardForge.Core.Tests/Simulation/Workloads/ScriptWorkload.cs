@@ -5,8 +5,8 @@ namespace ShardForge.Tests.Simulation;
 
 /// <summary>Scripts with known answers, each in a new database: those of <c>Scripts.txt</c>, and files with PostgreSQL's answers.</summary>
 /// <remarks>
-/// A fault may change an answer, because a lock is lost or a sequence has a gap. So a script that goes wrong runs again after the last
-/// repair, and the run fails if it goes wrong twice there.
+/// A fault may change an answer, because a lock is lost or a sequence has a gap. So a script that goes wrong while one can be felt runs
+/// again, in the same kind of database, when none can. Any other wrong answer fails the run.
 /// </remarks>
 internal sealed class ScriptWorkload(Dice dice) : Workload
 {
@@ -17,17 +17,20 @@ internal sealed class ScriptWorkload(Dice dice) : Workload
     private static readonly string[] s_goldenFiles = [.. typeof(Scope).Assembly.GetManifestResourceNames()
         .Where(static name => name.StartsWith("Golden.", StringComparison.Ordinal)).Order(StringComparer.Ordinal)];
 
-    private readonly List<string> _due = [.. dice.Some(Script.Names, AfterFaults), dice.Pick(s_goldenFiles)];
+    private readonly List<Play> _due =
+        [.. dice.Some(Script.Names, AfterFaults).Concat(dice.Some(s_goldenFiles, 2)).Select(name => Play.Draw(name, dice))];
+
     private int _databaseCount, _amongFaultsCount;
 
     public override IEnumerable<Func<Client, Task>> Roles => [PlayAsync];
 
     public override async Task AfterFaultsAsync(Client client, ISqlSession sql)
     {
-        for (; _due is [string name, ..]; _due.RemoveAt(0))
+        for (; _due is [Play play, ..]; _due.RemoveAt(0))
         {
-            if (await RunAsync(client, sql, name) is not null && await RunAsync(client, sql, name) is { } wrong)
-                Report.Fail($"In the script {name}, {wrong}");
+            if (play.IsRepeated)
+                await ErrorJudge.UntilAftermathEndsAsync();
+            await RunAsync(client, sql, play);
         }
     }
 
@@ -80,24 +83,27 @@ internal sealed class ScriptWorkload(Dice dice) : Workload
         // Restores among faults are the job of the workload "backup".
         string name = dice.Pick([.. Script.Names.Where(static each => !each.StartsWith("restore", StringComparison.Ordinal))]);
         _amongFaultsCount++;
-        await client.SqlAsync($"runs the script {name}", Kind, async sql =>
-        {
-            if (await RunAsync(client, sql, name) is not null)
-                _due.Add(name);
-        });
+        await client.SqlAsync($"runs the script {name}", Kind, sql => RunAsync(client, sql, Play.Draw(name, dice)));
     }
 
-    /// <returns>The first wrong answer, or null.</returns>
-    private async Task<string?> RunAsync(Client client, ISqlSession sql, string name)
+    private async Task RunAsync(Client client, ISqlSession sql, Play play)
     {
-        string database = $"script{_databaseCount++}";
-        await sql.QueryAsync($"create database {database} {dice.Pick("", "colocation true", "colocation false")}");
+        (string name, string database, TimeSpan begun) = (play.Name, $"script{_databaseCount++}", Scheduler.RunningTime);
+        await sql.QueryAsync($"create database {database} {play.Options}");
         string? wrong = s_goldenFiles.Contains(name) ? await RunGoldenAsync(client.Db.Sql.ForDatabase(database), name)
             : await new Script(client, database).RunAsync(name);
         client.Note($"has run the script {name}: {wrong ?? "all answers are right."}");
         Report.Count(wrong is null ? "scripts right" : "scripts wrong");
         if (wrong is null)
             await sql.QueryAsync($"drop database {database} with (force)");
-        return wrong;
+        else if (play.IsRepeated || ErrorJudge.Since(begun) == Effects.None)
+            Report.Fail($"In the script {name}, {wrong}");
+        else
+            _due.Add(play with { IsRepeated = true });
+    }
+
+    private sealed record Play(string Name, string Options, bool IsRepeated = false)
+    {
+        public static Play Draw(string name, Dice dice) => new(name, dice.Pick("", "colocation true", "colocation false"));
     }
 }

@@ -33,7 +33,7 @@ internal sealed class WireSession(Stream stream) : ISqlSession
     }
 
     // Batches and statements with parameters use the extended protocol, with all values as text.
-    public async Task<List<string?[]>> RunAsync(params Query[] batch)
+    public async Task<List<string?[]>> SendAsync(params Query[] batch)
     {
         using IDisposable? interruption = Interrupt is null ? null : Interruptions.Plan(Interrupt);
         return await ExchangeAsync(batch is [{ Parameters: [] } query] ? Message('Q', Encoding.UTF8.GetBytes(query.Text + '\0'))
