@@ -28,7 +28,7 @@ public sealed record GoldenFile(string Name)
     /// <summary>Runs the statements through <paramref name="answerAsync"/>, and fails the test if any answer differs.</summary>
     public async Task CheckAsync(Func<string, Task<string>> answerAsync, string hint)
     {
-        if (Name == "Text/Collations.txt")
+        if ((await File.ReadAllTextAsync(Path.Combine(s_root, Name))).Contains("provider = icu", StringComparison.Ordinal))
             Assume.That(Icu.Instance, Is.Not.Null, "The host has no ICU (Debian: the package libicu72).");
         List<string> wrong = [];
         foreach ((string input, string expected) in GoldenCases.Read(Path.Combine(s_root, Name)))
