@@ -270,6 +270,22 @@ internal sealed class ShardReplicaBoundsTests
     }
 
     [Test]
+    public async Task R263_A_purge_gets_its_pass_although_the_history_limit_rises_no_further()
+    {
+        await using ScriptedShard shard = await ScriptedShard.OpenAsync();
+        await Write(shard, Put("k", "1"));
+        Assert.That(await shard[1].RaiseHistoryLimitAsync(shard.Oracle.Last, CancellationToken.None), Is.True);
+        await shard[1].CollectVersionsAsync(entriesMax: 100, CancellationToken.None);
+        Assert.That(shard[1].IsCollectionDue(), Is.False);
+
+        Task purge = shard[1].Versions.PurgeAsync(1 << 20, static _ => Task.CompletedTask, static _ => { }, CancellationToken.None);
+        Assert.That(shard[1].IsCollectionDue(), Is.True);
+        await shard[1].CollectVersionsAsync(entriesMax: 100, CancellationToken.None);
+        await purge;
+        Assert.That(shard[1].IsCollectionDue(), Is.False);
+    }
+
+    [Test]
     public async Task R33_A_replica_installs_a_snapshot_as_its_next_generation_and_continues_from_it()
     {
         InMemoryFileSystem files = new();

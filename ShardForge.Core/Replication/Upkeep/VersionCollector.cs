@@ -19,7 +19,8 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     private readonly GarbageWatch _watch = new(core, versions);
     private byte[]? _collectedUpTo;
     private Timestamp _collectedTombstoneLimit;
-    private ulong _purgeLimit, _searchedLimit;      // a purge needs a pass with this limit; that of the last pass that really ran
+    private long _askedPasses;              // how often a purge has asked for a whole pass
+    private long _askedAtStart, _servedPasses;      // that number at the start of the last pass, and of the last finished one
     private Timestamp _collectedLimit;      // the limit at the start of the last pass
     private ulong _finishedLimit;           // that of the last finished pass; any thread reads it
     private volatile bool _isRewriting;
@@ -30,16 +31,17 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     /// <summary>The number of finished passes.</summary>
     public long Passes { get; private set; }
 
-    /// <summary>Whether a pass is under way, or the history limit has passed enough writes for another.</summary>
+    private bool IsPassAskedFor => Volatile.Read(ref _askedPasses) > _servedPasses;
+
+    /// <summary>Whether a pass is under way, a purge waits for one, or the history limit has passed enough writes for another.</summary>
     public bool IsDue()
     {
         Timestamp limit = Core.Applied.HistoryLimit;
-        if (_collectedUpTo is not null)
+        if (_collectedUpTo is not null || IsPassAskedFor)
             return true;
         if (limit == _collectedLimit)
             return false;
-        if (Volatile.Read(ref _purgeLimit) > _collectedLimit.Value
-            || _watch.IsDue((Core.Engine.GetStatistics()?.DiskBytes ?? 0) / BytesPerWrite))
+        if (_watch.IsDue((Core.Engine.GetStatistics()?.DiskBytes ?? 0) / BytesPerWrite))
             return true;
         Volatile.Write(ref _finishedLimit, limit.Value);
         return false;
@@ -80,12 +82,13 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
     /// </remarks>
     public async ValueTask<bool> CollectAsync(int entriesMax, CancellationToken cancellationToken)
     {
-        if (_collectedUpTo is null && Core.Applied.HistoryLimit == _collectedLimit)
+        if (_collectedUpTo is null && Core.Applied.HistoryLimit == _collectedLimit && !IsPassAskedFor)
             return false;
         if (!TryEnterEngine(out EngineHandle? engine))
             return false;
         try
         {
+            long asked = Volatile.Read(ref _askedPasses);
             Timestamp limit = AppliedState.ReadRecord(engine.Engine).HistoryLimit;
             Timestamp deletesLimit = AppliedState.ReadHeld(engine.Engine).TombstoneLimitAt(limit);
             StorageBatch batch = new();
@@ -95,13 +98,13 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
 
             // Remember the limit of the pass's first step. If the limit has risen since, the next pass revisits the earlier keys.
             if (_collectedUpTo is null)
-                (_collectedLimit, _collectedTombstoneLimit) = (limit, deletesLimit);
+                (_collectedLimit, _collectedTombstoneLimit, _askedAtStart) = (limit, deletesLimit, asked);
             _collectedUpTo = upTo;
             if (upTo is null)
             {
                 Volatile.Write(ref _finishedLimit, _collectedLimit.Value);
                 _watch.NoteSearched(_collectedLimit, _collectedTombstoneLimit);
-                Volatile.Write(ref _searchedLimit, _collectedLimit.Value);
+                Volatile.Write(ref _servedPasses, _askedAtStart);
                 Passes++;
             }
 
@@ -155,10 +158,9 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
             return;
         }
 
-        // Only a pass with a later history limit is sure to have the present tombstone limit.
-        ulong wanted = EngineLimit().Value + 1;
-        Volatile.Write(ref _purgeLimit, wanted);
-        while (Volatile.Read(ref _searchedLimit) < wanted)
+        // Only a pass that begins from now on is sure to have the present limits. A hold may keep them from rising any further.
+        long wanted = Interlocked.Increment(ref _askedPasses);
+        while (Volatile.Read(ref _servedPasses) < wanted)
         {
             waitsFor($"Shard {Shard.Value} is deleting its old versions.");
             await Task.Delay(TimeSpan.FromMilliseconds(100), either.Token).ConfigureAwait(false);
