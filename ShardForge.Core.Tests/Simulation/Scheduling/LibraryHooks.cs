@@ -48,6 +48,9 @@ internal static class LibraryHooks
         return (nint)Pointer.Unbox(s_threadSlot.GetValue(null)!);
     }
 
+    [Hook(typeof(ReadEpoch), nameof(ReadEpoch.Retire), Kind = HookKind.Wraps)]
+    public static void RetireAsOwn(IRetired item) => ReadEpoch.Retire(HookAttribute.Original(new Owned(item, Scheduler.Current.Process)));
+
     [Hook(typeof(ShortSleep), nameof(ShortSleep.For))]
     public static void Sleep(TimeSpan time) => Scheduler.Sleep(time + TimeSpan.FromMicroseconds(50));
 
@@ -105,4 +108,16 @@ internal static class LibraryHooks
 
     private static FieldInfo Field(Type type, string name) => type.GetField(name, BindingFlags.NonPublic | BindingFlags.Static)
         ?? throw new InvalidOperationException($"{type} has no field {name} any more.");
+
+    // A thread of any process may free the object. That can start a thread of its engine, which must belong to the engine's process.
+    private sealed class Owned(IRetired item, SimulatedProcess owner) : IRetired
+    {
+        public void OnUnreachable()
+        {
+            (SimulatedThread thread, SimulatedProcess running) = (Scheduler.Current, Scheduler.Current.Process);
+            thread.Process = owner.IsDead ? running : owner;
+            item.OnUnreachable();
+            thread.Process = running;
+        }
+    }
 }
