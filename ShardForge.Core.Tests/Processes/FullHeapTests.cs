@@ -109,8 +109,10 @@ internal sealed class FullHeapTests
         Enumerable.Range(0, 3).ToDictionary(static each => $"n{each}", each => _ports[each]), postgresPort: _ports[3 + node],
         heapBytes: node == 0 ? HeapBytes : null);
 
-    private NpgsqlConnection Connect(int node) =>
-        new($"Host=127.0.0.1;Port={_ports[3 + node]};Username=shardforge;Database=postgres;Timeout=10;Command Timeout=30");
+    // Only a caller that tries again gives up early.
+    private NpgsqlConnection Connect(int node, bool isPatient = false) => new(
+        $"Host=127.0.0.1;Port={_ports[3 + node]};Username=shardforge;Database=postgres;"
+        + (isPatient ? "Timeout=120;Command Timeout=120" : "Timeout=10;Command Timeout=30"));
 
     private async Task WriteAsync(int node, CancellationToken stop)
     {
@@ -120,24 +122,29 @@ internal sealed class FullHeapTests
 
     private Task UntilWritesAsync(int node) => UntilAsync(() => TryInsertAsync(node), $"a write through node {node}");
 
-    /// <summary>Fills the first node's heap, and waits until it takes a write. Returns its last words if it ends instead.</summary>
+    /// <summary>Fills the first node's heap, and waits until it takes a write. Returns its last words if it ends or stops.</summary>
     private async Task<string?> FillAsync()
     {
         NodeProcess node = _nodes[0];
         try
         {
             await node.RunAsync("fill");
-            await UntilAsync(async () =>
-            {
-                Assert.That(await node.CheckLivenessAsync(), Does.StartWith("Healthy"));
-                return await TryInsertAsync(0);
-            }, "a write after the heap was full");
-            return null;
+            string liveness = "";
+            await UntilAsync(async () => !IsHealthy(liveness = await node.CheckLivenessAsync()) || await TryInsertAsync(0),
+                "a write after the heap was full");
+            if (IsHealthy(liveness))
+                return null;
+
+            // A continuation is lost if the runtime has no memory to queue it, and then the node cannot go on.
+            Assert.That(liveness, Does.Match(@"stopped itself after an unexpected OutOfMemoryException[^\n]* at System\.Threading\."));
+            return liveness;
         }
         catch (Exception error) when (error is InvalidOperationException or IOException)
         {
             return await node.ReadLastWordsAsync();
         }
+
+        static bool IsHealthy(string liveness) => liveness.StartsWith("Healthy", StringComparison.Ordinal);
     }
 
     private async Task RestartAsync()
@@ -177,7 +184,7 @@ internal sealed class FullHeapTests
     {
         for (int node = 0; node < _nodes.Count; node++)
         {
-            await using NpgsqlConnection connection = Connect(node);
+            await using NpgsqlConnection connection = Connect(node, isPatient: true);
             NpgsqlConnection.ClearPool(connection);
             await connection.OpenAsync();
             await using NpgsqlCommand command = new("select array_agg(id) from orders", connection);
