@@ -18,6 +18,9 @@ internal sealed class HookedEngineFactory(IStorageEngineFactory inner) : IStorag
     /// <summary>Called before one version of a key is read.</summary>
     public Action OnVersionRead { get; set; } = static () => { };
 
+    /// <summary>Called before a snapshot is taken.</summary>
+    public Action OnSnapshot { get; set; } = static () => { };
+
     public bool UsesFileSystem => inner.UsesFileSystem;
 
     public async ValueTask<IStorageEngine> OpenAsync(string? directory, CancellationToken cancellationToken = default) =>
@@ -61,7 +64,11 @@ internal sealed class HookedEngineFactory(IStorageEngineFactory inner) : IStorag
             return inner.Scan(range, options);
         }
 
-        public IStorageSnapshot CreateSnapshot() => inner.CreateSnapshot();
+        public IStorageSnapshot CreateSnapshot()
+        {
+            hooks.OnSnapshot();
+            return inner.CreateSnapshot();
+        }
 
         public ValueTask<IStorageTransaction> BeginTransactionAsync(CancellationToken cancellationToken = default) =>
             inner.BeginTransactionAsync(cancellationToken);

@@ -1,10 +1,12 @@
 using ShardForge.Common;
 using ShardForge.Mvcc;
+using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
+using ShardForge.Tests.Replication;
 using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Transactions;
@@ -59,6 +61,43 @@ public sealed class StagingRuleTests
         await cluster[0].RunAsync("begin; insert into s select i, i from generate_series(1, 40) i; commit");
 
         Assert.That(await cluster[0].RunAsync("select pg_table_size('s') > 0, pg_relation_size('s_code_key') > 0"), Is.EqualTo("t|t"));
+        cluster[0].PausePublishing(isPaused: false);
+    }
+
+    [Test]
+    public async Task R89_A_get_that_has_seen_the_record_prepared_finds_a_write_that_is_published_meanwhile()
+    {
+        HookedEngineFactory engines = new(StorageEngines.Lsm());
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1, engines);
+        cluster[0].PausePublishing();
+        Task<Action> committed = cluster[0].StopAtAsync(StagedPhase.Committed);
+        Task<string> large = cluster[0].RunAsync("begin; update t set v = 1; commit");
+        Action tellShards = await committed;
+        ShardReplica replica = cluster[0].Node.Replicas.First(static each => each.Staged is [{ Ranges.Count: > 0 }]);
+
+        List<DecidedTransaction> decided = [];
+        Timestamp readAt = (await cluster[0].GetFeedPositionAsync()).Timestamp;
+        GetRequest get = new() { Key = replica.Staged[0].Ranges[0].Start, ReadAt = readAt, Decided = decided };
+        TaskCompletionSource paused = new(TaskCreationOptions.RunContinuationsAsynchronously), goesOn = new();
+        AsyncLocal<bool> isReader = new();
+        engines.OnSnapshot = () => _ = isReader.Value && paused.TrySetResult() && goesOn.Task.Wait(SqlCalls.Limit);
+        Task<ShardResponse> read = Task.Run(() =>
+        {
+            isReader.Value = true;
+            return replica.ExecuteAsync(new(replica.Shard, replica.Options.Epoch, get), CancellationToken.None).AsTask();
+        });
+        await paused.Task.WaitAsync(SqlCalls.Limit);
+
+        // A later writer publishes the staged writes of its keys.
+        tellShards();
+        await large;
+        decided.Add(new(replica.Staged[0].Id, replica.Staged[0].Commit));
+        cluster[0].Staging().BufferBytes = long.MaxValue;
+        await cluster[0].RunAsync("update t set v = 2");
+        goesOn.SetResult();
+
+        ShardResponse response = await read;
+        Assert.That((response.Status, response.Timestamp), Is.EqualTo((ShardStatus.Ok, decided[0].Commit)));
         cluster[0].PausePublishing(isPaused: false);
     }
 

@@ -482,8 +482,11 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         {
             case LockVisibility.Undecided:
                 return Responses.Locked(key.ToArray(), met.WithoutValue());
+            case LockVisibility.Committed when commit <= version.Timestamp:
+                // The record is older than the snapshot, and its write has been published meanwhile (R89).
+                Invariant.Check(StagedTransaction.IsStaged(met));
+                return null;
             case LockVisibility.Committed:
-                Invariant.Check(commit > version.Timestamp);
                 byte[]? value = readAt == Timestamp.Max ? met.Value : met.ValueAt(readAt, commit);
                 return ValueOf(value, commit, VersionHeader.ExpiryAfter(commit, met.LifeMilliseconds), readAt, shape, ref expiry);
             default:
