@@ -45,7 +45,8 @@ public sealed record StorageRepair
 
     /// <summary>
     /// Whether the manifest, which lists the live SSTables, was readable. If not, all SSTables in the directory were merged by sequence
-    /// number, so data from obsolete files that were not yet deleted may have reappeared.
+    /// number, so data from obsolete files that were not yet deleted may have reappeared. Only the manifest has the sequence number of
+    /// an ingested file that no compaction has rewritten, so its entries then count as older than all other values and deletes.
     /// </summary>
     public bool ManifestWasIntact { get; init; }
 }
