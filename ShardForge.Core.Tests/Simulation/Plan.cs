@@ -72,24 +72,31 @@ internal sealed record Plan
     public Fault[] FaultsOf(Lane lane) =>
         [.. Faults.Select(static name => Fault.All.Single(each => each.Name == name)).Where(each => each.Lane == lane)];
 
-    /// <param name="dice">The source of all choices.</param>
+    /// <param name="seed">The seed, which says what each <see cref="Deck"/> deals.</param>
+    /// <param name="dice">The source of all other choices.</param>
     /// <param name="given">The setups of the run, or null if the seed is to choose.</param>
     /// <param name="added">Setups that the run gets in any case.</param>
-    public static Plan Choose(Dice dice, Setup? given, Setup added)
+    public static Plan Choose(int seed, Dice dice, Setup? given, Setup added)
     {
+        // The workloads without a cluster are cheap, so every fourth seed has only those. The others take turns at the decks.
+        int turn = seed - (seed / 4);
+
         // The weights of the lists are only what most seeds begin with. The others take everything as equally likely.
         bool isEven = dice.OneIn(3);
-        Setup drawn = s_setups.Where(_ => dice.OneIn(7)).Aggregate(Setup.None, static (all, each) => all | each.Setup);
+        Setup dealt = Deck.Deal([.. s_setups.Select(static each => each.Setup), .. new Setup[5]], turn)[0];
+        Setup drawn = s_setups.Where(_ => dice.OneIn(16)).Aggregate(dealt, static (all, each) => all | each.Setup);
         Setup chosen = (given ?? drawn) | added;
         (Setup Setup, string[] Workloads, string Fault)[] setups = Array.FindAll(s_setups, each => chosen.HasFlag(each.Setup));
 
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
-        bool isGentle = dice.OneIn(10), isOperated = !isGentle && dice.OneIn(3);
+        bool isOperated = Deck.Deal([true, false, false], turn)[0], isGentle = !isOperated && dice.OneIn(7);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
-        (string Name, string[] Faults)[] workloads = dice.Some(
-            Workload.All.Where(static each => each.Weight > 0)
-                .SelectMany(each => Enumerable.Repeat((each.Name, each.Faults), isEven ? 1 : each.Weight)),
-            isOperated ? 1 : dice.Pick(1, 1, 2, 2, 3));
+        (string Name, int Weight, string[] Faults)[] all = [.. Workload.All.Select(static each => (each.Name, each.Weight, each.Faults))];
+        (string Name, int Weight, string[] Faults)[] workloads =
+        [
+            .. Deck.Deal(Deck.Of(all, static each => each.Weight), turn, 2).Take(dice.OneIn(4) ? 1 : 2),
+            .. dice.Some(all.SelectMany(static each => Enumerable.Repeat(each, each.Weight)), !isOperated && dice.OneIn(8) ? 1 : 0),
+        ];
         bool isAimed = !isGentle && !isOperated && !dice.OneIn(3);
         return new()
         {
@@ -113,30 +120,35 @@ internal sealed record Plan
             BeginsPlain = dice.OneIn(3) && !chosen.HasFlag(Setup.Shared),
 
             // The workloads that make backups share their keys and their chain.
-            Workloads =
+            Workloads = seed % 4 == 0 ? ["engine", "chains"] :
             [
                 .. workloads.Select(static each => each.Name).Concat(setups.SelectMany(static each => each.Workloads))
                     .DistinctBy(static name => name is "archive" or "schedule" ? "backup" : name, StringComparer.Ordinal),
                 "engine",
-                .. dice.OneIn(5) ? ["chains"] : Array.Empty<string>(),
             ],
             Faults =
             [
-                .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3)),
-                .. Some(Lane.Environment, isGentle ? 0 : isOperated || isAimed ? dice.Below(3) : dice.Between(2, 7)),
-                .. Some(Lane.Standing, isGentle ? 0 : dice.Pick(0, 1, 2)),
+                .. Some(Lane.Administrator, dice.Between(isGentle ? 2 : 0, 3), turn),
+                .. Some(Lane.Environment, isGentle ? 0 : isOperated || isAimed ? dice.Below(3) : dice.Between(2, 7), turn),
+                .. Some(Lane.Standing, isGentle ? 0 : dice.Pick(0, 1, 2), turn),
                 .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
-                .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0),
+                .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0,
+                    isOperated ? turn / 3 : dice.Below(1_000)),
                 .. dice.OneIn(5) && !chosen.HasFlag(Setup.Cold) ? ["disaster"] : Array.Empty<string>(),
-                .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0),
-                .. Some(Lane.Decay, dice.OneIn(3) ? 1 : 0),
+                .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0, turn),
+                .. Some(Lane.Decay, dice.OneIn(3) ? 1 : 0, turn),
                 .. setups.Where(each => !isGentle || each.Setup == Setup.Upgrade).Select(static each => each.Fault),
             ],
         };
 
-        string[] Some(Lane lane, int count) =>
-            dice.Some(Fault.All.Where(each => each.Lane == lane && each.Weight > 0)
-                .SelectMany(each => Enumerable.Repeat(each.Name, isEven ? 1 : each.Weight)), count);
+        // The first fault of a lane is dealt.
+        IEnumerable<string> Some(Lane lane, int count, int place)
+        {
+            Fault[] faults = [.. Fault.All.Where(each => each.Lane == lane && each.Weight > 0)];
+            return Deck.Deal(Deck.Of(faults, static each => each.Weight), place)
+                .Concat(dice.Some(faults.SelectMany(each => Enumerable.Repeat(each, isEven ? 1 : each.Weight)), count))
+                .Take(count).Select(static each => each.Name);
+        }
     }
 
     /// <summary>

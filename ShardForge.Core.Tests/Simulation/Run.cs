@@ -50,7 +50,7 @@ internal sealed class Run(World world, Dice dice)
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
         Setup? setups = options.Setups.Length == 0 ? null : Enum.Parse<Setup>(options.Setups, ignoreCase: true);
-        Plan plan = Plan.Choose(dice.Split(), setups, options.IsEncrypted ? Setup.Encrypted : Setup.None);
+        Plan plan = Plan.Choose(options.Seed, dice.Split(), setups, options.IsEncrypted ? Setup.Encrypted : Setup.None);
         plan = plan with
         {
             Workloads = options.Workloads.Length == 0 ? plan.Workloads : options.Workloads.Split(','),
@@ -138,7 +138,7 @@ internal sealed class Run(World world, Dice dice)
         LooseWork.CheckErrors();
         if (dice.OneIn(4) && new BrokenTables(dice.Split()) is var broken)
             await OnNodeAsync(world.Members[0], "corrupts its tables, and checks them", (db, _) => broken.CheckAsync(db));
-        await Leftovers.StopAsync(dice.Pick(world.Serving));
+        await Leftovers.StopAsync(dice.Pick(world.Serving), dice);
         Scheduler.End();
     }
 

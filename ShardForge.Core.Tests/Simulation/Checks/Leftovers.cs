@@ -23,9 +23,10 @@ internal static class Leftovers
             static node => Task.FromResult(node.IsOpen ? HeldMemory.Find(node.Db!.Node) : "it is opening"), otherwise: "it is down"));
     }
 
-    /// <summary>Stops a node, which must end and close all its files.</summary>
-    public static async Task StopAsync(Machine machine)
+    /// <summary>Stops a node, which must end and close all its files, also if some steps of the stop are slow.</summary>
+    public static async Task StopAsync(Machine machine, Dice dice)
     {
+        using IDisposable? stalls = dice.OneIn(2) ? RarePaths.Stall(dice.Split(), longest: 20, oneIn: 8) : null;
         SimulatedProcess? process = machine.Node?.Process;
         await Quiescence.StopAsync(machine);
         OpenFiles.RequireNone(process, "has stopped its node");

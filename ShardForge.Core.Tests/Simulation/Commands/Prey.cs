@@ -21,14 +21,19 @@ internal sealed class Prey(string name, string place, RunResult[] passed)
     public bool IsSuspect => _reaching.Length > 0 && !Mutants.Harmless.ContainsKey(name);
 
     /// <summary>Returns the runs whose history the bug can change.</summary>
-    /// <remarks>Those in which a mutant acts most often for their cost take turns with the others, which are more diverse.</remarks>
+    /// <remarks>
+    /// Those in which a mutant acts most often take turns with those that take rare branches in its file, each for their cost. Without
+    /// coverage, the second kind are all seeds in their order.
+    /// </remarks>
     public IEnumerable<RunResult> ChooseRuns()
     {
         if (!Mutants.IsName(name))
             return _reaching;
         int site = Probes.BugSites[name];
         RunResult[] acting = Array.FindAll(_reaching, each => each.Acts.ContainsKey(site));
-        return acting.OrderByDescending(each => each.Acts[site] / (FixedEvents + each.Number("events"))).Zip(acting)
+        IEnumerable<RunResult> unusual = acting.Zip(Branches.RaritiesOf(acting, file: place.Split(':')[0]))
+            .OrderByDescending(static each => each.Second / CostOf(each.First)).Select(static each => each.First);
+        return acting.OrderByDescending(each => Math.Sqrt(each.Acts[site]) / CostOf(each)).Zip(unusual)
             .SelectMany(static pair => new[] { pair.First, pair.Second }).DistinctBy(static each => each.Options.Seed);
     }
 
@@ -39,4 +44,6 @@ internal sealed class Prey(string name, string place, RunResult[] passed)
         : _reaching.Length == 0 ? "No seed has reached it."
         : _tried == 0 ? $"It has survived, because it acts in none of the {_reaching.Length} seeds that reach it."
         : $"It has survived {_tried} of the {ChooseRuns().Count()} seeds in which it acts, and changed the history of {_changed}.";
+
+    private static double CostOf(RunResult run) => FixedEvents + run.Number("events");
 }

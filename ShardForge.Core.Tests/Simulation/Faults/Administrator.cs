@@ -48,13 +48,22 @@ internal static class Administrator
             () => admin.GetStatusAsync(), () => admin.GetLocksAsync(), () => admin.GetTransactionsAsync(), () => admin.GetTablesAsync(),
             () => admin.GetDatabasesAsync(), () => admin.GetSessionsAsync(), () => admin.GetEventsAsync(), () => admin.GetSettingsAsync(),
             () => admin.GetSettingHistoryAsync(), () => admin.GetBackupsAsync(), () => admin.PingAsync(commits: dice.OneIn(2)),
-            () => admin.RecordActionAsync("An administrator has looked."), () => admin.RemoveNodeAsync(db.NodeId, dryRun: true),
+            () => RecordAsync(admin, dice.Letters(8)), () => admin.RemoveNodeAsync(db.NodeId, dryRun: true),
             () => admin.DrainNodeAsync(db.NodeId, dryRun: true), () => admin.FinishUpgradeAsync(dryRun: true),
             () => admin.GetTasksAsync(),
         ];
         foreach (Func<Task> call in dice.Some(calls, 6))
             await call();
     });
+
+    private static async Task RecordAsync(IClusterAdmin admin, string action)
+    {
+        await admin.RecordActionAsync(action);
+        ClusterListing<ClusterEvent> events = await admin.GetEventsAsync(int.MaxValue);
+        bool mayBeGone = events.Warnings.Count > 0 || LimitKnobs.Drawn.Contains("EventHistory.", StringComparison.Ordinal);
+        if (events.Items.Count(each => each.Text == action) is var count && count != 1 && !(count == 0 && mayBeGone))
+            Report.Fail($"An action that was just recorded is {count} times in the history of events.");
+    }
 
     /// <summary>Finds what is wrong now, before a later write or schema change covers it up.</summary>
     public static Task CheckAsync(Nemesis nemesis) => CommandAsync(nemesis, "checks tables or replicas",

@@ -51,7 +51,7 @@ internal static class Decay
         await Administrator.CommandAsync(nemesis, machine, "scrubs its files",
             static (db, _) => db.Node.Repair.Scrubber.RunPassAsync(bytesPerSecond: null, CancellationToken.None));
         await World.UntilAsync($"{machine.Name} has written {path} again", () => Task.FromResult(machine.Disk.FindCorruptFile(path)));
-        await Leftovers.StopAsync(machine);
+        await Leftovers.StopAsync(machine, nemesis.Dice);
         machine.Start();
         await nemesis.World.UntilHealthyAsync();
     }

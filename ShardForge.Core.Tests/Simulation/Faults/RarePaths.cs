@@ -42,15 +42,21 @@ internal static class RarePaths
     {
         Dice dice = nemesis.Dice.Split();
         (double longest, int oneIn) = dice.Pick((3.0, 3), (40.0, 20), (600.0, 100));
+        using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.Delay, $"Threads stall in rare code for up to {longest} ms");
+        using IDisposable trap = Stall(dice, longest, oneIn);
+        await nemesis.Ended;
+    }
+
+    /// <summary>Holds up one in so many of those passes, for up to so many milliseconds, until the result is disposed.</summary>
+    public static IDisposable Stall(Dice dice, double longest, int oneIn)
+    {
         int[] sites = Probes.Rare;
         Dictionary<int, int> passesLeft = sites.ToDictionary(static site => site, static _ => 10);
-        using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.Delay, $"Threads stall in rare code for up to {longest} ms");
-        using IDisposable trap = Probes.Trap(sites, site =>
+        return Probes.Trap(sites, site =>
         {
             if (passesLeft[site]-- > 0 && dice.OneIn(oneIn))
                 MachineFaults.Stall(site, dice.AnyScale(longest / 30, longest));
         });
-        await nemesis.Ended;
     }
 
     // The router takes this error for the end of its time limit.

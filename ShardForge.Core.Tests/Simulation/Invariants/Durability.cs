@@ -207,7 +207,8 @@ internal sealed class Durability
         // Without its identity, what comes back in a directory would count as somebody else's.
         if (NameOf(path) == DiskIdentity.FileName && Unsynced.FindReturning(Path.GetDirectoryName(path)!) is { } deleted)
             Fail($"deletes {path}, although the deletion of {deleted} is not durable");
-        if (path.StartsWith(SimulatedStore.Folder, StringComparison.Ordinal) && !IsIncoming(path))
+        bool isObject = path.StartsWith(SimulatedStore.Folder, StringComparison.Ordinal) && !IsIncoming(path);
+        if (isObject || NameOf(path) == "node")
             Owe(path);
     }
 

@@ -34,6 +34,13 @@ internal static class Quiescence
         store.Reads.Check(reads);
         await dice.Pick(world.Members).CallAsync(node => Task.FromResult(CompareWithModel(node.Db!.Node, dice)), World.RecoveryLimit);
 
+        await using IdleFeed? feed = dice.OneIn(2) ? await IdleFeed.OpenAsync(world, dice) : null;
+        await UntilAtRestAsync(world);
+        await (feed?.CheckAsync(world, dice) ?? Task.CompletedTask);
+    }
+
+    private static async Task UntilAtRestAsync(World world)
+    {
         int replicas = world.Serving.Sum(static machine => 1 + (machine.Node?.Db?.Node.Replicas.Count ?? 0));
         for (long first = Scheduler.EventCount, before = first; ; before = Scheduler.EventCount)
         {

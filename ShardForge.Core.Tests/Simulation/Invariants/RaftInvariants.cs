@@ -98,6 +98,18 @@ internal static class RaftInvariants
             Invariants.Fail($"commits index {committed} of shard {group.Shard}, which is durable on {copies} of {members.Length} replicas");
     }
 
+    // Only then does each majority of the new members overlap each one that can still elect a leader (R39).
+    [Hook(typeof(MemberChanges), "TryAppend", Kind = HookKind.Observes)]
+    public static void ChangeMembers(MemberChanges changes, Term term, byte[] configuration, ref LogIndex index)
+    {
+        RaftGroup group = GroupOf(changes);
+        if (group.Leader.Current is { } leadership && leadership.Term == term
+            && (group.Log.Committed < leadership.Barrier || group.Log.Committed < group.Log.Stored.LastConfiguration.Index))
+        {
+            Invariants.Fail($"changes the members of shard {group.Shard} before the last change and an entry of its term are committed");
+        }
+    }
+
     [Hook(typeof(Candidacy), nameof(Candidacy.Promise), Kind = HookKind.Observes)]
     public static void PromiseLease(Candidacy candidacy, Term term)
     {
@@ -173,6 +185,9 @@ internal static class RaftInvariants
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
     private static extern ref RaftGroup GroupOf(Candidacy candidacy);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<group>P")]
+    private static extern ref RaftGroup GroupOf(MemberChanges changes);
 
     [UnsafeAccessor(UnsafeAccessorKind.Method, Name = "get_Voters")]
     private static extern Follower[] VotersOf(RaftLeadership leadership);

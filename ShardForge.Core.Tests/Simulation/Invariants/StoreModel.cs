@@ -118,6 +118,7 @@ internal sealed class StoreModel
             key.EngineKey = write.Key.ToArray();
             key.Add(version);
             _feeds.Add(key, version);
+            LeaseInvariants.NoteVersion(key.Bytes);
             if (!header.IsDeleted)
                 Committed?.Invoke(key.Bytes, commit, write.Value[headerBytes..]);
         }

@@ -142,7 +142,9 @@ internal sealed class SimulatedDisk
     {
         if (_dice.Some(ListFiles(Root, ".seg"), 1) is not [string path] || Read(path) is not [_, ..] bytes)
             return static () => null;
-        int offset = _dice.Below(Math.Max(1, bytes.AsSpan().LastIndexOfAnyExcept((byte)0)));
+
+        // The header is short, and says what the rest means.
+        int offset = _dice.Below(Math.Clamp(bytes.AsSpan().LastIndexOfAnyExcept((byte)0), 1, _dice.OneIn(4) ? 64 : int.MaxValue));
         return () =>
         {
             if (!_memory.FileExists(path))

@@ -13,6 +13,7 @@ internal sealed class SimulatedStore : IObjectStore
     private readonly Dice _dice;
     private readonly FaultyFileSystem? _share;
     private readonly IObjectStore _inner;
+    private int _travels, _travellers;
 
     /// <param name="dice">The source of all choices.</param>
     /// <param name="isFolder">Whether the store is a folder on a network share, and not a service such as S3.</param>
@@ -33,6 +34,17 @@ internal sealed class SimulatedStore : IObjectStore
 
     /// <summary>Loses what the share has not fsynced. Requests in progress fail.</summary>
     public void CutPower() => _share?.PowerCut(_dice.Below(int.MaxValue));
+
+    /// <summary>Makes a call while nobody else uses the store. Once it has returned, its caller could close the store.</summary>
+    public async Task<T> AloneAsync<T>(Task<T> call)
+    {
+        T result = await call;
+        (int travels, int travellers) = (_travels, _travellers);
+        await Task.Delay(10);
+        if (travellers > 0 || _travels > travels)
+            Report.Fail($"A call has returned {result}, but still uses its store.");
+        return result;
+    }
 
     public async Task PutAsync(string name, Stream content, bool onlyIfAbsent = false, CancellationToken cancellationToken = default)
     {
@@ -65,6 +77,8 @@ internal sealed class SimulatedStore : IObjectStore
 
     private async Task TravelAsync(CancellationToken cancellationToken)
     {
+        (_travels, _travellers) = (_travels + 1, _travellers + 1);
+        using Undo arrival = new(() => _travellers--);
         await Task.Delay(_dice.AnyScale(1, 8), cancellationToken);
         if (Outages.Exists(_dice.OneIn))
             throw new IOException("The store does not answer.");

@@ -44,10 +44,10 @@ internal static unsafe class Branches
     public static double Summarize(IEnumerable<RunResult> results)
     {
         bool[] isTaken = new bool[s_places.Length];
-        foreach (byte[] bits in results.Select(static each => Convert.FromBase64String(each.Figures.GetValueOrDefault("branches", ""))))
+        foreach (byte[] bits in results.Select(BitsOf))
         {
-            for (int i = 0; i < Math.Min(isTaken.Length, 8 * bits.Length); i++)
-                isTaken[i] |= (bits[i / 8] & (1 << (i % 8))) != 0;
+            for (int i = 0; i < isTaken.Length; i++)
+                isTaken[i] |= Has(bits, i);
         }
 
         Branch[] all = [.. s_places.Select(static place => place.Split('\t'))
@@ -63,6 +63,23 @@ internal static unsafe class Branches
         Console.WriteLine($"\nThe seeds took {ShareOf(all):0.0} % of {all.Length} branches. The others are in {file}");
         return ShareOf(all);
     }
+
+    /// <summary>Shares out a point for each branch of a file among the runs that have taken it, and returns what each has got.</summary>
+    public static double[] RaritiesOf(RunResult[] results, string file)
+    {
+        (byte[][] bits, double[] points) = (Array.ConvertAll(results, BitsOf), new double[results.Length]);
+        foreach ((int branch, _) in s_places.Index().Where(place => place.Item.StartsWith(file + '\t', StringComparison.Ordinal)))
+        {
+            int[] takers = [.. Enumerable.Range(0, bits.Length).Where(run => Has(bits[run], branch))];
+            Array.ForEach(takers, run => points[run] += 1.0 / takers.Length);
+        }
+
+        return points;
+    }
+
+    private static byte[] BitsOf(RunResult result) => Convert.FromBase64String(result.Figures.GetValueOrDefault("branches", ""));
+
+    private static bool Has(byte[] bits, int branch) => branch / 8 < bits.Length && (bits[branch / 8] & (1 << (branch % 8))) != 0;
 
     private static double ShareOf(IEnumerable<Branch> branches) => branches.Average(static each => each.IsTaken ? 100 : 0);
 

@@ -4,6 +4,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Node.Monitoring;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Cold;
 
@@ -29,6 +30,7 @@ internal static class LibraryHooks
         Field(typeof(PeerCalls), "s_lastCorrelation").SetValue(null, 0UL);
         Field(typeof(ReadEpoch), "s_isCollectQueued").SetValue(null, 0);
         Field(typeof(ReadEpoch), "s_waitingStamp").SetValue(null, 0L);
+        ((ConditionalWeakTable<TimeProvider, StrongBox<long>>)Field(typeof(UuidFunctions), "s_last").GetValue(null)!).Clear();
         ((List<nint>)Field(typeof(ReadEpoch), "s_slots").GetValue(null)!).Clear();
         ((Queue<(long, IRetired)>)Field(typeof(ReadEpoch), "s_retired").GetValue(null)!).Clear();
     }

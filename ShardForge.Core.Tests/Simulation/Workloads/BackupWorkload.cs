@@ -26,7 +26,7 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
 
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
     {
-        IObjectStore store = Valuables.StoreOf(db);
+        SimulatedStore store = (SimulatedStore)Valuables.StoreOf(db);
         if (_hasBegunToRestore)
         {
             await RestoreAsync(db, sql);
@@ -34,7 +34,7 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
         }
 
         await BackUpAsync(db, isFull: false);
-        ((SimulatedStore)store).CutPower();
+        store.CutPower();
         if (_prunes && dice.OneIn(2))
             await Backups.PruneAsync(store, Chain, new() { KeepCount = 2, Force = true });
 
@@ -46,7 +46,7 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
         }
 
         // A fault can take away history that the archive has not sent, which leaves a gap.
-        BackupVerification verified = await Backups.VerifyAsync(store, Chain, BackupCheck.Content, _data.Encryption);
+        BackupVerification verified = await store.AloneAsync(Backups.VerifyAsync(store, Chain, BackupCheck.Content, _data.Encryption));
         bool mayHaveGap = archives && (ErrorJudge.Since(TimeSpan.Zero) & (Effects.LostHistory | Effects.FullDisk)) != Effects.None;
         if (!verified.IsSound && !mayHaveGap)
             Report.Fail($"The backups are not sound: {string.Join(' ', verified.Problems)}");

@@ -60,7 +60,7 @@ internal sealed class ChainWorkload(Dice dice) : Workload
         Func<Task>[] steps = [BackUpAsync, BackUpAsync, BackUpAsync, BackUpAsync, PruneAsync, VerifyAsync, RestoreAsync];
         for (int left = 14; left > 0; left--)
             await (_made.Count == 0 ? BackUpAsync() : dice.Pick(steps)());
-        await (_made.Count == 0 ? Task.CompletedTask : LoseObjectAsync());
+        await (_made.Count == 0 ? Task.CompletedTask : dice.OneIn(2) ? LoseObjectAsync() : CorruptObjectAsync());
         foreach (Source source in _sources)
             await source.Db.DisposeAsync();
         Scheduler.Post(Scheduler.Director, TimeSpan.Zero, ended.SetResult);
@@ -112,7 +112,8 @@ internal sealed class ChainWorkload(Dice dice) : Workload
         };
         BackupInfo? made = null;
         bool isResumed = false;
-        while (await InterruptAsync(mayInterrupt, async token => made = await source.Db.BackupAsync(_store, options, token)))
+        while (await InterruptAsync(
+            mayInterrupt, async token => made = await _store.AloneAsync(source.Db.BackupAsync(_store, options, token))))
         {
             // A call that was interrupted may have finished its backup. If not, it is mostly made again, while the writes go on.
             if ((made = (await ListAsync()).Find(each => !_made.Exists(known => known.Info.Name == each.Name))) is not null)
@@ -170,7 +171,7 @@ internal sealed class ChainWorkload(Dice dice) : Workload
             || (retention.KeepFor is { } age
                 && (at == fulls.Count - 1 || fulls[at + 1].Info.Timestamp.Time > _made[^1].Info.Timestamp.Time - age)))];
         int due = _made.RemoveAll(each => !staying.Contains(fulls.FindLast(full => full.Info.Timestamp <= each.Info.Timestamp)));
-        if (await Backups.PruneAsync(_store, Chain, retention) is var removed && removed != due)
+        if (await _store.AloneAsync(Backups.PruneAsync(_store, Chain, retention)) is var removed && removed != due)
             Report.Fail($"Pruning with {retention} has removed {removed} backups in place of {due}.");
         await VerifyAsync();
     }
@@ -184,8 +185,8 @@ internal sealed class ChainWorkload(Dice dice) : Workload
             Report.Fail($"The chain lists {string.Join(' ', listed)} in place of {string.Join(' ', _made)}.");
         }
 
-        BackupVerification found = await Backups.VerifyAsync(_store, Chain, dice.Pick(BackupCheck.Files, BackupCheck.Content),
-            _made.Count == 0 || dice.OneIn(2) ? null : _keys[_made[^1].Key]);
+        BackupVerification found = await _store.AloneAsync(Backups.VerifyAsync(_store, Chain,
+            dice.Pick(BackupCheck.Files, BackupCheck.Content), _made.Count == 0 || dice.OneIn(2) ? null : _keys[_made[^1].Key]));
         if (found.IsSound != _made.Count > 0)
             Report.Fail($"The verification of a chain of {_made.Count} backups finds: {string.Join(' ', found.Problems)}");
     }
@@ -212,7 +213,7 @@ internal sealed class ChainWorkload(Dice dice) : Workload
         }
 
         // The same call resumes a restore, or begins again if its range was cleared.
-        while (await InterruptAsync(mayInterrupt: true, token => db.RestoreAsync(_store, options, token)))
+        while (await InterruptAsync(mayInterrupt: true, token => _store.AloneAsync(db.RestoreAsync(_store, options, token))))
             await (dice.OneIn(3) ? db.DeleteRangeAsync(KeyRange.All).AsTask() : Task.CompletedTask);
         string[] due = [.. backup.Values.Where(each => range.Contains(Encoding.UTF8.GetBytes(each.Key)))
             .Select(static each => $"{each.Key}={each.Value}").Order(StringComparer.Ordinal)];
@@ -247,6 +248,41 @@ internal sealed class ChainWorkload(Dice dice) : Workload
         await RestoreAsync(_made[^1]);
 
         Task GoOnAsync(bool isFull) => BackUpAsync(last.Source, last.Key, last.Range, isFull, mayInterrupt: false);
+    }
+
+    // Pruning keeps the newest full backup that is intact, and a listing leaves out none in silence.
+    private async Task CorruptObjectAsync()
+    {
+        Made victim = dice.Pick(_made[^1], dice.Pick(_made));
+        string name = dice.Pick(await _store.ListAsync($"{Chain}/{victim.Info.Name}/").Where(static each => each.Bytes > 0)
+            .Select(static each => each.Name).ToListAsync());
+        using MemoryStream content = new();
+        await using (Stream stored = await _store.OpenReadAsync(name))
+            await stored.CopyToAsync(content);
+        content.GetBuffer()[dice.Below((int)content.Length)] ^= (byte)(1 << dice.Below(8));
+        content.Position = 0;
+        Report.Detail($"corrupts {name}");
+        await _store.PutAsync(name, content);
+
+        int listed = _made.Count;
+        await IsRefusedAsync<ShardForgeException>(async () => listed = (await ListAsync()).Count);
+        if (listed != _made.Count)
+            Report.Fail($"After the corruption of {name}, {listed} of {_made.Count} backups are listed, without an error.");
+        Made last = _made[^1];
+        bool isBroken = await IsRefusedAsync<ShardForgeException>(() => RestoreExactlyAsync(last));
+        await IsRefusedAsync<ShardForgeException>(async () =>
+        {
+            if ((await _store.AloneAsync(Backups.VerifyAsync(_store, Chain, BackupCheck.Content, _keys[last.Key]))).IsSound && isBroken)
+                Report.Fail($"After the corruption of {name}, the chain counts as sound, but its newest backup does not restore.");
+        });
+
+        await IsRefusedAsync<ShardForgeException>(() => _store.AloneAsync(Backups.PruneAsync(_store, Chain, new() { KeepCount = 1 })));
+        Made? intact = _made.FindLast(each => each.Info.IsFull && each != victim && each.Source == last.Source);
+        if (isBroken && victim.Info.IsFull && intact is not null && await _store.ListAsync($"{Chain}/pruned/")
+            .AnyAsync(mark => mark.Name.Contains(intact.Info.Name, StringComparison.Ordinal)))
+        {
+            Report.Fail($"After the corruption of {name}, pruning has taken {intact}.");
+        }
     }
 
     private async Task RestoreExactlyAsync(Made backup)

@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Text.RegularExpressions;
 using ShardForge.Sql;
 
 namespace ShardForge.Tests.Simulation;
@@ -8,7 +9,7 @@ namespace ShardForge.Tests.Simulation;
 /// A fault may change an answer, because a lock is lost or a sequence has a gap. So a script that goes wrong while one can be felt runs
 /// again, in the same kind of database, when none can. Any other wrong answer fails the run.
 /// </remarks>
-internal sealed class ScriptWorkload(Dice dice) : Workload
+internal sealed partial class ScriptWorkload(Dice dice) : Workload
 {
     private const int AmongFaultsMax = 2, AfterFaults = 4;
     private const string Divider = "\n----\n";
@@ -37,11 +38,22 @@ internal sealed class ScriptWorkload(Dice dice) : Workload
     // Each script checks itself.
     public override Task CheckAsync(ShardForgeCluster db, ISqlSession sql) => Task.CompletedTask;
 
+    [GeneratedRegex(@"^create role (?<name>\w+)", RegexOptions.Multiline | RegexOptions.ExplicitCapture)]
+    private static partial Regex CreatedRole();
+
+    [GeneratedRegex(@"\w+")]
+    private static partial Regex Word();
+
     private static async Task<string?> RunGoldenAsync(ShardForgeDataSource database, string file)
     {
         using StreamReader reader = new(typeof(Scope).Assembly.GetManifestResourceStream(file)!);
         await using ShardForgeConnection connection = await database.OpenConnectionAsync();
-        foreach (string part in (await reader.ReadToEndAsync()).Split("\n\n"))
+        string text = await reader.ReadToEndAsync();
+
+        // Roles belong to the whole cluster, so each database gets its own.
+        HashSet<string> roles = [.. CreatedRole().Matches(text).Select(static match => match.Groups["name"].Value)];
+        text = Word().Replace(text, word => roles.Contains(word.Value) ? $"{word.Value}_{connection.Database}" : word.Value);
+        foreach (string part in text.Split("\n\n"))
         {
             if (part.Trim('\n').Split(Divider) is not [var statement, var expected])
                 continue;

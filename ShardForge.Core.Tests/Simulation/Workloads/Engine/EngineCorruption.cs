@@ -8,7 +8,7 @@ internal static class EngineCorruption
 {
     private const string Directory = EngineSetup.Directory, Repaired = "/repaired";
 
-    public static async Task CheckAsync(EngineSetup setup, List<(string Key, string Value)> entries, Dice dice)
+    public static async Task CheckAsync(EngineSetup setup, List<(string Key, string Value)> entries, bool isCompacted, Dice dice)
     {
         SimulatedDisk copy = setup.Disk.Copy();
         string? path = dice.OneIn(8) ? null : copy.Damage(Directory);
@@ -27,6 +27,11 @@ internal static class EngineCorruption
                 Report.Fail($"The repair of {path} leaves corruption: {string.Join(' ', left.Damage)}");
             if (!await HasEntriesAsync(Repaired) && repair.Damage.Count == 0 && !MayLookTorn())
                 Report.Fail($"The repair of {path} changes the data, and reports nothing.");
+
+            // Without the manifest, an ingested file counts as older than all others, which matters until they are compacted.
+            bool hasAllData = Path.GetExtension(path) is not (".sst" or ".log") && (repair.ManifestWasIntact || isCompacted);
+            if (hasAllData && entries.Except(await ReadAsync(Repaired)).Any())
+                Report.Fail($"The repair of {path} loses entries of files that are intact.");
         }
 
         try
@@ -43,10 +48,12 @@ internal static class EngineCorruption
         bool MayLookTorn() => path is not null && Path.GetFileName(path) is var name
             && (name.EndsWith(".log", StringComparison.Ordinal) || name == "redo");
 
-        async Task<bool> HasEntriesAsync(string directory)
+        async Task<bool> HasEntriesAsync(string directory) => (await ReadAsync(directory)).SequenceEqual(entries);
+
+        async Task<List<(string Key, string Value)>> ReadAsync(string directory)
         {
             await using IStorageEngine engine = await setup.OpenAsync(directory, copy);
-            return EngineState.Read(engine, KeyRange.All).SequenceEqual(entries);
+            return EngineState.Read(engine, KeyRange.All);
         }
     }
 }

@@ -107,6 +107,8 @@ internal sealed class EngineWorkload(Dice dice) : Workload
             await (isLast || !dice.OneIn(4) ? writes : Task.WhenAny(writes, Task.Delay(dice.AnyScale(1, 100))));
             List<(string, string)> entries = isLast ? EngineState.Read(engine, KeyRange.All) : [];
             await (isLast && (!_setup.HasLog || dice.OneIn(2)) ? engine.FlushAsync() : default);
+            bool isCompacted = isLast && dice.OneIn(3);
+            await (isCompacted ? engine.CompactAsync() : default);
             if (isLast && engine is Storage.Lsm.LsmEngine lsm)
                 await World.UntilAsync("the engine has deleted the files that it does not use", () => Task.FromResult(FindUnused(lsm)));
             isClosing = true;
@@ -114,7 +116,7 @@ internal sealed class EngineWorkload(Dice dice) : Workload
             await writes;
             OpenFiles.RequireNone(Scheduler.Current.Process, "has closed its engine");
             for (int left = isLast ? 4 : 0; left > 0; left--)
-                await EngineCorruption.CheckAsync(_setup, entries, dice);
+                await EngineCorruption.CheckAsync(_setup, entries, isCompacted, dice);
         });
         end();
 
