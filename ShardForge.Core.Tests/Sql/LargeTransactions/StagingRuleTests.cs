@@ -1,6 +1,7 @@
 using ShardForge.Common;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
+using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Sql;
