@@ -239,6 +239,21 @@ public sealed class ChangeFeedTests
     }
 
     [Test]
+    public async Task A_feed_from_the_beginning_survives_a_rise_of_the_history_limit_just_after_its_first_mark()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        FeedPosition before = await node.GetFeedPositionAsync();
+        await node.PutAsync(Bytes("a"), Bytes("1"));
+        await using IAsyncEnumerator<ChangeSet> feed = node.WatchAsync(KeyRange.All, FeedPosition.Beginning).GetAsyncEnumerator();
+        Assert.That(await feed.MoveNextAsync() && feed.Current.Position < before);
+        foreach (ShardReplica replica in node.Node.Replicas)
+            Assert.That(await replica.RaiseHistoryLimitAsync(before.Timestamp, CancellationToken.None));
+
+        Assert.That(await feed.MoveNextAsync());
+        Assert.That(feed.Current.Changes.Select(static change => change.Key), Is.EqualTo(new[] { Bytes("a") }));
+    }
+
+    [Test]
     public async Task A_finished_watch_leaves_no_state_on_the_leaders([Values] bool byToken)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();

@@ -59,10 +59,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             {
                 _news = NewSignal();
                 _settings.Demand?.WakeWith(_news);
-                Timestamp upTo;
-                using (Deadline deadline = _settings.StartDeadline(cancellationToken))
-                    upTo = await _settings.TakeTimestamp(deadline).ConfigureAwait(false);
-
+                Timestamp upTo = await TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
                 bool isHeldBack = false;
                 while (_position < upTo && !isHeldBack)
                 {
@@ -100,6 +97,12 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
 
             _settings.Track(EndAsync(_cursors));
         }
+    }
+
+    private async ValueTask<Timestamp> TakeTimestampAsync(CancellationToken cancellationToken)
+    {
+        using Deadline deadline = _settings.StartDeadline(cancellationToken);
+        return await _settings.TakeTimestamp(deadline).ConfigureAwait(false);
     }
 
     private ChangeSet Mark()
@@ -160,14 +163,15 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
     }
 
     // The history limit may rise between opening and the first fetch. Opening again at the later limit is safe, because the consumer has
-    // not seen a position yet.
+    // not seen a position yet. That fetch reads as far as it can, since the limit goes on rising while the consumer handles the first mark.
     private async ValueTask FetchBeginningAsync(CancellationToken cancellationToken)
     {
         for (int tries = 1; ; tries++)
         {
             try
             {
-                await FetchAsync(_position.Next, cancellationToken).ConfigureAwait(false);
+                await FetchAsync(await TakeTimestampAsync(cancellationToken).ConfigureAwait(false), cancellationToken)
+                    .ConfigureAwait(false);
                 return;
             }
             catch (HistoryGoneException) when (tries < BeginningTriesMax)
