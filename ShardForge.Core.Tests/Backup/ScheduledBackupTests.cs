@@ -6,6 +6,7 @@ using ShardForge.Hosting;
 using ShardForge.Testing;
 using ShardForge.Tests.Cli;
 using ShardForge.Tests.Cluster;
+using ShardForge.Tests.Cluster.Chaos;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Backup;
@@ -169,6 +170,30 @@ public sealed class ScheduledBackupTests
         Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.store", "s3://key:secret@bucket"));
         Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.interval", "0s"));
         Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.archive", "maybe"));
+    }
+
+    [Test]
+    public async Task A_node_whose_clock_is_ahead_judges_backups_and_holds_by_the_time_of_the_cluster()
+    {
+        JumpingTime[] clocks = [new(), new(), new()];
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
+        {
+            ShardCount = 1,
+            OperationTimeout = SqlCalls.Limit,
+            ReadyTimeout = SqlCalls.Limit,
+            TimeProviderOf = node => clocks[node],
+            BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = new() { Store = new MemoryStore() } },
+        });
+        await TestData.UntilServedAsync(() => cluster[0].Settings.SetAsync(ClusterSetting.BackupStore, "main"));
+        int ahead = cluster[0].GetStatus().Metadata!.LeaderNodeId == cluster[0].NodeId ? 1 : 0;
+        ShardForgeCluster node = cluster[ahead];
+        await UntilAsync(node, static overview => overview is { Backups.Count: > 0, RunningOn: null }, "a backup");
+        await TestData.UntilAsync(() => node.GetStatus().Holds.Count > 0, SqlCalls.Limit, "the chain's hold is known");
+
+        clocks[ahead].JumpWall(TimeSpan.FromDays(400));
+        await TestData.UntilAsync(() => node.GetStatus().ClockOffset < TimeSpan.FromDays(-1), SqlCalls.Limit, "the offset is measured");
+        Assert.That((await node.Admin.GetBackupsAsync()).Problems, Is.Empty);
+        Assert.That(node.GetStatus().Holds, Is.Not.Empty);
     }
 
     private static Task<ShardForgeCluster> OpenAsync(IObjectStore store) => ShardForgeCluster.OpenAsync(new ShardForgeConfig

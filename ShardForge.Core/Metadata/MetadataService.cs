@@ -149,6 +149,9 @@ internal sealed class MetadataService : IAsyncDisposable
     /// <inheritdoc cref="ClockOffsetWatch.Offset"/>
     public TimeSpan ClockOffset => _clock.Offset;
 
+    /// <summary>Estimates the cluster's time without a message. A timestamp's age is measured by this.</summary>
+    public DateTimeOffset ClusterTime => _options.TimeProvider.GetUtcNow() + ClockOffset;
+
     /// <inheritdoc cref="NodeRegistration.KnownFeatureLevel"/>
     public int KnownFeatureLevel => _registration.KnownFeatureLevel;
 

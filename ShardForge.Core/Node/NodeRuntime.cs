@@ -393,7 +393,7 @@ internal sealed class NodeRuntime
             Config.BackupStores.ToDictionary(
                 static store => store.Key, store => NamedStore.Of(store.Value, Config.DataDirectoryMode), StringComparer.Ordinal),
             () => BackupSchedule.Of(metadata.Current?.ChangedSettings ?? SettingTable.Empty), () => BackupSource.Of(Client, GetStatus()),
-            _core.Loggers.CreateLogger("ShardForge.Backup"));
+            () => metadata.ClusterTime, _core.Loggers.CreateLogger("ShardForge.Backup"));
         _core.Live.Changed += Scheduler.Wake;
         SqlPeers peers = new(this);
         PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping)

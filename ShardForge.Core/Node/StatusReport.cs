@@ -148,7 +148,7 @@ internal sealed class StatusReport(
             IsReady = isReady,
             ClockOffset = core.Metadata.ClockOffset,
             OldestSnapshotAge = snapshots.Look().OldestAge,
-            Holds = DescribeHolds(state, core.Config.TimeProvider.GetUtcNow()),
+            Holds = DescribeHolds(state, core.Metadata.ClusterTime),
         });
     }
 

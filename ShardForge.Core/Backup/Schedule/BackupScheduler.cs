@@ -15,10 +15,11 @@ namespace ShardForge.Backup.Schedule;
 /// <param name="stores">The stores of this node's configuration, by name.</param>
 /// <param name="schedule">Returns the current settings.</param>
 /// <param name="source">Describes the cluster.</param>
+/// <param name="clusterTime">Estimates the time by which the cluster dates its backups.</param>
 /// <param name="logger">Receives the results of backups.</param>
 internal sealed partial class BackupScheduler(
     StoreClient client, string nodeId, IReadOnlyDictionary<string, NamedStore> stores, Func<BackupSchedule> schedule,
-    Func<BackupSource> source, ILogger logger)
+    Func<BackupSource> source, Func<DateTimeOffset> clusterTime, ILogger logger)
 {
     private const string LeaseName = "backup-schedule";
 
@@ -27,7 +28,7 @@ internal sealed partial class BackupScheduler(
     // Pruning reads the newest full backup, and deletes only what it has unlisted a day before.
     private static readonly TimeSpan s_prunePause = TimeSpan.FromDays(1);
 
-    private readonly ScheduledArchive _archive = new(client, logger);
+    private readonly ScheduledArchive _archive = new(client, clusterTime, logger);
     private readonly ShardChanges _changes = new(client.Context, ScheduleRecord.Key);
     private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ScheduleRecord? _record;
@@ -135,7 +136,7 @@ internal sealed partial class BackupScheduler(
 
         if (_record is not { } record || !record.IsOf(current))
             return problems;
-        if (current.IsOverdue(record, Now))
+        if (current.IsOverdue(record, clusterTime()))
         {
             string last = record.LastBackup is { } at ? $"the last one is from {at:u}" : "there has been none";
             string why = _failure is { } failure && record.FailedOn is not null ? $" On node {nodeId} it failed: {failure.Message}"
@@ -152,7 +153,7 @@ internal sealed partial class BackupScheduler(
                 "Make sure that the nodes may delete from the store, and run `shardforge backup now --full`."));
         }
 
-        if (current.IsArchiving && _archive.FindProblem(record, Now) is { } stopped)
+        if (current.IsArchiving && _archive.FindProblem(record) is { } stopped)
         {
             problems.Add(Stopped($"The archive to '{current.Store}' has stopped. {stopped}",
                 "Make sure that the nodes can write to the store. If the archive has a gap, run `shardforge backup now`."));

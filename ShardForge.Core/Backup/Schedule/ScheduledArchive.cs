@@ -10,7 +10,7 @@ namespace ShardForge.Backup.Schedule;
 /// Every node that has the store runs a sender, and the senders' own lease chooses the one that uploads. One loop calls
 /// <see cref="UpdateAsync"/>; the other members are thread-safe.
 /// </remarks>
-internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
+internal sealed class ScheduledArchive(StoreClient client, Func<DateTimeOffset> clusterTime, ILogger logger)
 {
     // A segment is due every 30 seconds, and a takeover takes 15.
     private static readonly TimeSpan s_lagMax = TimeSpan.FromMinutes(5);
@@ -52,7 +52,7 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
             ArchiveOptions options = new() { Chain = record.Chain, Encryption = store.Encryption };
             ArchiveSender sender = await ArchiveSender.StartAsync(client, store.Objects, options, cluster, logger, cancellationToken)
                 .ConfigureAwait(false);
-            _running = new Running(sender, record, client.Context.TimeProvider.GetUtcNow());
+            _running = new Running(sender, record, clusterTime());
             _starts.End();
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)
@@ -62,7 +62,7 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
     }
 
     /// <summary>Says why changes are not being archived, or returns null if they are.</summary>
-    public string? FindProblem(ScheduleRecord record, DateTimeOffset now)
+    public string? FindProblem(ScheduleRecord record)
     {
         if (_running is not { } running)
             return _starts.Lasting;
@@ -70,7 +70,7 @@ internal sealed class ScheduledArchive(StoreClient client, ILogger logger)
         // Nothing can be restored before the first backup, and a first backup that does not come is reported as overdue.
         if (record.LastBackup is null || (running.Record.LastBackup is null && running.Sender.IsWaitingForBackup))
             return null;
-        DateTimeOffset until = running.Sender.RestorableUntil.Time;
+        DateTimeOffset now = clusterTime(), until = running.Sender.RestorableUntil.Time;
         return running.Sender.LastingProblem ?? (now - until > s_lagMax && now - running.Since > s_lagMax
             ? $"No node has uploaded changes since {(until > running.Since ? until : running.Since):u}." : null);
     }

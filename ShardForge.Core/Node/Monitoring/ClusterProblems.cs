@@ -213,7 +213,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
 
     private IEnumerable<HealthProblem> FindOfHolds(ClusterState state)
     {
-        DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
+        DateTimeOffset now = core.Metadata.ClusterTime;
         foreach (HistoryHold hold in state.Holds)
         {
             if (ReplicationSlot.NameIn(hold.Name) is { } slot)

@@ -98,7 +98,7 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRan
 
     private IEnumerable<string> FindHolds(ClusterState state, PurgeOrder order)
     {
-        DateTimeOffset now = core.Config.TimeProvider.GetUtcNow(), outlived = order.HistoryLimit.Time + state.HistoryWindow;
+        DateTimeOffset now = core.Metadata.ClusterTime, outlived = order.HistoryLimit.Time + state.HistoryWindow;
         if (outlived > now)
             yield return $"The history window keeps deleted data until {Show(outlived)}.";
         foreach (HistoryHold hold in state.Holds.Where(hold => hold.Expires.Time > now))
