@@ -37,6 +37,9 @@ internal enum Effects
     /// <summary>A replica can have a corrupt file.</summary>
     Corruption = 256,
 
+    /// <summary>A transaction can keep a row lock that it has given up, because the release has timed out.</summary>
+    KeptLock = 512,
+
     /// <summary>Requests to an object store can fail.</summary>
     StoreOutage = 1_024,
 
@@ -101,7 +104,7 @@ internal static class ErrorJudge
             && effects.HasFlag(Effects.Interruption) => code != UnknownOutcome || kind.HasFlag(CallKind.Writes),
         _ when kind.HasFlag(CallKind.MayBeInvalid) && IsInvalid(code) => true,
         "40001" => kind.HasFlag(CallKind.MayConflict) || effects.HasFlag(Effects.Outage) || effects.HasFlag(Effects.Rewrite),
-        "40P01" => kind.HasFlag(CallKind.MayDeadlock) || effects.HasFlag(Effects.Rewrite),
+        "40P01" => kind.HasFlag(CallKind.MayDeadlock) || (effects & (Effects.Rewrite | Effects.KeptLock)) != Effects.None,
         "57014" or "55P03" => kind.HasFlag(CallKind.MayTimeOut),
         "23503" or "23505" or "23514" or "23P01" => kind.HasFlag(CallKind.MayViolateConstraint),
         "57P03" or LostConnection when (kind.HasFlag(CallKind.Endless) || client is { UsesWire: true, Listens: true })

@@ -14,7 +14,8 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
     public const string Command = "--worker", EndOfRun = "#end";
 
     /// <summary>The native memory of nodes that do not stop is never freed, so a process is replaced at this size.</summary>
-    private const long BytesMax = 2_500L * 1024 * 1024;
+    private static readonly long s_bytesMax =
+        Math.Max(2_500L * 1024 * 1024, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / (2 * Environment.ProcessorCount));
 
     private Process? _process;
     private RunResult? _last;
@@ -31,7 +32,7 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
         while ((line = _process.StandardOutput.ReadLine()) is not (null or EndOfRun))
             lines.Add(line);
         RunResult result = RunResult.Parse(options, line is null ? [.. lines, "The process of the simulation has ended."] : lines);
-        if (line is null || result.Number("bytes") > BytesMax)
+        if (line is null || result.Number("bytes") > s_bytesMax)
             Dispose();
         return _last = result;
     }

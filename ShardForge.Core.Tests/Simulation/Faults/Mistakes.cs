@@ -234,15 +234,24 @@ internal static class Mistakes
     // The cluster may have adopted the wrong volume, as when the node has written nothing since the copy. It then refuses the right one.
     private static async Task GoBackIfRefusedAsync(Nemesis nemesis, Machine machine, string how, SimulatedDisk wrong)
     {
+        if (await StaysRefusedAsync(machine))
+            await Operator.RestartAsync(nemesis, machine, $"{how} again", () => machine.Disk = wrong);
+
+        // If different peers have seen each of the two copies, the refusal asks for an empty directory.
+        if (machine.Disk == wrong && await StaysRefusedAsync(machine))
+            await Operator.RestartAsync(nemesis, machine, "with a new disk", () => machine.Disk = new(nemesis.Dice.Split()));
+    }
+
+    private static async Task<bool> StaysRefusedAsync(Machine machine)
+    {
         for (int second = 0; second < 40; second++)
         {
             await Task.Delay(TimeSpan.FromSeconds(1));
             if (await machine.FindWhyNotReadyAsync() is null)
-                return;
+                return false;
         }
 
-        if (machine.Node is not { IsOpen: true })
-            await Operator.RestartAsync(nemesis, machine, $"{how} again", () => machine.Disk = wrong);
+        return machine.Node is not { IsOpen: true };
     }
 
     private static Task UntilKeyIsStoredAsync(Nemesis nemesis, Machine machine, bool writes) => nemesis.QuietlyAsync(() =>

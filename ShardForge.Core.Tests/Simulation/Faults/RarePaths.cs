@@ -1,4 +1,5 @@
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Routing;
 
 namespace ShardForge.Tests.Simulation;
@@ -31,6 +32,8 @@ internal static class RarePaths
             if (!dice.OneIn(Math.Min(StruckOneInMin + (count / 2), StruckOneInMax)))
                 return false;
             Report.Detail($"times out in a {kind}");
+            if (request is RowLockRequest { Step: RowLockStep.Lower })
+                ErrorJudge.Begin(Effects.KeptLock).Dispose();
             return true;
         };
         await nemesis.Ended;

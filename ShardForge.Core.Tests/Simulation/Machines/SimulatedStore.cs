@@ -13,7 +13,8 @@ internal sealed class SimulatedStore : IObjectStore
     private readonly Dice _dice;
     private readonly FaultyFileSystem? _share;
     private readonly IObjectStore _inner;
-    private int _travels, _travellers;
+    private readonly List<SimulatedProcess> _travellers = [];
+    private int _travels;
 
     /// <param name="dice">The source of all choices.</param>
     /// <param name="isFolder">Whether the store is a folder on a network share, and not a service such as S3.</param>
@@ -39,9 +40,9 @@ internal sealed class SimulatedStore : IObjectStore
     public async Task<T> AloneAsync<T>(Task<T> call)
     {
         T result = await call;
-        (int travels, int travellers) = (_travels, _travellers);
+        (int travels, bool isTravelling) = (_travels, _travellers.Contains(Scheduler.Current.Process));
         await Task.Delay(10);
-        if (travellers > 0 || _travels > travels)
+        if (isTravelling || _travels > travels)
             Report.Fail($"A call has returned {result}, but still uses its store.");
         return result;
     }
@@ -77,8 +78,9 @@ internal sealed class SimulatedStore : IObjectStore
 
     private async Task TravelAsync(CancellationToken cancellationToken)
     {
-        (_travels, _travellers) = (_travels + 1, _travellers + 1);
-        using Undo arrival = new(() => _travellers--);
+        _travels++;
+        _travellers.Add(Scheduler.Current.Process);
+        using Undo arrival = new(() => _travellers.Remove(Scheduler.Current.Process));
         await Task.Delay(_dice.AnyScale(1, 8), cancellationToken);
         if (Outages.Exists(_dice.OneIn))
             throw new IOException("The store does not answer.");
