@@ -241,16 +241,26 @@ public sealed class ChangeFeedTests
     [Test]
     public async Task A_feed_from_the_beginning_survives_a_rise_of_the_history_limit_just_after_its_first_mark()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
         FeedPosition before = await node.GetFeedPositionAsync();
-        await node.PutAsync(Bytes("a"), Bytes("1"));
+
+        // One request scans 20,000 entries.
+        foreach (int[] keys in Enumerable.Range(0, 25_000).Chunk(1_000))
+        {
+            WriteBatch batch = new();
+            Array.ForEach(keys, key => batch.Put(Bytes($"{key}"), Bytes("1")));
+            await node.WriteAsync(batch);
+        }
+
         await using IAsyncEnumerator<ChangeSet> feed = node.WatchAsync(KeyRange.All, FeedPosition.Beginning).GetAsyncEnumerator();
         Assert.That(await feed.MoveNextAsync() && feed.Current.Position < before);
         foreach (ShardReplica replica in node.Node.Replicas)
             Assert.That(await replica.RaiseHistoryLimitAsync(before.Timestamp, CancellationToken.None));
 
-        Assert.That(await feed.MoveNextAsync());
-        Assert.That(feed.Current.Changes.Select(static change => change.Key), Is.EqualTo(new[] { Bytes("a") }));
+        int count = 0;
+        while (count < 25_000 && await feed.MoveNextAsync())
+            count += feed.Current.Changes.Count;
+        Assert.That(count, Is.EqualTo(25_000));
     }
 
     [Test]

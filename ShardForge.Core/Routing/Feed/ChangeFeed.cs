@@ -59,7 +59,10 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             {
                 _news = NewSignal();
                 _settings.Demand?.WakeWith(_news);
-                Timestamp upTo = await TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+                Timestamp upTo;
+                using (Deadline deadline = _settings.StartDeadline(cancellationToken))
+                    upTo = await _settings.TakeTimestamp(deadline).ConfigureAwait(false);
+
                 bool isHeldBack = false;
                 while (_position < upTo && !isHeldBack)
                 {
@@ -97,12 +100,6 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
 
             _settings.Track(EndAsync(_cursors));
         }
-    }
-
-    private async ValueTask<Timestamp> TakeTimestampAsync(CancellationToken cancellationToken)
-    {
-        using Deadline deadline = _settings.StartDeadline(cancellationToken);
-        return await _settings.TakeTimestamp(deadline).ConfigureAwait(false);
     }
 
     private ChangeSet Mark()
@@ -162,16 +159,16 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
         return _router.ReadAsync(request, static (request, map) => map.Find(new Slot(request.Slots.First)), deadline).AsTask();
     }
 
-    // The history limit may rise between opening and the first fetch. Opening again at the later limit is safe, because the consumer has
-    // not seen a position yet. That fetch reads as far as it can, since the limit goes on rising while the consumer handles the first mark.
+    // The history limit may rise before every shard has sent its first page, which takes many requests in a large one. Opening again at the
+    // later limit is safe, because the consumer has not seen a position yet.
     private async ValueTask FetchBeginningAsync(CancellationToken cancellationToken)
     {
         for (int tries = 1; ; tries++)
         {
             try
             {
-                await FetchAsync(await TakeTimestampAsync(cancellationToken).ConfigureAwait(false), cancellationToken)
-                    .ConfigureAwait(false);
+                while (_cursors.Exists(cursor => MustFetch(cursor, _position.Next)))
+                    await FetchAsync(_position.Next, cancellationToken).ConfigureAwait(false);
                 return;
             }
             catch (HistoryGoneException) when (tries < BeginningTriesMax)
@@ -183,13 +180,16 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
 
     // ---- a round
 
+    private static bool MustFetch(FeedCursor cursor, Timestamp upTo) =>
+        cursor.Resolved < upTo && cursor.IsEmpty && cursor.HeldBackBy is null;
+
     private async ValueTask FetchAsync(Timestamp upTo, CancellationToken cancellationToken)
     {
         using Deadline deadline = _settings.StartDeadline(cancellationToken);
         List<Task> fetching = [];
         foreach (FeedCursor cursor in _cursors)
         {
-            if (cursor.Resolved < upTo && cursor.IsEmpty && cursor.HeldBackBy is null)
+            if (MustFetch(cursor, upTo))
                 fetching.Add(FetchAsync(cursor, upTo, deadline));
         }
 
