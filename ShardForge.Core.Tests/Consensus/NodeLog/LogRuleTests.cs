@@ -474,6 +474,25 @@ public sealed class LogRuleTests
     }
 
     [Test]
+    public async Task R38_the_reported_end_does_not_fall_when_the_torn_first_batch_of_a_segment_is_cut_off()
+    {
+        const int SegmentBytes = 64 * 1024;
+        await using LogFixture fixture = new(new() { SegmentBytes = SegmentBytes });
+        IReplicaLog log = await fixture.CreateAsync(1);
+        while (fixture.Log.DurablePosition <= SegmentBytes)
+            await log.AppendAsync(log.LastIndex.Next, LogFixture.Entries((0, 1)), default, default);
+        await fixture.Log.KillAsync();
+
+        // Only the promise at the start of the first batch has reached the disk.
+        fixture.Write(First.Replace("1.seg", "2.seg", StringComparison.Ordinal), 4096 + LogFormat.PromiseBytes, new byte[4096]);
+        fixture.Reopen();
+
+        long told = fixture.Log.DurablePosition;
+        await fixture.KillAndReopenAsync();
+        Assert.That(fixture.Log.DurablePosition, Is.EqualTo(told));
+    }
+
+    [Test]
     public async Task R34_elections_on_a_full_disk_leave_space_for_the_records_that_free_segments()
     {
         await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024 });

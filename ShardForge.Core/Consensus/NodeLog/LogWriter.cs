@@ -54,7 +54,9 @@ internal sealed partial class LogWriter
         _offset = recovered.End.Offset;
         _durable = recovered.Durable;
         _hasEndFile = recovered.HasEndFile;
-        _durablePosition = _current.StartPosition + _offset;
+
+        // A segment whose first batch was torn does not count. The next recovery would not find it begun, and the position must never fall.
+        _durablePosition = _segments.FindLast(segment => segment.Number == _durable.Segment)!.StartPosition + _durable.Offset;
         _removedIds = recovered.RemovedIds;
         _retainedBytes = RetainedNow();
         _pace = new GroupCommitDelay(ShortSleep.IsSupported ? options.GatherPause : TimeSpan.Zero, Stopwatch.Frequency);
