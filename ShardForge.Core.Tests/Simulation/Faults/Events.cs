@@ -7,6 +7,9 @@ namespace ShardForge.Tests.Simulation;
 /// </remarks>
 internal static class Events
 {
+    /// <summary>The start of the events that come just before the fsync that makes a name durable.</summary>
+    public const string BeforeFsync = "an fsync for ";
+
     private static readonly Dictionary<string, int> s_counts = new(StringComparer.Ordinal);
     private static Action<SimulatedProcess, string>? s_watchers;
 

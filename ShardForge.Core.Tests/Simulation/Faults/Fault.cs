@@ -33,9 +33,11 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
     [
         new("pause", Lane.Environment, 8, MachineFaults.PauseAsync),
         new("freeze", Lane.Environment, 1, MachineFaults.FreezeAsync),
+        new("ill-timed", Lane.Environment, 3, MachineFaults.PauseBeforeCommandAsync),
         new("pause-all", Lane.Environment, 2, MachineFaults.PauseAllAsync),
         new("stall", Lane.Environment, 5, MachineFaults.StallAsync),
         new("crash", Lane.Environment, 4, MachineFaults.CrashAsync),
+        new("half-step", Lane.Environment, 4, MachineFaults.KillBeforeFsyncAsync),
         new("blackout", Lane.Environment, 1, MachineFaults.BlackOutAsync),
         new("clock", Lane.Environment, 1, MachineFaults.JumpClockAsync),
         new("slow-disk", Lane.Environment, 2, MachineFaults.SlowDiskAsync),

@@ -11,6 +11,19 @@ internal static class MachineFaults
     public static Task FreezeAsync(Nemesis nemesis) => PauseAsync(nemesis, "Transactions.Commits",
         () => Task.Delay(nemesis.Dice.OneIn(2) ? nemesis.Dice.Milliseconds(6_000, 9_000) : nemesis.Dice.Milliseconds(16_000, 20_000)));
 
+    /// <summary>Pauses a process, and gives a command that needs it before anybody has noticed.</summary>
+    public static Task PauseBeforeCommandAsync(Nemesis nemesis) => PauseAsync(nemesis, target: null, async () =>
+    {
+        Task pause = nemesis.LastAsync();
+        await Task.Delay(nemesis.Dice.AnyScale(1, 30));
+        Func<Nemesis, Task>[] commands =
+        [
+            Administrator.TransferLeadershipAsync, Administrator.TransferLeadershipAsync, Administrator.TransferLeadershipAsync,
+            Administrator.SplitAsync, Administrator.CheckAsync, Administrator.InspectAsync,
+        ];
+        await Task.WhenAll([pause, .. nemesis.Dice.Some(commands, 3).Select(command => command(nemesis))]);
+    });
+
     private static async Task PauseAsync(Nemesis nemesis, string? target, Func<Task> last)
     {
         if ((await nemesis.AimAsync(target)).Node?.Process is not { } process)
@@ -78,6 +91,42 @@ internal static class MachineFaults
             await (nemesis.Dice.OneIn(2) ? Task.Delay(nemesis.Dice.AnyScale(1, 300)) : UntilDiskChangesAsync(nemesis, machine));
             await EndAsync(nemesis, [machine]);
         }
+    }
+
+    /// <summary>
+    /// Kills a process between a change of a name and its fsync, and cuts the power when the next one has relied on that name.
+    /// </summary>
+    public static async Task KillBeforeFsyncAsync(Nemesis nemesis)
+    {
+        // A start has many steps of its own.
+        if (nemesis.Dice.OneIn(2))
+            await EndAsync(nemesis, [await nemesis.AimAsync()]);
+        TaskCompletionSource<Machine?> victim = new();
+        bool isStruck = false;
+        using (Events.Watch((process, what) =>
+        {
+            if (isStruck || !what.StartsWith(Events.BeforeFsync, StringComparison.Ordinal) || !Scheduler.MayPreempt()
+                || Array.Find(nemesis.World.Serving, each => each.Node?.Process == process) is not { } struck || !nemesis.Dice.OneIn(2))
+            {
+                return;
+            }
+
+            isStruck = true;
+            Report.Step($"{process.Name} is about to do {what}.");
+            Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => victim.TrySetResult(struck));
+            Scheduler.Sleep(TimeSpan.FromMilliseconds(5));
+        }))
+        {
+            Scheduler.Post(Scheduler.Director, TimeSpan.FromSeconds(1.5), () => victim.TrySetResult(null));
+            await victim.Task;
+        }
+
+        if (await victim.Task is not { } machine)
+            return;
+        await EndAsync(nemesis, [machine], cutsPower: false);
+        await nemesis.BrieflyAsync();
+        await Task.Delay(nemesis.Dice.AnyScale(10, 1_000));
+        await EndAsync(nemesis, [machine], cutsPower: true);
     }
 
     public static async Task BlackOutAsync(Nemesis nemesis)
@@ -176,9 +225,10 @@ internal static class MachineFaults
 
     private static string NamesOf(Machine[] machines) => string.Join(", ", machines.Select(static machine => machine.Name));
 
-    private static async Task EndAsync(Nemesis nemesis, Machine[] machines, bool cutsPower = false)
+    private static Task EndAsync(Nemesis nemesis, Machine[] machines) => EndAsync(nemesis, machines, cutsPower: nemesis.Dice.OneIn(2));
+
+    private static async Task EndAsync(Nemesis nemesis, Machine[] machines, bool cutsPower)
     {
-        cutsPower |= nemesis.Dice.OneIn(2);
         using IDisposable fault = nemesis.Begin(Effects.Outage, $"{NamesOf(machines)} {(cutsPower ? "lost power" : "got killed")}");
         IDisposable[] down = Array.ConvertAll(machines, machine => cutsPower ? machine.CutPower() : machine.KeepDown());
         if (!cutsPower)

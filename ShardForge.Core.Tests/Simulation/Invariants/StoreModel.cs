@@ -85,6 +85,8 @@ internal sealed class StoreModel
         KeySpace space = MvccKey.SpaceOf(write.Key);
         if (write.Kind == StorageOperationKind.DeleteRange)
             Erase(shard, index, write.Key, write.Value);
+        else if (StagedTransaction.RecordKeys.Contains(write.Key))
+            CommitInvariants.NoteRecord(shard, write.Key, write.Kind == StorageOperationKind.Put ? write.Value : []);
         if (write.Kind == StorageOperationKind.DeleteRange || space is not (KeySpace.Version or KeySpace.Lock)
             || !MvccKey.TryReadUserKey(write.Key, space, buffer, out int length, out int prefixBytes))
         {

@@ -223,7 +223,8 @@ internal sealed class SimulatedDisk
     {
         if (operation.Kind is FileOperationKind.Look or FileOperationKind.Read or FileOperationKind.Write or FileOperationKind.Open)
             return;
-        Events.Raise($"{operation.Kind} *{Path.GetExtension(operation.Path)}");
+        Events.Raise(operation.Kind == FileOperationKind.FlushDirectory && Durability.Unsynced.DescribePending(operation.Path) is { } name
+            ? Events.BeforeFsync + name : $"{operation.Kind} *{Path.GetExtension(operation.Path)}");
         Probes.Pass(Probes.Disk);
         if (operation.Kind is FileOperationKind.Flush or FileOperationKind.FlushDirectory)
             Scheduler.Sleep(_dice.Milliseconds(0.1, Scheduler.Current.Process.Host.DiskLatency.TotalMilliseconds));

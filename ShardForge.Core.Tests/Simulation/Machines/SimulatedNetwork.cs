@@ -8,7 +8,10 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>A model of TCP between the simulated machines. An address is only a name here, and no socket is opened.</summary>
 internal sealed class SimulatedNetwork(Dice dice)
 {
+    private const int DialsPerSecondMax = 400;
+
     private readonly Dictionary<EndPoint, Listener> _listeners = [];
+    private readonly Dictionary<(SimulatedProcess From, EndPoint To, long Second), int> _dials = [];
     private int _connectionCount;
 
     /// <summary>The ends of connections that their processes have not closed.</summary>
@@ -57,6 +60,9 @@ internal sealed class SimulatedNetwork(Dice dice)
     private async ValueTask<ITransportConnection> ConnectAsync(SimulatedProcess process, EndPoint address,
         CancellationToken cancellationToken)
     {
+        (SimulatedProcess, EndPoint, long) dial = (process, address, (long)Scheduler.Now.TotalSeconds);
+        if (address is IPEndPoint { Port: World.PeerPort } && (_dials[dial] = _dials.GetValueOrDefault(dial) + 1) > DialsPerSecondMax)
+            Report.Fail($"{process.Name} dials {address} again and again, without a pause.");
         await Task.Delay(1, cancellationToken);
         Listener? listener;
         while (_listeners.TryGetValue(address, out listener) && listener.Process.Host is var host

@@ -35,6 +35,10 @@ internal sealed class Unsynced(FaultyFileSystem files)
     public string? FindReturning(string directory) =>
         Changes.Find(change => change is { Old: not null, HasNew: false, Group: 0 } && change.Pending.Contains(directory))?.Path;
 
+    /// <summary>Names the last change that an fsync of a directory would make durable, without its numbers, or returns null.</summary>
+    public string? DescribePending(string directory) => Changes.FindLast(change => change.Pending.Contains(directory)) is { } last
+        ? string.Concat((last.NewPath ?? last.Path).Where(static each => !char.IsAsciiDigit(each))) : null;
+
     // A change has the path of its own time, and the present paths of the directories that it waits for.
     private static bool IsOf(NameChange change, string path) => change.NewPath == path
         || (Path.GetFileName(change.Path.AsSpan()).SequenceEqual(Path.GetFileName(path.AsSpan()))

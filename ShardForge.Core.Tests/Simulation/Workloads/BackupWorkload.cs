@@ -24,15 +24,15 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
             await BackUpAsync(db, isFull: false);
     }
 
+    // The rows of an unfinished restore belong to no catalog, and would count as leftovers.
+    public override Task AfterFaultsAsync(Client client, ISqlSession sql) =>
+        _hasBegunToRestore ? RestoreAsync(client.Db, sql) : Task.CompletedTask;
+
     public override async Task CheckAsync(ShardForgeCluster db, ISqlSession sql)
     {
         SimulatedStore store = (SimulatedStore)Valuables.StoreOf(db);
         if (_hasBegunToRestore)
-        {
-            await RestoreAsync(db, sql);
             await Valuables.CheckRowsAsync(db, Copy);
-        }
-
         await BackUpAsync(db, isFull: false);
         store.CutPower();
         if (_prunes && dice.OneIn(2))

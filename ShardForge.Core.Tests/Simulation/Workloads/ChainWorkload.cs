@@ -11,6 +11,9 @@ internal sealed class ChainWorkload(Dice dice) : Workload
 {
     private const string Chain = "chain-1";
 
+    private static readonly int[] s_steps =
+        [.. Probes.Names.Where(static site => site.Value.StartsWith("Backup.", StringComparison.Ordinal)).Select(static site => site.Key)];
+
     private readonly SimulatedStore _store = new(dice.Split(), isFolder: dice.OneIn(2), hasLinks: dice.OneIn(2));
     private readonly KeyRange[] _ranges =
         [KeyRange.All, KeyRange.From("k2"u8.ToArray()), KeyRange.Between("k3"u8.ToArray(), "k6"u8.ToArray())];
@@ -134,8 +137,24 @@ internal sealed class ChainWorkload(Dice dice) : Workload
     private async Task<bool> InterruptAsync(bool mayInterrupt, Func<CancellationToken, Task> call)
     {
         using CancellationTokenSource patience = new();
+        bool interrupts = mayInterrupt && dice.OneIn(2), isAimed = interrupts && dice.OneIn(2);
+
+        // Nearly all time passes in the store, so some calls are cancelled at a step of their own.
+        int passes = dice.Between(1, dice.Pick(30, 150, 600));
+        using IDisposable trap = Probes.Trap(isAimed ? s_steps : [], _ =>
+        {
+            if (--passes == 0)
+                Report.Watch(patience.CancelAsync());
+        });
         Task running = call(patience.Token);
-        if (!mayInterrupt || dice.OneIn(2) || await Task.WhenAny(running, Task.Delay(dice.AnyScale(20, 300))) == running)
+        if (isAimed)
+        {
+            bool isCancelled = await IsRefusedAsync<OperationCanceledException>(() => running);
+            await Task.Delay(50);
+            return isCancelled;
+        }
+
+        if (!interrupts || await Task.WhenAny(running, Task.Delay(dice.AnyScale(20, 300))) == running)
         {
             await running;
             return false;
@@ -213,8 +232,18 @@ internal sealed class ChainWorkload(Dice dice) : Workload
         }
 
         // The same call resumes a restore, or begins again if its range was cleared.
-        while (await InterruptAsync(mayInterrupt: true, token => _store.AloneAsync(db.RestoreAsync(_store, options, token))))
-            await (dice.OneIn(3) ? db.DeleteRangeAsync(KeyRange.All).AsTask() : Task.CompletedTask);
+        bool mayBeDone = false;
+        bool isRefused = await IsRefusedAsync<InvalidOperationException>(async () =>
+        {
+            while (await InterruptAsync(mayInterrupt: true, token => _store.AloneAsync(db.RestoreAsync(_store, options, token))))
+            {
+                // A call that was interrupted in its last write may have finished, and then the range is no longer empty.
+                mayBeDone = !dice.OneIn(3);
+                await (mayBeDone ? Task.CompletedTask : db.DeleteRangeAsync(KeyRange.All).AsTask());
+            }
+        });
+        if (isRefused && !mayBeDone)
+            Report.Fail($"A restore of {backup} into an empty cluster is refused.");
         string[] due = [.. backup.Values.Where(each => range.Contains(Encoding.UTF8.GetBytes(each.Key)))
             .Select(static each => $"{each.Key}={each.Value}").Order(StringComparer.Ordinal)];
         List<string> found = await db.ScanAsync(KeyRange.All)

@@ -84,6 +84,23 @@ internal sealed class EngineWorkload(Dice dice) : Workload
         return Leftovers.FindUnused(engine, _setup.Disk.Durability.Unsynced.Visible, EngineSetup.Directory).FirstOrDefault();
     }
 
+    // Another process may have the directory now. Only the SSTables that the last readers let go of may still be deleted.
+    private async Task WatchClosedAsync(Task calls)
+    {
+        SimulatedProcess process = Scheduler.Current.Process;
+        Action<FileOperation> watch = operation =>
+        {
+            if (Scheduler.Current.Process == process && Path.GetDirectoryName(operation.Path) == EngineSetup.Directory
+                && operation.Kind is not (FileOperationKind.Look or FileOperationKind.Read or FileOperationKind.Delete))
+            {
+                Report.Fail($"{process.Name} has closed its engine, but still uses its files: {operation}\n{Environment.StackTrace}");
+            }
+        };
+        _setup.Disk.Files.BeforeOperation += watch;
+        await calls;
+        await Task.Delay(30);
+    }
+
     private async Task UseAsync(bool isLast, Action end)
     {
         bool isClosing = false;
@@ -113,7 +130,7 @@ internal sealed class EngineWorkload(Dice dice) : Workload
                 await World.UntilAsync("the engine has deleted the files that it does not use", () => Task.FromResult(FindUnused(lsm)));
             isClosing = true;
             await engine.DisposeAsync();
-            await writes;
+            await WatchClosedAsync(writes);
             OpenFiles.RequireNone(Scheduler.Current.Process, "has closed its engine");
             for (int left = isLast ? 4 : 0; left > 0; left--)
                 await EngineCorruption.CheckAsync(_setup, entries, isCompacted, dice);
