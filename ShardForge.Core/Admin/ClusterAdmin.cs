@@ -305,7 +305,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         // Both changes run in parallel. Between them, the planner would see a node with too many leaders and might move the wrong shard
         // back.
         if (LeaderExchange.Find(state, shard, target.Replica, host.IsReachable) is { } exchange)
-            await host.PreferLeaderAsync(exchange.Shard, exchange.Replica, cancellationToken).ConfigureAwait(false);
+            moving = Task.WhenAll(moving, host.PreferLeaderAsync(exchange.Shard, exchange.Replica, cancellationToken));
         await moving.ConfigureAwait(false);
 
         // The current leader sees the preference and transfers leadership within a few seconds; the delay prevents flapping.
